@@ -19,7 +19,7 @@ from k8s_core.master.commands import scheduled as unattended
 from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
 from k8s_core.master.pki import admin
-from k8s_core.master.report import page, store, summary
+from k8s_core.master.report import page, rehearsal, store, summary
 from k8s_core.master.report import plan as planned
 from k8s_core.master.workflows import adopt as adoption
 from k8s_core.model import arguments, extraction, request
@@ -173,6 +173,30 @@ def plan(cluster: KnownName = None, pillar: Overrides = None, **environments: An
     record = execution.run(wanted, declaration, "plan", text)
     record["retcode"] = planned.status(record)
     return RUNNER.answer(record)
+
+
+@RUNNER.command()
+def rehearse(cluster: KnownName = None, pillar: Overrides = None, **environments: Any) -> Record:
+    """
+    Try a change on a copy of the data, and report which workloads it would harm. Rolls nothing out.
+
+    pillar
+        Changes to try on top of the stored pillar (dict): a release, or any setting of the control plane.
+    cluster, saltenv, pillarenv
+        See ``deploy``.
+
+    The controllers download the binaries and prepare the generations, but nothing restarts and no certificate is issued. The
+    result goes to stdout and progress to stderr. With ``--out=json``, the field ``workloads`` lists every affected object
+    (docs/rehearsal.md). Exits with 0 if the change passes, and with 1 if it would be refused or cannot be rehearsed.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.rehearse
+        salt-run k8s_rollout.rehearse pillar='{"kubernetes_controller": {"release": "1.37.2"}}'
+    """
+    return RUNNER.answer(execution.run(*_prepare(Workflow.REHEARSE, cluster, pillar, **environments), answer=rehearsal.text))
 
 
 @RUNNER.command(former_order=("force", "pillar", "test"))
@@ -953,7 +977,8 @@ def _prepare(
 ) -> tuple[Request, Declaration]:
     """Raises ConfigError for a wrong ``pillar``, before anything is touched."""
     overrides, declaration = pillar or {}, RUNNER.declaration(saltenv, pillarenv)
-    request.validate_overrides(overrides)
+    if workflow is not Workflow.REHEARSE:
+        request.validate_overrides(overrides)
     wanted = Request(
         workflow,
         cluster=cluster or request.parse_cluster(overrides.get(clusters.CLUSTER)),

@@ -2,10 +2,14 @@
 Run the components of the control plane from generations. The steps are in ``k8s_core.node.rollout.promotion``.
 """
 
+from salt.exceptions import CommandExecutionError
+
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.types import Component
+from k8s_core.errors import describe
+from k8s_core.model.config.schema import ORDER
+from k8s_core.model.config.types import Component, Components
 from k8s_core.node.generation import difference
 from k8s_core.node.operations import departure, takeover
 from k8s_core.node.rollout import promotion, together
@@ -35,6 +39,40 @@ def running(name: str, component: Component) -> Outcome:
             - component: {{ cfg.components["kube-scheduler"] | json }}
     """
     return promotion.run(component, JOB.test)
+
+
+@state()
+def renewed(name: str, components: Components) -> Outcome:
+    """
+    Ensure that no component runs with a certificate that expires within 30 days, if the pillar has its renewal.
+
+    name
+        The ID of the state; not used.
+    components
+        The configuration's ``components``.
+
+    This follows a rollout that was refused or rolled back. Release, flags and all other files stay as they are live. The change
+    takes the restart lock, and is rolled back if it does not pass the gate. With ``rollout:mode: manual`` nothing is changed.
+
+    .. code-block:: yaml
+
+        No certificate expires for a refused change:
+          k8s_component.renewed:
+            - components: {{ cfg.components | json }}
+    """
+    changes, errors = {}, []
+    for key in filter(components.__contains__, ORDER):
+        try:
+            if files := promotion.renew(components[key], JOB.test):
+                changes[key] = {"renewed": files}
+        except (CommandExecutionError, OSError) as exc:
+            errors.append(f"{key}: {describe(exc)}")
+    if errors:
+        return {"result": False, "changes": changes, "comment": "\n".join(errors)}
+    if not changes:
+        return {"comment": "No certificate has to be renewed now."}
+    verb = "would be" if JOB.test else "were"
+    return {"changes": changes, "comment": f"The certificates of {', '.join(changes)} {verb} renewed, with the live settings."}
 
 
 @state("{name}")

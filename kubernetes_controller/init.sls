@@ -20,6 +20,7 @@ include:
   - kubernetes_controller.endpoint
   - kubernetes_controller.backups
   - kubernetes_controller.health
+  - kubernetes_controller.renewal
 
 {# The order must not depend on state_auto_order. A require_any waits for all that it lists, but needs only one to succeed. #}
 extend:
@@ -41,6 +42,12 @@ extend:
         - k8s_component: etcd runs as declared
 {% endif %}
 {% endif %}
+{% endfor %}
+  No certificate expires for a refused change:
+    k8s_component:
+      - onfail:
+{% for name in cfg.components %}
+        - k8s_component: {{ name }} runs as declared
 {% endfor %}
   Every component of this controller serves:
     k8s_health:

@@ -12,6 +12,9 @@ include:
 This node's generations passed their rehearsal:
   k8s_rehearsal.passed:
     - components: {{ quoted(cfg.components) }}
+{% if pillar.get("kubernetes_controller_preview") %}
+    - preview: True
+{% endif %}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}

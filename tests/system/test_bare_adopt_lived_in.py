@@ -6,6 +6,7 @@ The tests go on from each other.
 
 import json
 
+import busy
 import foreign
 import kubeadm
 import pytest
@@ -64,6 +65,25 @@ def test_adoption_takes_the_current_data_and_abandon_puts_all_back(cluster):
     cluster.run("abandon", "adoption", "confirm=True")
     assert (cluster.adopted(), permissions(cluster)) == ([[]], before)
     assert_has(cluster, "after-the-move")
+
+
+def test_adoption_that_harms_workloads_is_refused_or_rolled_back(cluster):
+    agent, foreign_scheduler = {"hostNetwork": True}, {"schedulerName": "another"}
+    workloads = (
+        busy.manifest("DaemonSet", "monitoring", "agent", agent),
+        busy.manifest("Job", "monitoring", "batch", foreign_scheduler),
+    )
+    busy.create(cluster.kubectl, *workloads)
+    cluster.generate()
+    cluster.declare(busy.pod_security("baseline"))
+    output = cluster.run("adopt", "confirm=True", status=1)
+    assert "DaemonSet monitoring/agent" in output and "violates PodSecurity" in output and "monitoring/batch" not in output
+    cluster.declare(busy.flags("apiserver", kubelet_preferred_address_types="ExternalIP"))
+    output = cluster.run("adopt", "confirm=True", status=1)
+    assert "no longer reaches kubelet" in output and "Rolled back to its static pod, which serves" in output
+    assert cluster.adopted() == [[]]
+    cluster.run("abandon", "adoption", "confirm=True")
+    cluster.kubectl("delete", "namespace", "monitoring", "--wait=false")
 
 
 def test_audit_logs_in_a_directory_of_their_own_are_kept(cluster):

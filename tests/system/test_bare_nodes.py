@@ -8,6 +8,7 @@ import functools
 import json
 import re
 
+import busy
 import by_hand
 import pytest
 import webhook
@@ -152,6 +153,15 @@ def test_change_after_which_no_pod_starts_is_rolled_back(cluster, service):
     assert re.search(r"worker-1: a new pod does not start: .*busybox:typo.* It was rolled back\. No other node", output)
     assert (restarted(cluster, before), cordoned(cluster)) == (["worker-1"], [])
     assert objects(cluster, "pods", "--all-namespaces").keys() == running
+
+
+def test_change_that_harms_a_workload_is_refused(cluster, service):
+    before = cluster.processes()
+    cluster.pillar(busy.pod_security("baseline"))
+    output = run(cluster, "deploy", status=1)
+    cluster.pillar()
+    assert output.count('Deployment default/web: new pods would not be admitted as before: violates PodSecurity "baseline') == 1
+    assert not cluster.renewed(before)
 
 
 def test_states_are_idempotent(cluster, service):

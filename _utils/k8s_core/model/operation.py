@@ -87,7 +87,8 @@ HARMLESS = {
 ROLLOUTS = (Workflow.DEPLOY, Workflow.RENEW)
 ROTATIONS = (Workflow.ROTATE_CA, Workflow.ROTATE_SERVICE_ACCOUNT)
 RESCUES = (Workflow.BACKUP, Workflow.RESTORE, Workflow.REPAIR, Workflow.EVICT)
-UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT)  # what keeps a cluster healthy must not wait for a routine task
+# What keeps a cluster healthy must not wait for a routine task.
+UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT, Workflow.REHEARSE)
 # Beside an adoption, once the survey has found all components adopted. Keys stay as they are, so that there is a way back.
 WHILE_REVERSIBLE = tuple(workflow for workflow in (*UPKEEP, Workflow.REBOOT) if workflow is not Workflow.EVICT)
 R = Relation

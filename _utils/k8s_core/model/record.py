@@ -3,6 +3,7 @@
 from typing import Any, Literal, TypedDict
 
 from k8s_core.model.backup import Copy
+from k8s_core.model.impact import Report
 from k8s_core.model.status import Overview
 
 Status = Literal["running", "ok", "failed", "stopped", "paused"]
@@ -95,6 +96,7 @@ class Record(TypedDict, total=False):
     signer: str
     problems: list[Any]
     status: Overview  # of the command of this name
+    workloads: Report  # as the rehearsals of the run found them
     rows: list[TableRow]
     steps: list[Step]
     failures: list[Message]

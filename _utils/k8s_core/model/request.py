@@ -59,11 +59,12 @@ class Workflow(str, enum.Enum):
     EXTRACT = "extract"
     ABANDON = "abandon"
     ADOPT = "adopt"
+    REHEARSE = "rehearse"
 
 
 READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
 ASKING = (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON, Workflow.ADOPT)  # for confirm=True
-RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON, Workflow.ADOPT)
+RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON, Workflow.ADOPT, Workflow.REHEARSE)
 
 
 @dataclass(frozen=True)
@@ -161,6 +162,7 @@ class Options:
     repaired: bool = False  # earlier steps start what does not serve, so a test run cannot judge the health
     together: bool = False  # all controllers stop before any starts
     keep_releases: bool = False  # binaries are only added
+    preview: bool = False  # the rehearsal is not followed by a rollout
 
     def ignoring(self, check: str) -> "Options":
         """Return these options with one more entry in ``rollout:ignore``."""
@@ -176,6 +178,7 @@ class Options:
             "kubernetes_controller_mended_before": self.repaired,
             "kubernetes_controller_together": self.together,
             "kubernetes_controller_keep_releases": self.keep_releases,
+            "kubernetes_controller_preview": self.preview,
         }
         return {key: value for key, value in values.items() if value}
 
@@ -246,7 +249,8 @@ def validate_overrides(pillar: Mapping[str, Any]) -> None:
         keys = ", ".join(f"{PILLAR}:{section}" for section in sections)
         message = (
             f"pillar={{...}}: {keys} would not reach the controllers: of the values for one run, they get only those below "
-            f"{PILLAR}:rollout. Write it into the pillar. `salt-run k8s_rollout.plan` shows what it changes."
+            f"{PILLAR}:rollout. Write it into the pillar. `salt-run k8s_rollout.plan` shows what it changes, and "
+            "`salt-run k8s_rollout.rehearse` tries such values without a rollout."
         )
         raise ConfigError([message])
 

@@ -195,6 +195,7 @@ def _missing(shares: Mapping[str, str], statuses: Mapping[str, NodeStatus]) -> d
 @dataclass(frozen=True)
 class WriteKubeconfig(Step):
     title: str = "Write the admin kubeconfig"
+    keep_server: bool = False  # the declared endpoint may not serve yet
     part = "kubeconfig"
 
     def execute(self, run: Run) -> Result:
@@ -208,6 +209,8 @@ class WriteKubeconfig(Step):
             raise
         if not (changes := kubeconfig.differences(path, text)):
             return Result(f"{path} is as declared.")
+        if self.keep_server and "server" in changes:
+            return Result(f"{path} waits for the rollout of its new server.")
         if not run.test:
             kubeconfig.write(path, text, keep=run.config["pki"]["directory"])
         warnings = kubeconfig.unknown_server(path, admin["server"]).get("warnings", [])

@@ -39,7 +39,7 @@ def describe(run: Run) -> str:
     return (
         f"{commands} has not finished, so scheduled runs only renew certificates. A component with a pending change waits until "
         "a week before its certificates expire, and then gets both. If the preflight or the rehearsal refuses the change, "
-        "nothing is renewed. Keep or revert the change in the pillar, and roll out. "
+        "it gets only the certificates. Keep or revert the change in the pillar, and roll out. "
         f"Next: `{command(run.request, 'deploy')}`"
     )
 

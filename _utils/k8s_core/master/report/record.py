@@ -4,7 +4,8 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any, cast
 
-from k8s_core.model import clock
+from k8s_core.errors import suppress
+from k8s_core.model import clock, impact
 from k8s_core.model import result as responses
 from k8s_core.model.config.schema import ORDER
 from k8s_core.model.record import FACTS, RETCODES, UNKNOWN, Message, Record, Status, TableRow, label
@@ -116,6 +117,9 @@ class Recorder:
                 continue
             for warning in state.get("warnings") or () if tag.module == "k8s_rehearsal" else ():
                 _add(self.record["warnings"], str(warning))
+            if "workloads" in state:
+                with suppress(KeyError, TypeError):
+                    self.record["workloads"] = impact.merge(self.record.get("workloads", state["workloads"]), state["workloads"])
             if is_component and affected:
                 self._component(node, tag, state)
             if state.get("result") is False:

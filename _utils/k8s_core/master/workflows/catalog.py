@@ -11,6 +11,7 @@ from k8s_core.master.workflows import (
     evict,
     maintenance,
     reboot,
+    rehearse,
     repair,
     restore,
     rotate,
@@ -26,6 +27,7 @@ class Entry(NamedTuple):
 
 WORKFLOWS = {
     Workflow.DEPLOY: Entry(deploy.deploy, "rollout"),
+    Workflow.REHEARSE: Entry(rehearse.rehearse, "rehearsal"),
     Workflow.RENEW: Entry(deploy.renew, "renewal"),
     Workflow.CONTROLLERS: Entry(deploy.controllers, "survey"),
     Workflow.PKI: Entry(deploy.pki, "preparation"),

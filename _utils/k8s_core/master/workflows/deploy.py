@@ -12,7 +12,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, answer
 from k8s_core.master.pki import eviction
 from k8s_core.master.state import cluster as cluster_state
-from k8s_core.master.workflows import kubelets, refusals, upgrade
+from k8s_core.master.workflows import kubelets, refusals, renewal, upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
@@ -58,6 +58,7 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         back_up = not nested or bool(changed) and not run.backed_up
         begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
         yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
+        yield Plan("Finish the controllers", renewal.disarm)
         if not nested and planning.mode(config, scheduled) == "automatic":
             yield Plan("Finish the change of members", _end_change_of_members)
         yield from kubelets.rollout(run, is_deploy=not nested and planning.mode(config, scheduled) == "automatic")
@@ -66,6 +67,7 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
 
     yield survey
     if not nested:
+        yield Plan("Check the certificates", renewal.arm)
         yield Plan("Check the nodes' declaration", kubelets.check_declaration)
         yield Plan("Check the change", lambda run: refusals.of_rollout(run, scheduled))
     yield IssueCertificates(force=force, provisional=True)

@@ -25,6 +25,7 @@ class InRehearsal(InJob, total=False):
     network: str  # path of the sandbox's network namespace
     since: float
     replaced: dict[str, str]  # by name, the files of its generation that have another content there
+    overridden: Settings  # the flags that have another value there; None removes one
 
 
 class Instance(InRehearsal):

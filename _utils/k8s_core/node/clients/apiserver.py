@@ -1,7 +1,10 @@
 """The client of this node's API server: identity, timeouts, retries, paging and errors."""
 
+import contextlib
 import functools
 import json
+import os
+import tempfile
 import urllib.parse
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -9,7 +12,7 @@ from typing import Any
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Instance
-from k8s_core.node.generation import live
+from k8s_core.node.generation import adoption, live
 from k8s_core.system import confined, https, observations
 
 # The API server believes the names that its own front proxy certificate presents (requestheader flags), so the
@@ -115,11 +118,13 @@ def request(
     session: https.Session | None = None,
     accept: str = "application/json",
     probe: bool = False,
+    user: tuple[str, str] | None = None,
 ) -> https.Answer:
     """
     Return the response, whatever its status. An API server of a rehearsal is asked in the network of its sandbox.
 
     A ``probe`` gives up after a short silence: it is a read that no webhook delays, and that tells whether the server is well.
+    ``user`` is a name and a group to act as.
     Raises FormulaError if the flags leave the formula no way in, and OSError without a response.
     """
     flags = live.flags(api)
@@ -133,11 +138,23 @@ def request(
         )
     if not authority:
         raise FormulaError("cannot verify the API server, as it has no serving certificate (flag tls-cert-file)")
-    headers = {**FORMULA_USER, "Content-Type": content_type, "Accept": accept}
+    identity = dict(zip(FORMULA_USER, user, strict=True)) if user else FORMULA_USER
+    headers = {**identity, "Content-Type": content_type, "Accept": accept}
     limits: dict[str, Any] = {"whole_s": REQUEST_S, "most_mib": PAGE_MIB, "silence_s": None if probe else REQUEST_S}
     arguments = (*live.address(api, flags), path, authority, pair)
     send = functools.partial(session.request if session else https.request, *arguments, method, body, headers, **limits)
     return confined.in_network(api["network"], send) if "network" in api else send()
+
+
+@contextlib.contextmanager
+def running(api: Instance, generation: str) -> Iterator[Instance]:
+    """Yield the API server that runs now. One that is to be adopted is asked with the identity of the prepared ``generation``."""
+    if not adoption.pending(api):
+        yield api
+        return
+    with tempfile.TemporaryDirectory() as home:
+        os.symlink(f"{api['home']}/generations/{generation}", f"{home}/live")
+        yield {"name": api["name"], "address": api["address"], "port": api["port"], "home": home, "stands_for": api["home"]}
 
 
 def peek(api: Instance, path: str) -> Object | None:

@@ -93,6 +93,15 @@ def contents(component: Component) -> Files:
     return files
 
 
+def available(component: Component) -> Files:
+    """Return the declared files, without those that the pillar lacks. They need no binary."""
+    files: Files = {}
+    for name, file in component["files"].items():
+        with suppress(CommandExecutionError):
+            files.update(_file(component, name, file))
+    return files
+
+
 def as_prepared(component: Component, name: str | None) -> Files:
     """Read a generation. If only owners and modes have changed, it has the original ones, which the digest in its name covers."""
     if not name:

@@ -13,9 +13,10 @@ from k8s_core.model.etcd.transition import Change, How
 from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import datadir, hold, members, restart_lock, survey
 from k8s_core.node.generation import adoption, belongings, disk, service
+from k8s_core.node.probe import connections
 from k8s_core.system import files, observations, processes
 
-RECORDS = ("rehearsed.json", "failed.json", "identity.json", "published.json", revision.FILE, bootstrap.FILE)
+RECORDS = ("rehearsed.json", "failed.json", "identity.json", "published.json", connections.FILE, revision.FILE, bootstrap.FILE)
 OURS = ("generations", "live", "good", *RECORDS)
 MEMBER = "member"  # what etcd calls the directory of its data
 ASIDE = "removed"  # in the name of the directory that has what was moved away, with the moment

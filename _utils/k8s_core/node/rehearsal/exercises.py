@@ -19,13 +19,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model.adoption import inspection
 from k8s_core.model.config.schema import MANAGER, SCHEDULER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.encryption import configuration
 from k8s_core.node.clients.apiserver import HEADS, NO_ANSWER, ApiError, Client
 from k8s_core.node.cluster import inventory
-from k8s_core.node.generation import disk
-from k8s_core.system import observations, processes
+from k8s_core.node.generation import disk, live
+from k8s_core.system import files, observations, processes
 
 PAGES = 40  # see ``Client.items``
 ACCOUNT = "/api/v1/namespaces/kube-system/serviceaccounts/default"
@@ -34,7 +35,7 @@ TOKEN_S = 600  # Kubernetes' minimum
 TOKEN_OVERRIDES = {"issuers", "audiences", "service-account-key"}  # with these, the operator gives up the tokens in use
 CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CLASSES = "/apis/scheduling.k8s.io/v1/priorityclasses"
-HIGHEST = 10**9  # that a PriorityClass of one's own can have
+FIRST = {"value": 10**9, "preemptionPolicy": "Never"}  # the highest priority that a PriorityClass of one's own can have
 # Names of controllers, and the old ones, which --controllers accepts, too (cmd/kube-controller-manager/names).
 ACCOUNTS = ("serviceaccount-controller", "serviceaccount")
 SIGNING = ("certificatesigningrequest-signing-controller", "csrsigning")
@@ -43,6 +44,10 @@ RESTRICTED = {  # what the strictest Pod Security level asks for
     "capabilities": {"drop": ["ALL"]},
     "runAsNonRoot": True,
     "seccompProfile": {"type": "RuntimeDefault"},
+}
+POD: dict[str, Any] = {
+    "containers": [{"name": "none", "image": "none.invalid/none", "securityContext": RESTRICTED}],
+    "automountServiceAccountToken": False,
 }
 CLOSED_KMS = (
     "The account {} may not write to this socket. Name the socket's group in "
@@ -220,23 +225,23 @@ def _create_pod(api: Component, name: str, profile: str, account: str | None, de
 
     Its priority brings it before all pods that wait already. After an outage, the scheduler may need minutes for those.
     """
-    first = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": HIGHEST}
-    _request(api, "POST", CLASSES, {**first, "preemptionPolicy": "Never"}, "a PriorityClass cannot be created")
+    first = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, **FIRST}
+    _request(api, "POST", CLASSES, first, "a PriorityClass cannot be created")
     if account:
         body = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
         _request(api, "POST", account.rpartition("/")[0], body, "a ServiceAccount cannot be created")
-    spec = {
-        "containers": [{"name": "none", "image": "none.invalid/none", "securityContext": RESTRICTED}],
-        "nodeSelector": {"rehearsal": name},
-        "automountServiceAccountToken": False,
-        "schedulerName": profile,
-        "priorityClassName": name,
-    }
+    spec = {**POD, "nodeSelector": {"rehearsal": name}, "schedulerName": profile, "priorityClassName": name}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    with _failing(api, "a Pod cannot be created"):
+        return create(Client(api), f"/api/v1/namespaces/{name}/pods", pod, deadline)
+
+
+def create(client: Client, path: str, document: dict[str, Any], deadline: float) -> dict[str, Any]:
+    """Create an object whose ServiceAccount or PriorityClass is new. Raises ApiError."""
     while True:
         try:
-            return _request(api, "POST", f"/api/v1/namespaces/{name}/pods", pod, "a Pod cannot be created")
-        except Failed as exc:
+            return client.call(path, "POST", document)
+        except ApiError as exc:
             log_ignored(exc)
             is_transient = "serviceaccount" in exc.reason or "PriorityClass" in exc.reason  # admission learns of both a bit later
             if not is_transient or time.monotonic() > deadline:
@@ -250,10 +255,9 @@ def _was_attempted(api: Component, name: str) -> bool:
 
 
 def _profile(component: Component) -> str:
-    """Return the name by which pods ask for the scheduler."""
-    for file in component["files"].values():
-        for profile in (file.get("yaml") or {}).get("profiles") or []:
-            return str(profile.get("schedulerName", "default-scheduler"))
+    """Return a name by which pods can ask for the scheduler in the sandbox."""
+    for profile in inspection.document(files.text(live.flags(component).get("config", ""))).get("profiles") or []:
+        return str(profile.get("schedulerName", "default-scheduler"))
     return "default-scheduler"
 
 

@@ -1,4 +1,4 @@
-"""Before the API server changes its release: can the new one read every kind of object that is stored?"""
+"""Check that a new API server still serves every stored kind, and that a new release can read all objects."""
 
 import collections
 import time
@@ -6,7 +6,8 @@ import time
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config.releases import minor
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.schema import ORDER
+from k8s_core.model.config.types import Component, Instance
 from k8s_core.model.resources import Resource
 from k8s_core.node.clients import apiserver, readiness
 from k8s_core.node.clients.apiserver import ApiError, Client
@@ -33,7 +34,7 @@ def read_all(api: Component, live: Component, revision: int, deadline: float) ->
     """
     Let the API server in the sandbox read all objects as of ``revision``. Returns warnings on what could not be checked.
 
-    Raises Failed if it cannot read what the live one can, and FormulaError if an upgrade would leave objects without an API.
+    Raises Failed if it cannot read what the live one can.
     """
     release, unchecked = disk.release(api["home"]), collections.defaultdict[str, list[str]](list)
     with Client(api, TRIES) as new, Client(live, TRIES) as direct:
@@ -45,26 +46,43 @@ def read_all(api: Component, live: Component, revision: int, deadline: float) ->
         for resource in sorted(served, key=lambda resource: resource.plural == "events"):  # many, and they expire
             if reason := _check(resource, new, old, revision, deadline):
                 unchecked[reason].append(resource.name)
-        try:
-            dropped = _dropped(served, old) if old else None
-        except ApiError as exc:
-            log_ignored(exc)
-            dropped = None
-    if dropped is None:
-        unchecked[NO_LIVE].append("kinds that it no longer serves")
-    warnings = [
+    return [
         f"Not checked with Kubernetes {release}, as {reason}: {messages.some(names, NAMED)}."
         for reason, names in unchecked.items()
         if names
     ]
-    if dropped:
-        message = f"Kubernetes {release} does not serve {', '.join(dropped)}, so their stored objects would be out of reach."
-        # Each release makes objects of its newest kinds by itself, so a downgrade often leaves some behind.
-        if minor(release) >= minor(disk.release(live["home"])) and "removed-apis" not in live["ignore"]:
-            override = messages.override({"ignore": [*live["ignore"], "removed-apis"]})
-            raise FormulaError(f"{message} Delete them, or enable their API in runtime-config. {override}")
-        warnings.append(message)
-    return warnings
+
+
+def unserved(api: Component, running: Instance, component: Component) -> list[str]:
+    """
+    Raise FormulaError if the API server in the sandbox would leave objects without an API, which the ``running`` one serves.
+
+    Returns warnings instead for a downgrade, with the override, and if the running one does not respond.
+    """
+    release = disk.release(api["home"])
+    with Client(api, TRIES) as new, Client(running) as old:
+        try:
+            served = {resource.name for resource in inventory.of(new).resources}
+        except ApiError as exc:
+            raise Failed(api["name"], f"{release} cannot list its resources: {exc}") from exc
+        try:
+            old.send("/readyz", probe=True)
+            lost = [resource for resource in inventory.of(old).resources if not resource.custom and resource.name not in served]
+            dropped = [
+                f"{resource.name} ({messages.some(names, NAMED)})" for resource in lost if (names := _objects(old, resource))
+            ]
+        except FormulaError as exc:
+            log_ignored(exc)
+            return [f"Not checked, as {NO_LIVE}: whether all stored kinds are still served."]
+    if not dropped:
+        return []
+    subject = f"Kubernetes {release}" if changes(api, component) else "With these settings, the API server"
+    message = f"{subject} does not serve {', '.join(dropped)}, so their stored objects would be out of reach."
+    # Each release makes objects of its newest kinds by itself, so a downgrade often leaves some behind.
+    if minor(release) >= minor(disk.release(component["home"]) or release) and "removed-apis" not in component["ignore"]:
+        override = messages.override({"ignore": [*component["ignore"], "removed-apis"]})
+        raise FormulaError(f"{message} Delete them, or enable their API in runtime-config. {override}")
+    return [message]
 
 
 def _check(resource: Resource, new: Client, old: Client | None, revision: int, deadline: float) -> str:
@@ -101,12 +119,12 @@ def _read(client: Client, resource: Resource, deadline: float, revision: int = 0
     return time.monotonic() < deadline and all(time.monotonic() < deadline for _ in objects)
 
 
-def _dropped(served: list[Resource], old: Client) -> list[str]:
-    """Return the built-in resources that have objects, and that only the live API server serves."""
-    names = {resource.name for resource in served}
-    return [
-        resource.name
-        for resource in inventory.of(old).resources
-        if not resource.custom and resource.name not in names
-        if any(old.items(resource.path(resource.versions[0]), accept=apiserver.HEADS, limit=1))
-    ]
+def _objects(client: Client, resource: Resource) -> list[str]:
+    """Return the names of a resource's objects, without those that the control plane keeps for an alpha or beta feature."""
+    names, is_stable = [], resource.versions[0].removeprefix("v").isdigit()
+    for item in client.items(resource.path(resource.versions[0]), accept=apiserver.HEADS):
+        metadata = item["metadata"]
+        managers = {entry.get("manager") for entry in metadata.get("managedFields", ())}
+        if is_stable or not managers or not managers <= {*ORDER}:
+            names.append("/".join(metadata[key] for key in ("namespace", "name") if key in metadata))
+    return names

@@ -48,6 +48,7 @@ LEFT_OUT = (
     "mutatingwebhookconfigurations/",
     "validatingadmissionpolicybindings/",
     "mutatingadmissionpolicybindings/",
+    "horizontalpodautoscalers/",  # they get no metrics there, and what they scale is no accident
 )
 # Most of the data are in these, and components keep all of them in memory. They need those of kube-system only.
 BULKY = ("configmaps", "secrets")
@@ -201,7 +202,7 @@ def adapt(component: Component, generation: str, changed: dict[str, str | None])
     os.symlink(f"generations/{generation}", f"{home}/live")
     start = f"{target}/start"
     with open(start, "r+", encoding="utf-8", newline="") as handle:
-        text = disk.with_flags(handle.read(), changed)
+        text = disk.with_flags(handle.read(), {**component.get("overridden", {}), **changed})
         handle.seek(0)
         handle.truncate()
         handle.write(text)

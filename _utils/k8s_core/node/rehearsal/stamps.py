@@ -8,14 +8,16 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import clock
+from k8s_core.model import clock, impact
 from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.model.config.types import Component, Components, Instance
+from k8s_core.model.operation import is_fresh
 from k8s_core.node.clients import readiness
 from k8s_core.node.generation import adoption, build, difference, disk, store
 from k8s_core.system import files, pillar
 
 STAMPS = "rehearsed.json"
+ACCEPTED_LOSSES = {impact.OVERRIDE, "removed-apis"}
 Stamp = dict[str, Any]  # see ``_stamp_of``
 
 
@@ -39,6 +41,13 @@ def due(components: Components) -> dict[str, str]:
     stamps = [_stamp_of(components[name], generation) for name, generation in pending.items()]
     together = all(pending.items() <= stamp["generations"].items() for stamp in stamps)
     return {} if together and all(_still_holds(components, stamp) for stamp in stamps) else pending
+
+
+def previewed(components: Components) -> list[str]:
+    """Return the components for a preview: those that differ from what is live, or else all. None without a live API server."""
+    if API not in components or not disk.is_installed(components[API]):
+        return []
+    return [name for name, component in components.items() if difference.differences(component)] or [*components]
 
 
 def needed(component: Component, generation: str) -> bool:
@@ -80,6 +89,8 @@ def record(components: Components, generations: dict[str, str], names: list[str]
         "generations": {name: disk.digest_in(generation) for name, generation in generations.items()},
         "live": {name: live_name(components[name]) for name in generations},
         "data": "snapshot" if data else "empty",
+        "mode": components[names[0]]["mode"],
+        "ignore": components[names[0]]["ignore"],
     }
     for name in names:
         home = components[name]["home"]
@@ -90,6 +101,12 @@ def record(components: Components, generations: dict[str, str], names: list[str]
             files.write(os.path.join(home, STAMPS), text)
         except OSError as exc:
             raise FormulaError(f"{home}/{STAMPS}: {exc.strerror}. Nothing was promoted.") from exc
+
+
+def forget(component: Component) -> None:
+    """Delete a component's stamps once it has changed, so that the way back to an earlier generation is rehearsed, too."""
+    with suppress(OSError):
+        files.remove(os.path.join(component["home"], STAMPS))
 
 
 def _is_without_api(component: Component) -> bool:
@@ -121,12 +138,27 @@ def _still_holds(components: Components, stamp: Stamp) -> bool:
         for name, generation in stamp["generations"].items()
     ):
         return False
-    data = next(iter(components.values()))["rehearsal"]["data"]
-    if stamp.get("data") == "snapshot" or data == "empty":
+    component = next(iter(components.values()))
+    if not _is_current(component, stamp):
+        return False
+    if stamp.get("data") == "snapshot" or component["rehearsal"]["data"] == "empty":
         return True
     if API not in components:
         return not data_serves(components)
     return stamp["generations"].get(API) == live_name(components[API]) or not readiness.serves(components[API])
+
+
+def _is_current(component: Component, stamp: Stamp) -> bool:
+    """
+    Tell whether a stamp may lead to a promotion, although workloads come and go.
+
+    It expires, an override counts only while it is given, and a rollout does not rely on a highstate in manual mode.
+    """
+    if ACCEPTED_LOSSES & {*stamp.get("ignore", ())} - {*component["ignore"]}:
+        return False
+    if component["mode"] == "manual":  # nothing is promoted
+        return True
+    return stamp.get("mode") != "manual" and "passed" in stamp and is_fresh(clock.epoch(stamp["passed"]), time.time())
 
 
 def _is_unchanged(component: Component, generation: str, before: str | None) -> bool:

@@ -6,25 +6,26 @@ import math
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import TypedDict
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import messages
+from k8s_core.model import impact, messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
+from k8s_core.model.config.schema import API, API_CLIENTS, MANAGER, ORDER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.status import same_data
-from k8s_core.node.clients import etcdctl, progress, readiness
+from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.clients.etcdctl import Access
 from k8s_core.node.cluster import encrypted, identity
 from k8s_core.node.etcd import quota, snapshot
-from k8s_core.node.generation import disk, live, store
+from k8s_core.node.generation import adoption, difference, disk, live, store
 from k8s_core.node.probe import gate, storage
-from k8s_core.node.rehearsal import exercises, outside, release, sandbox, stamps
+from k8s_core.node.rehearsal import baseline, exercises, outside, release, sandbox, stamps
 from k8s_core.node.rehearsal.exercises import Failed
+from k8s_core.node.rehearsal.questions import Inquiry
 from k8s_core.system import observations, processes
 
 BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
@@ -34,10 +35,17 @@ CORRECT = (
 )
 GATEWAY_TIMEOUT = 504
 BUSY = "A node without a free processor core can cause this. Check its load, and run this again."
+# No kubelet reports to the sandbox. That must not make the controller manager taint their Nodes, or evict their pods.
+SILENT_KUBELETS: Settings = {"node-monitor-grace-period": "24h", "node-startup-grace-period": "24h"}
+UNCHECKED = "The workloads were not checked against this change, because the API was down."
 SLOW_S = 12  # a copy of large data takes longer to be ready; at this interval, the cause is looked for
 
 
-class Passed(TypedDict):
+class _Workloads(TypedDict, total=False):
+    workloads: impact.Report  # if they were checked
+
+
+class Passed(_Workloads):
     seconds: float
     said: str  # for the operator
     warnings: list[str]
@@ -45,6 +53,15 @@ class Passed(TypedDict):
 
 class NoSandbox(FormulaError):
     """The machine could not run the rehearsal, so the generations were not tested."""
+
+
+class Harmful(FormulaError):
+    """The generations work, but workloads would no longer work with them."""
+
+    def __init__(self, report: impact.Report, ignore: Sequence[str]) -> None:
+        self.report = report
+        advice = f"Nothing was touched. Change the pillar, or adapt the workloads first.\n{_override(ignore)}"
+        super().__init__(f"{impact.describe_losses(report)}\n{advice}")
 
 
 class LostLease(Failed):
@@ -60,21 +77,88 @@ def alone(component: Component) -> Passed:
     return passed
 
 
-def perform(components: Components, names: list[str]) -> Passed:
+def perform(components: Components, names: list[str], preview: bool = False) -> Passed:
     """
     Prepare the declared generations of ``names``, and rehearse them together with the live ones of the node's other components.
 
-    Raises Failed if a component is at fault, NoSandbox if the machine is, and FormulaError for any other reason.
+    A ``preview`` checks the workloads whatever changes, and lets no generation skip its next rehearsal. Raises Failed if a
+    component is at fault, Harmful for a loss, NoSandbox if the machine is at fault, and FormulaError for any other reason.
     """
     generations = _generations(components, names)
-    try:
-        result, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
-    except Failed as exc:
-        if reason := _fails_as_live(components, exc.component):
-            raise FormulaError(f"{exc.component}: the cluster is the cause, not the pillar. {reason}") from exc
-        raise
-    stamps.record(components, generations, names, data)
+    with contextlib.ExitStack() as stack:
+        spare, inquiry = stack.enter_context(contextlib.closing(baseline.SpareCopy())), None
+        is_due = API in generations and (preview or _can_harm(components, names))
+        if is_due and not baseline.is_down(components[API]):
+            inquiry = Inquiry(stack.enter_context(apiserver.running(components[API], generations[API])))
+
+        def copy(place: str) -> str | None:
+            path = _data(components, generations, names, place)
+            return spare.keep(path) if inquiry else path
+
+        try:
+            result, data = _rehearse(components, generations, names, copy, inquiry=inquiry)
+        except Failed as exc:
+            if reason := _fails_as_live(components, exc.component):
+                raise FormulaError(f"{exc.component}: the cluster is the cause, not the pillar. {reason}") from exc
+            raise
+        if inquiry and data:
+            report = impact.compare(inquiry.answers, _live_answers(components, generations, names, inquiry, spare))
+            result = _judge(components[API], names, result, report)
+        elif is_due and components[API]["rehearsal"]["data"] != "empty":
+            result["warnings"].append(UNCHECKED)
+    if not preview:
+        stamps.record(components, generations, names, data)
     return result
+
+
+def _can_harm(components: Components, names: list[str]) -> bool:
+    """Tell whether a change can affect workloads. Neither etcd nor a renewed certificate decides anything about them."""
+    return any(name != "etcd" and not difference.only_renews(components[name]) for name in names)
+
+
+def _live_answers(
+    components: Components, declared: dict[str, str], names: list[str], inquiry: Inquiry, spare: baseline.SpareCopy
+) -> impact.Answers:
+    """Return what the running configuration answers to the questions that the ``declared`` generations have failed."""
+    api, suspects = components[API], inquiry.answers.failures.keys() - inquiry.live_errors.keys()
+    if declared == _generations(components, []):
+        return inquiry.answers
+    control = Inquiry(inquiry.live, {question.subject for question in suspects})
+    if suspects:
+        stand_ins, generations = baseline.running(components, declared)
+        progress.tell(api["job"], ", ".join(names), "rehearsal", "comparing with the live configuration")
+        try:
+            with _sandbox(
+                stand_ins, API, lambda place: spare.move_to(place) or _data(components, declared, names, place)
+            ) as held:
+                _run(stand_ins, generations, [*generations], *held, inquiry=control, is_baseline=True)
+        except CommandExecutionError as exc:
+            reason = f"the live configuration could not be rehearsed for comparison: {str(exc).rstrip('.')}"
+            is_repair = not all(adoption.pending(components[name]) or readiness.serves(components[name]) for name in declared)
+            if not is_repair and impact.OVERRIDE not in api["ignore"]:
+                question = min(suspects)
+                failure = f"{question.subject} fails with this change ({inquiry.answers.errors[question]})"
+                raise FormulaError(f"{failure}, and {reason}. Run this again. {_override(api['ignore'])}") from exc
+            return impact.Answers(inquiry.live_errors, dict.fromkeys(suspects, reason))
+    return impact.Answers(control.answers.errors | inquiry.live_errors, control.answers.unknown)
+
+
+def _judge(api: Component, names: list[str], result: Passed, report: impact.Report) -> Passed:
+    """Add the report on the workloads to a result. Raises Harmful for a loss that the operator has not accepted."""
+    tell = functools.partial(progress.tell, api["job"], ", ".join(names), "rehearsal")
+    warnings = [*result["warnings"], *impact.describe_unchecked(report)]
+    if report["affected"] and impact.OVERRIDE not in api["ignore"]:
+        tell(f"failed: {impact.summary(report)}", result="failed")
+        raise Harmful(report, api["ignore"])
+    if report["affected"]:
+        warnings.append(f"Accepted with rollout:ignore. {impact.describe_losses(report)}")
+    outcome = f"{result['said']}; {impact.summary(report)}"
+    tell(outcome, seconds=result["seconds"])
+    return {"seconds": result["seconds"], "said": outcome, "warnings": warnings, "workloads": report}
+
+
+def _override(ignore: Sequence[str]) -> str:
+    return messages.override({"ignore": [*ignore, impact.OVERRIDE]})
 
 
 def _fails_as_live(components: Components, name: str) -> str:
@@ -154,6 +238,7 @@ def _rehearse(
     copy: Callable[[str], str | None],
     inspect: Callable[[Access], None] | None = None,
     quiet: bool = False,
+    inquiry: Inquiry | None = None,
 ) -> tuple[Passed, str | None]:
     """Rehearse on the data that ``copy`` puts into the sandbox's directory, and clean up. Also returns the path of the data."""
     job = components[names[0]]["job"]
@@ -162,12 +247,13 @@ def _rehearse(
     tell(", ".join(names), "rehearsal", "started")
     try:
         with _sandbox(components, names[0], copy) as (data, deadline):
-            outcome, warnings = _run(components, generations, names, data, deadline, inspect)
+            outcome, warnings = _run(components, generations, names, data, deadline, inspect, inquiry if data else None)
     except CommandExecutionError as exc:
         tell(getattr(exc, "component", names[0]), "rehearsal", f"failed: {exc}", result="failed")
         raise
     seconds = round(time.monotonic() - started, 1)
-    tell(", ".join(names), "rehearsal", outcome, seconds=seconds)
+    if not (inquiry and data):  # else the answers have yet to be compared
+        tell(", ".join(names), "rehearsal", outcome, seconds=seconds)
     return {"seconds": seconds, "said": outcome, "warnings": warnings}, data
 
 
@@ -177,6 +263,8 @@ def explain(error: Exception) -> str:
 
     An override is offered only if the machine had no sandbox: a generation that failed there would fail in the cluster, too.
     """
+    if isinstance(error, Harmful):
+        return str(error)
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
         return f"{error.component}: {message} {BUSY if _timed_out(error) else CORRECT}"
@@ -272,6 +360,8 @@ def _run(
     data: str | None,
     deadline: float,
     inspect: Callable[[Access], None] | None = None,
+    inquiry: Inquiry | None = None,
+    is_baseline: bool = False,
 ) -> tuple[str, list[str]]:
     """Start the generations in their order and check each. Returns what passed, and warnings. Raises Failed with the reason."""
     staged: Components = {}
@@ -286,28 +376,46 @@ def _run(
         live = components[API]
         api, revision = _start_apiserver(live, generations[API], environment, leases, deadline, staged)
         ready[API] = time.monotonic()
-        if data:
-            _check_identity(live, api)
-        if data and not inspect:  # in a copy of the present data are the accounts that have tokens now
-            exercises.tokens(api, live)
-        exercises.apiserver(api, _encrypted(live), revision)
-        if inspect:  # a snapshot has to be readable as a whole
-            exercises.wildcards(api, _encrypted(live, wildcards=True), revision)
+        if not is_baseline:
+            _check_apiserver(live, api, revision, has_data=bool(data), is_backup=bool(inspect))
+        if inquiry and API in names and not is_baseline:
+            warnings += release.unserved(api, inquiry.live, live)
+        if inquiry:
+            inquiry.read(api)
         # Only now, because a leader exits if the API server is too busy with reading to renew its lease.
         for name in clients:
-            staged[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
+            staged[name] = {
+                **sandbox.adapt(components[name], generations[name], SILENT_KUBELETS if name == MANAGER else {}),
+                "api": api,
+            }
             sandbox.start(staged[name])
         for name in clients:
             _wait(staged[name], deadline)
             ready[name] = time.monotonic()
         exercises.controllers(api, staged, deadline - time.monotonic())
+    if inquiry:
+        inquiry.ask(staged, deadline)
+        _watch(staged, clients, 0)  # one that has exited would look as if it ignored its work
     _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
+    if inquiry:
+        inquiry.finish(staged)
     if API in generations and data and release.changes(api, live):  # last, so that a lost lease no longer counts
-        warnings = release.read_all(api, live, revision, deadline)
-        read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
+        unread = release.read_all(api, live, revision, deadline)
+        warnings += unread
+        read_all = "; the new release read the stored objects" + (" that could be checked" if unread else "")
     others = [name for name in generations if name not in names]
     companions = f", beside the live {', '.join(others)}" if others else ""
     return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{companions}{read_all}", warnings
+
+
+def _check_apiserver(component: Component, api: Component, revision: int, has_data: bool, is_backup: bool) -> None:
+    if has_data:
+        _check_identity(component, api)
+    if has_data and not is_backup:  # in a copy of the present data are the accounts that have tokens now
+        exercises.tokens(api, component)
+    exercises.apiserver(api, _encrypted(component), revision)
+    if is_backup:  # it has to be readable as a whole
+        exercises.wildcards(api, _encrypted(component, wildcards=True), revision)
 
 
 def _start_etcd(
@@ -399,7 +507,7 @@ def _wait(component: Component, deadline: float) -> None:
         raise Failed(component["name"], check.message)
 
 
-def _watch(components: Components, names: list[str], until: float) -> None:
+def _watch(components: Components, names: Sequence[str], until: float) -> None:
     """Watch the rehearsed components for a while: some faults show only after a component was ready."""
     while True:
         for name in names:

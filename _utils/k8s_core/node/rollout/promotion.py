@@ -14,7 +14,7 @@ from typing import Any, Literal, NamedTuple, TypedDict
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, describe, log_ignored, suppress
-from k8s_core.model import causes, messages, restore
+from k8s_core.model import causes, change, messages, restore
 from k8s_core.model.adoption.inspection import origin
 from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.model.change import Changes, Plan
@@ -23,9 +23,9 @@ from k8s_core.model.job import Job
 from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.cluster import admission, identity, revision
 from k8s_core.node.etcd import hold, leader, members, quota, restart_lock, snapshot
-from k8s_core.node.generation import adoption, disk, owners, service, store
+from k8s_core.node.generation import adoption, difference, disk, owners, renewal, service, store
 from k8s_core.node.preflight import published, versions
-from k8s_core.node.probe import foreign, gate, redundancy, vip
+from k8s_core.node.probe import connections, foreign, gate, redundancy, vip
 from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision, predecessor
 from k8s_core.system import observations, pillar, processes
@@ -69,6 +69,10 @@ class Lock(NamedTuple):
     holder: restart_lock.Holder | None  # None if it is overridden
 
 
+class LostAnyway(FormulaError):
+    """A change was rolled back for a lost connection, which the previous generation does not have any more either."""
+
+
 def run(component: Component, test: bool) -> Outcome:
     if error := restore.refusal(hold.last_note({component["name"]: component})) or foreign.process(component):
         return {"result": False, "comment": error}
@@ -95,6 +99,18 @@ def restart(component: Component) -> str:
         _settle(component, plan, lock)
     _report(component, plan, check, before, "new serving", check.message)
     return check.message
+
+
+def renew(component: Component, test: bool) -> list[str]:
+    """Replace the expiring certificates of the live generation, and nothing else. Returns their files. Raises FormulaError."""
+    if component["mode"] == "manual" or restore.refusal(hold.last_note({component["name"]: component})):
+        return []
+    renewed = renewal.due(component)
+    if renewed and not test:
+        plan = change.for_changes(component, {"files": renewed})
+        _begin(component, Step.PREPARE, str(plan))
+        _switch(component, plan, renewal.prepare(component, renewed), _facts(component), compares=False)
+    return [*renewed]
 
 
 def revert(component: Component, record: adoption.Record) -> None:
@@ -177,15 +193,31 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
     if decision.needs_manual_promotion(component, plan, changes):
         return _await_manual_promotion(component, plan, changes, test=False)
     _snapshot(component, changes)
+    compares = component["name"] == "kube-apiserver" and (plan.interrupted or not difference.only_renews(component))
+    try:
+        check = _switch(component, plan, generation, before, compares)
+    except LostAnyway as exc:
+        log_ignored(exc)
+        check = _switch(component, plan._replace(interrupted=False), generation, _facts(component), compares)
+    return {"changes": changes, "comment": f"{component['name']} serves after {check.seconds} s: {check.message}"}
+
+
+def _switch(component: Component, plan: Plan, generation: str, before: dict[str, str | None], compares: bool) -> Check:
+    """Promote a generation and gate it, or roll back and raise. With ``compares``, it has to reach what the running one does."""
     with _lock(component, plan, generation) as lock, _join(component, generation):
         _checkpoint(component, plan, generation)
+        links = disk.links(component["home"])
+        if links["live"] == links["good"]:  # else an interrupted run has saved them already
+            connections.forget(component)
+            if compares:
+                connections.remember(component, generation)
         check = _promote_and_gate(component, plan, generation, lock)
         if not check.ok:
             raise FormulaError(_rollback(component, generation, plan, check, before, lock))
         _mark_good(component, generation)
         _settle(component, plan, lock)
     _report(component, plan, check, before, "new serving", check.message)
-    return {"changes": changes, "comment": f"{component['name']} serves after {check.seconds} s: {check.message}"}
+    return check
 
 
 def _checkpoint(component: Component, plan: Plan, generation: str) -> None:
@@ -204,6 +236,9 @@ def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: L
         check = check._replace(seconds=round(check.seconds + stop_s, 1), downtime_s=round(check.downtime_s + stop_s, 1))
         if check.ok and component["name"] == "etcd":
             members.complete(component, functools.partial(_begin, component, Step.JOIN))
+        if check.ok and (errors := connections.lost(component, generation)):
+            message = connections.describe(errors)
+            return check._replace(message=message, finding=Finding(Cause.NOT_READY, message))
         return check
     except restart_lock.LockLost:
         raise  # a rollback would restart it, too; the next run completes the promotion
@@ -222,7 +257,10 @@ def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> N
         raise FormulaError(newer)
     declared = changes.get("generation", {}).get("new") or ""
     reason = store.failures(component["home"]).get(disk.digest_in(declared))
-    if reason:
+    if reason and connections.is_loss(reason) and connections.OVERRIDE in component["ignore"]:
+        if not test:
+            store.forget_failures(component["home"])
+    elif reason:
         revived = None if test else _revive(component)
         raise FormulaError(
             f"generation {declared} failed before and is not tried again: {reason}. Change the declaration, or run "
@@ -444,7 +482,7 @@ def _gate(component: Component, plan: Plan, since: float) -> Check:
 def _rollback(
     component: Component, generation: str, plan: Plan, check: Check, before: dict[str, str | None], lock: Lock | None
 ) -> str:
-    """Roll back to the good generation and gate it. Returns what was tried, why it failed, and what runs now."""
+    """Roll back to the good generation and gate it. Returns what failed and what runs now, or raises it as LostAnyway."""
     home = component["home"]
     _begin(component, Step.ROLLBACK, check.message)
     good = disk.links(home)["good"]
@@ -468,7 +506,8 @@ def _rollback(
         _report(component, plan, total, before, "not serving", message)
         return message
     message = f"{failure}. Rolled back to {target}, which serves: {recovery.message}"
-    if not check.blames_generation:
+    is_lost_anyway = connections.is_loss(check.message) and bool(connections.lost(component, generation))
+    if is_lost_anyway or not check.blames_generation:
         message += ". It was not the generation's own fault, so the next run tries it again"
     elif lock and lock.holder and not lock.holder.runs():
         message += ". The restart lock was lost meanwhile (was this node cut off from etcd?), so the next run retries the change"
@@ -478,8 +517,13 @@ def _rollback(
             message += ". Correct the pillar, and run this again"
         except OSError as exc:
             message += f". The next run tries the failed one again, as its failure could not be recorded: {describe(exc)}"
+    if connections.is_loss(check.message):
+        message += f". {messages.override({'ignore': [*component['ignore'], connections.OVERRIDE]})}"
+    connections.forget(component)
     _settle(component, plan, lock)
     _report(component, plan, total, before, "old serving", message)
+    if is_lost_anyway:
+        raise LostAnyway(message)
     return message
 
 
@@ -510,6 +554,8 @@ def _mark_good(component: Component, generation: str) -> None:
     """Point ``good`` to the generation that passed its gate. Nothing else moves that link."""
     _begin(component, Step.MARK_GOOD)
     store.promote(component["home"], generation, link="good")
+    connections.forget(component)
+    stamps.forget(component)
     store.prune(component["home"], component["keep_generations"])
     identity.remember(component)
     revision.checkpoint(component)

@@ -4,6 +4,7 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import disk, owners, service, store
+from k8s_core.node.probe import connections
 from k8s_core.system import processes
 
 
@@ -14,6 +15,7 @@ def stop_and_promote(component: Component) -> str:
     ``good`` stays where it is, so the next run gates what was started meanwhile, and can roll back.
     """
     generation = store.prepare(component)
+    connections.forget(component)  # new keys cut off kubelets on purpose
     if disk.is_installed(component):
         revision.checkpoint(component)
         processes.systemctl("stop", f"{component['name']}.service")

@@ -12,6 +12,7 @@ from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
 
 LONGEST = 200  # characters of what a minion says of a certificate
+URGENT_DAYS = 30  # before it expires, a certificate is renewed even if the rest of the rollout is refused
 DAY = datetime.timedelta(days=1)
 
 

@@ -1,0 +1,164 @@
+"""
+What a change of the control plane does to the cluster's workloads: the comparison of two rehearsals, and its messages.
+
+The declared generations answer questions about the stored objects. A failure is a loss only if the live ones pass that question.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple, TypedDict
+
+from k8s_core.model import messages
+
+OVERRIDE = "workloads"  # in ``rollout:ignore``
+NAMED, REASON_CHARS = 10, 500
+Check = Literal["admission", "creation", "scheduling", "stability", "endpoints", "access"]
+CONSEQUENCES: Mapping[Check, str] = {
+    "admission": "new pods would not be admitted as before",
+    "creation": "no new pods would be created",
+    "scheduling": "new pods would stay Pending",
+    "stability": "running pods would be disrupted",
+    "endpoints": "endpoints would no longer follow the pods",
+    "access": "the kubelet would lose access",
+}
+NO_WORKLOADS = ("Node", "Service")
+TIMEOUT = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
+
+
+class Subject(NamedTuple):
+    kind: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}" if self.namespace else f"{self.kind} {self.name}"
+
+
+class Question(NamedTuple):
+    subject: Subject
+    check: Check
+    aspect: str = ""  # tells apart the questions of one check, such as the requests of a kubelet
+
+
+@dataclass
+class Answers:
+    """The results of one rehearsal."""
+
+    errors: dict[Question, str] = field(default_factory=dict)  # "" for a question that passed
+    unknown: dict[Question, str] = field(default_factory=dict)  # why there is no answer
+
+    @property
+    def failures(self) -> dict[Question, str]:
+        return {question: error for question, error in self.errors.items() if error}
+
+
+class Entry(TypedDict):
+    kind: str
+    namespace: str
+    name: str
+    check: Check
+    reason: str
+
+
+class Report(TypedDict):
+    """The field ``workloads`` of a run's record."""
+
+    checked: int  # workloads with an answer to every question
+    affected: list[Entry]
+    already_failing: list[Entry]  # with the live generations, too
+    not_checked: list[Entry]
+
+
+def compare(declared: Answers, live: Answers) -> Report:
+    """Return what fails with the declared generations and passes with the live ones, which need only answer the failures."""
+    losses, known, unknown = {}, {}, dict(declared.unknown)
+    for question, error in declared.failures.items():
+        # A controller that works again catches up with what its users asked for meanwhile.
+        is_catching_up = question.check == "stability" and live.errors.get(Question(question.subject, "creation"))
+        if question not in live.errors:
+            unknown[question] = live.unknown.get(question, "the live configuration gave no answer to compare with")
+        elif live.errors[question]:
+            known[question] = live.errors[question]
+        elif not is_catching_up:
+            losses[question] = error
+    subjects = {question.subject for question in declared.errors} - {question.subject for question in unknown}
+    subjects |= {question.subject for question in losses}
+    return {
+        "checked": sum(subject.kind not in NO_WORKLOADS for subject in subjects),
+        "affected": _entries(losses),
+        "already_failing": _entries(known),
+        "not_checked": _entries(unknown),
+    }
+
+
+def merge(first: Report, second: Report) -> Report:
+    """Combine the reports of two controllers."""
+
+    def union(*entries: Entry) -> list[Entry]:
+        return _entries({Question(_subject(entry), entry["check"]): entry["reason"] for entry in entries})
+
+    return {
+        "checked": max(first["checked"], second["checked"]),
+        "affected": union(*first["affected"], *second["affected"]),
+        "already_failing": union(*first["already_failing"], *second["already_failing"]),
+        "not_checked": union(*first["not_checked"], *second["not_checked"]),
+    }
+
+
+def summary(report: Report) -> str:
+    """Return a line such as ``214 workloads checked, none affected``."""
+    affected, unknown = {*map(_subject, report["affected"])}, {*map(_subject, report["not_checked"])}
+    count = _counts(affected) if any(subject.kind in NO_WORKLOADS for subject in affected) else len(affected) or "none"
+    line = f"{_count(report['checked'], 'workload')} checked, {count} affected"
+    return f"{line}, {_counts(unknown - affected)} not checked" if unknown - affected else line
+
+
+def describe_losses(report: Report) -> str:
+    """Return a heading, and the first affected objects with the reasons. Objects with the same reason share a line."""
+    subjects = [*dict.fromkeys(map(_subject, report["affected"]))]
+    groups = _by_reason(entry for entry in report["affected"] if _subject(entry) in subjects[:NAMED])
+    lines = [f"- {', '.join(names)}: {CONSEQUENCES[check]}: {reason}" for (check, reason), names in groups.items()]
+    if len(subjects) > NAMED:
+        lines.append(f"- and {len(subjects) - NAMED} more. The field `workloads` of the record or of --out=json lists them all.")
+    return "\n".join([f"This change would harm {_counts(subjects)}:", *lines])
+
+
+def describe_unchecked(report: Report) -> list[str]:
+    """Return a warning for each of the first reasons for which questions have no answer."""
+    groups = [*_by_reason(report["not_checked"]).items()][:NAMED]
+    return [f"Not checked ({check}): {messages.some(names, NAMED)}: {reason.rstrip('.')}." for (check, reason), names in groups]
+
+
+def names(entries: Sequence[Entry]) -> str:
+    return messages.some(dict.fromkeys(str(_subject(entry)) for entry in entries), NAMED)
+
+
+def _entries(reasons: Mapping[Question, str]) -> list[Entry]:
+    """Return one entry for each subject and check, the workloads first."""
+    entries: dict[tuple[Subject, Check], Entry] = {}
+    for question in sorted(reasons, key=lambda question: (question.subject.kind in NO_WORKLOADS, question)):
+        (kind, namespace, name), check, reason = question.subject, question.check, reasons[question][:REASON_CHARS]
+        entries.setdefault(
+            (question.subject, check), Entry(kind=kind, namespace=namespace, name=name, check=check, reason=reason)
+        )
+    return [*entries.values()]
+
+
+def _by_reason(entries: Iterable[Entry]) -> dict[tuple[Check, str], list[str]]:
+    groups: dict[tuple[Check, str], list[str]] = {}
+    for entry in entries:
+        groups.setdefault((entry["check"], entry["reason"]), []).append(str(_subject(entry)))
+    return groups
+
+
+def _subject(entry: Entry) -> Subject:
+    return Subject(entry["kind"], entry["namespace"], entry["name"])
+
+
+def _counts(subjects: Iterable[Subject]) -> str:
+    nouns = [subject.kind if subject.kind in NO_WORKLOADS else "workload" for subject in subjects]
+    return " and ".join(_count(nouns.count(noun), noun) for noun in ("workload", *NO_WORKLOADS) if noun in nouns)
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

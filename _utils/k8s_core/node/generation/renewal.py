@@ -1,0 +1,56 @@
+"""A generation with the live settings and renewed certificates, for a component whose declared generation is refused."""
+
+import functools
+import os
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config.types import Component
+from k8s_core.model.pki import pem
+from k8s_core.node.generation import build, difference, disk, store
+from k8s_core.system.pki import expiry, kubeconfig
+
+EMBEDDED = "client-key-data: "
+
+
+def due(component: Component) -> dict[str, str]:
+    """Return the new texts of the live generation's expiring certificates and of their keys, by file."""
+    links, texts = disk.links(component["home"]), dict[str, str]()
+    expiring = expiry.ends(os.path.join(component["home"], "live"), expiry.URGENT_DAYS)
+    if not expiring or links["live"] != links["good"]:
+        return {}
+    live, declared = build.as_prepared(component, links["live"]), build.available(component)
+    for name in sorted(expiring.keys() & declared.keys()):
+        old, new = live[name].text, declared[name].text
+        with suppress(FormulaError):  # the preflight reports a file that cannot be read
+            if EMBEDDED in old and _renews(kubeconfig.certificate(old), *kubeconfig.pair(new)):
+                lines = dict(zip(difference.PAIR.findall(old), difference.PAIR.findall(new), strict=True))
+                texts[name] = functools.reduce(lambda text, line: text.replace(*line), lines.items(), old)
+            for key in live.keys() & declared.keys() if pem.is_file(old) else ():
+                if "PRIVATE KEY" in live[key].text and pem.is_pair(old, live[key].text) and _renews(old, new, declared[key].text):
+                    texts |= {name: new, key: declared[key].text}
+    return texts
+
+
+def _renews(old: str, new: str, key: str) -> bool:
+    """Tell whether a certificate and its key can take the place of another one without any other change."""
+    previous, present = pem.certificates(old)[0], pem.certificates(new)[0]
+    return (
+        bool(pem.purpose(old))
+        and {*pem.purpose(old).splitlines()} <= {*pem.purpose(new).splitlines()}
+        and present.issuer == previous.issuer
+        and present.not_valid_after_utc > previous.not_valid_after_utc
+        and not pem.problems(new, key)
+    )
+
+
+def prepare(component: Component, texts: dict[str, str]) -> str:
+    """Write the live generation with other texts of some files, and return its name. Raises FormulaError if it failed before."""
+    home = component["home"]
+    live = build.as_prepared(component, disk.links(home)["live"])
+    wanted = {name: file._replace(text=texts.get(name, file.text)) for name, file in live.items()}
+    generation = store.name_for(home, wanted, functools.partial(build.as_prepared, component))
+    if reason := store.failures(home).get(disk.digest_in(generation)):
+        raise FormulaError(f"the renewed certificates failed their gate before: {reason}")
+    if not os.path.isdir(os.path.join(home, "generations", generation)):
+        store.write(home, generation, wanted, live["start"].group)
+    return generation

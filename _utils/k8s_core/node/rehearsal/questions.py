@@ -1,0 +1,170 @@
+"""Ask the control plane in the sandbox about the stored workloads and the kubelets. ``model.impact`` compares the answers."""
+
+import functools
+import json
+import re
+import time
+from collections.abc import Collection, Iterator
+
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model import workloads
+from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
+from k8s_core.model.config.types import Components, Instance
+from k8s_core.model.impact import TIMEOUT, Answers, Question, Subject
+from k8s_core.model.workloads import KINDS, Workload
+from k8s_core.node.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiError, Client, Object
+from k8s_core.node.rehearsal.canaries import Canaries
+
+TRIES, KUBELETS = 5, 50
+INCONCLUSIVE = (NO_ANSWER, TOO_MANY, 504)
+QUOTA = re.compile("exceeded quota|status unknown for quota")  # quota is the last plugin, so all others have admitted the pod
+MERGE = "application/merge-patch+json"
+
+
+class Inquiry:
+    """
+    The questions of one rehearsal. Call ``read`` before the controller manager starts, then ``ask``, and last ``finish``.
+
+    ``live`` is the cluster's own API server, which only gets dry runs. With ``subjects``, nothing else is asked about.
+    """
+
+    def __init__(self, live: Instance, subjects: Collection[Subject] | None = None) -> None:
+        self.answers, self.live, self._subjects, self._live_responds = Answers(), live, subjects, True
+        self.live_errors: dict[Question, str] = {}  # failures that the live API server has answered in the same words
+        self._workloads: dict[Subject, Workload] = {}
+        self._pods: dict[str, str] = {}  # the path of one pod on each node
+
+    def read(self, api: Instance) -> None:
+        """Read the workloads as the live controller manager has left them. Raises ApiError."""
+        for subject, workload in _collect(api).items():
+            for name, node in workload.pods.values():
+                self._pods.setdefault(node, f"/api/v1/namespaces/{subject.namespace}/pods/{name}")
+            if self._is_asked(subject):
+                self._workloads[subject] = workload
+
+    def ask(self, staged: Components, deadline: float) -> None:
+        """Ask whether kubelets have access, and whether new pods are admitted, created and scheduled. Raises ApiError."""
+        with Client(staged[API], TRIES) as client:
+            canaries = Canaries(client, staged, self.answers)
+            nodes = [node["metadata"]["name"] for node in _items(client, "/api/v1/nodes")]
+            for subject in [*self._workloads, *self._services(client)] if MANAGER in staged else ():
+                canaries.expect_controller(subject, nodes)
+            for node in workloads.spread(nodes, KUBELETS):
+                if self._is_asked(Subject("Node", "", node)):
+                    self._ask_as_kubelet(client, node, deadline)
+            for workload in self._workloads.values():
+                if (spec := self._ask_admission(client, workload, deadline)) and SCHEDULER in staged:
+                    canaries.expect_scheduler(workload, spec)
+            canaries.wait(deadline)
+
+    def finish(self, staged: Components) -> None:
+        """Ask what the controller manager has done to the workloads by itself. Raises ApiError."""
+        after = _collect(staged[API]) if self._workloads else {}
+        for subject, workload in self._workloads.items():
+            self.answers.errors[Question(subject, "stability")] = workloads.disruption(workload, after)
+
+    def _is_asked(self, subject: Subject) -> bool:
+        return self._subjects is None or subject in self._subjects
+
+    def _services(self, client: Client) -> Iterator[Subject]:
+        for service in _items(client, "/api/v1/services"):
+            subject = Subject("Service", service["metadata"]["namespace"], service["metadata"]["name"])
+            if service["spec"].get("selector") and self._is_asked(subject):
+                yield subject
+
+    def _ask_admission(self, client: Client, workload: Workload, deadline: float) -> Object:
+        """Record whether the workload's next pod is admitted. Returns the spec that it would have; {} if that is not known."""
+        question, pod = Question(workload.subject, "admission"), workloads.sample(workload)
+        if not pod:
+            return {}
+        if time.monotonic() > deadline:
+            self.answers.unknown[question] = TIMEOUT
+            return {}
+        try:
+            admitted, error = _admit(client, workload, pod)
+            # No stored pod shows what webhooks add to this template, and the sandbox has none.
+            if error and not workload.has_sample and (mutated := self._ask_live(workload, pod, error)):
+                admitted, error = _admit(client, workload, mutated)
+        except ApiError as exc:
+            self.answers.unknown[question] = f"the API server in the sandbox gave no answer: {exc.reason}"
+            return {}
+        self.answers.errors[question] = error
+        return {} if error else dict(admitted["spec"])
+
+    def _ask_live(self, workload: Workload, pod: Object, error: str) -> Object:
+        """Return the pod as the live API server would create it; {} if it would not."""
+        if not self._live_responds:
+            return {}
+        try:
+            mutated, live_error = _admit(Client(self.live), workload, pod, probe=True)
+        except FormulaError as exc:
+            log_ignored(exc)
+            self._live_responds = False  # each further request might take as long to fail
+            return {}
+        if live_error == error:
+            self.live_errors[Question(workload.subject, "admission")] = error
+        return {} if live_error else mutated
+
+    def _ask_as_kubelet(self, client: Client, node: str, deadline: float) -> None:
+        pod = client.find(self._pods[node]) if node in self._pods else None
+        for aspect, (method, path, body) in _kubelet_requests(node, pod).items():
+            question = Question(Subject("Node", "", node), "access", aspect)
+            options = {"content_type": MERGE} if method == "PATCH" else {}
+            if time.monotonic() > deadline:
+                self.answers.unknown[question] = TIMEOUT
+                continue
+            try:
+                client.send(path, method, body, user=(f"system:node:{node}", "system:nodes"), **options)
+                self.answers.errors[question] = ""
+            except ApiError as exc:
+                if exc.status in INCONCLUSIVE or exc.status >= 500:  # as for an authorization webhook that the sandbox lacks
+                    self.answers.unknown[question] = exc.reason
+                else:
+                    self.answers.errors[question] = "" if exc.status == 404 else exc.reason
+
+
+def _kubelet_requests(node: str, pod: Object | None) -> dict[str, tuple[str, str, str | None]]:
+    """Return method, path and body of the requests without which a kubelet cannot run pods."""
+    requests = {
+        "lease": ("PATCH", f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node}?dryRun=All", "{}"),
+        "node status": ("PATCH", f"/api/v1/nodes/{node}/status?dryRun=All", "{}"),
+        "pods": ("GET", f"/api/v1/pods?limit=1&resourceVersion=0&fieldSelector=spec.nodeName={node}", None),
+    }
+    if pod:
+        name, namespace = pod["metadata"]["name"], f"/api/v1/namespaces/{pod['metadata']['namespace']}"
+        requests["pod status"] = "PATCH", f"{namespace}/pods/{name}/status?dryRun=All", "{}"
+        if account := pod["spec"].get("serviceAccountName"):
+            body = {"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": pod["metadata"]["uid"]}}}
+            requests["token"] = "POST", f"{namespace}/serviceaccounts/{account}/token?dryRun=All", json.dumps(body)
+    return requests
+
+
+def _admit(client: Client, workload: Workload, pod: Object, probe: bool = False) -> tuple[Object, str]:
+    """Create a pod like ``pod`` as a dry run. Returns it, and the error. Raises ApiError without a conclusive response."""
+    request, kind = workloads.next_pod(workload, pod), KINDS.get(workload.subject.kind)
+    # Admission can exempt a controller by its name. The canaries show whether it has the rights.
+    user = f"system:serviceaccount:kube-system:{kind.account}" if kind else FORMULA, "system:masters"
+    path = f"/api/v1/namespaces/{workload.subject.namespace}/pods?dryRun=All"
+    try:
+        admitted = client.call(path, "POST", request, user=user, probe=probe)
+    except ApiError as exc:
+        if exc.status in INCONCLUSIVE:
+            raise
+        return request, "" if QUOTA.search(exc.reason) else re.sub(rf'^\w+ "{workloads.POD_NAME}" is \w+: ', "", exc.reason)
+    fields = workloads.lost_fields(pod, request, admitted)
+    return admitted, f"they would lack {', '.join(fields)}" if fields else ""
+
+
+def _collect(api: Instance) -> dict[Subject, Workload]:
+    with Client(api, TRIES) as client:
+        return workloads.collect(functools.partial(_items, client))
+
+
+def _items(client: Client, path: str) -> Iterator[Object]:
+    """Yield the objects of a collection. One that is no longer served is empty: ``release.unserved`` refuses that."""
+    is_metadata_enough = path in (workloads.REVISIONS, "/api/v1/namespaces", "/api/v1/nodes")
+    try:
+        yield from client.items(path, accept=HEADS if is_metadata_enough else "application/json")
+    except ApiError as exc:
+        if exc.status != 404:
+            raise
