@@ -22,6 +22,7 @@ nav:
   - Set up: [docs/endpoint.md, docs/workers.md, docs/access.md, docs/backup.md, docs/schedule.md, docs/monitoring.md]
   - Change:
       - docs/change.md
+      - docs/rehearsal.md
       - docs/node-changes.md
       - docs/validate.md
       - docs/flags.md

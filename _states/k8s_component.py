@@ -52,7 +52,7 @@ def renewed(name: str, components: Components) -> Outcome:
         The configuration's ``components``.
 
     This follows a rollout that was refused or rolled back. Release, flags and all other files stay as they are live. The change
-    takes the restart lock, and is rolled back if it does not pass the gate. With ``rollout:mode: manual`` nothing is changed.
+    is rehearsed, gated and rolled back like any other. With ``rollout:mode: manual`` nothing is changed.
 
     .. code-block:: yaml
 

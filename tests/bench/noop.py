@@ -24,7 +24,7 @@ def pods_with_events(lab):
 
 @contextlib.contextmanager
 def cluster(contender, options):
-    """Yield a bench with one controller and one worker, and check at the end that no pod has started there."""
+    """Yield a bench with one controller and one worker."""
     lab = Lab(f"noop-{contender}")
     if lab.record:
         raise LabError(f"Lab {lab.name} exists already. Take it down first.")
@@ -36,9 +36,7 @@ def cluster(contender, options):
         worker.declare(lab)
         lab.salt_run("k8s_rollout.deploy", timeout=speed.TIMEOUT_S)
         worker.connect(lab)
-        before = pods_with_events(lab)
         yield bench
-        speed.expect(f"Pods that {contender} has started", pods_with_events(lab) - before, set())
     finally:
         lab.down()
 
@@ -50,9 +48,12 @@ def main():
     options = parser.parse_args()
     with contextlib.ExitStack() as stack:
         benches = {contender: stack.enter_context(cluster(contender, options)) for contender in CONTENDERS}
+        before = {contender: pods_with_events(bench.lab) for contender, bench in benches.items()}
         for number in range(options.pairs):
             for contender in sorted(CONTENDERS, reverse=bool(number % 2)):
                 benches[contender].command(contender, "deploy")
+        for contender, bench in benches.items():
+            speed.expect(f"Pods that {contender} has started", pods_with_events(bench.lab) - before[contender], set())
     release, tree = ([sample["seconds"] for sample in bench.samples[name]["deploy"]] for name, bench in benches.items())
     low, median, high = statistics.quantiles(new / old for old, new in zip(release, tree, strict=True))
     print(f"release {statistics.median(release):.1f} s, tree {statistics.median(tree):.1f} s")

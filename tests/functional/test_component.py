@@ -11,6 +11,7 @@ import pytest
 import salt.payload
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model import clock
 from k8s_core.model.causes import Check, failed
 from k8s_core.model.change import Plan
 from k8s_core.model.etcd.types import FirstStart
@@ -523,6 +524,7 @@ def test_a_rehearsal_is_told_only_where_something_is_rehearsed(scheduler, why):
     if why == "passed before":
         new, good = scheduler.digest(changed), scheduler.digest()
         passed = {new: {"generations": {"kube-scheduler": new}, "live": {"kube-scheduler": good}}}
+        passed[new]["passed"] = clock.timestamp(time.time())
         (scheduler.home / "rehearsed.json").write_text(json.dumps(passed))
     scheduler.systemd.steps.clear()
     scheduler.systemd.rehearsal.reset_mock()
@@ -1128,3 +1130,64 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
     (noted / "20261124205419274374").touch()
     one.core["node.clients.progress.tell"]("etcd", "gate", "waits")
     assert sent.call_args.args[1]["job"] == told
+
+
+@pytest.fixture
+def connected(node, rows, apply):
+    """A running API server. ``error`` returns why it does not reach its only kubelet."""
+    api = Component(node, rows, apply, "apiserver")
+    api.run()
+    api.changed = api.declare({"settings": {"v": 4}})
+    node.fake("node.clients.apiserver.is_ready", return_value=True)
+    node.fake("node.probe.connections._ask", lambda api_server, names=None: {"kubelet w1": api.error()})
+    with mock.patch.dict(node.core.names("node.probe.connections"), RECONNECT_S=0.5):
+        yield api
+
+
+def test_lost_connection_is_rolled_back_until_it_is_accepted(connected):
+    good = connected.links()
+    connected.error = lambda: "" if connected.links() == good else "x509"
+    assert "no longer reaches kubelet w1: x509. Rolled back" in connected.run(connected.changed).comment
+    assert "is not tried again" in connected.run(connected.changed).comment and connected.links() == good
+    assert connected.run({**connected.changed, "ignore": ["connections"]}).result is True
+    assert connected.run().result is True
+
+
+def test_kubelet_that_dies_during_the_restart_fails_no_change(connected):
+    pid = connected.systemd.pid
+    connected.error = lambda: "" if connected.systemd.pid == pid else "no route to host"
+    assert connected.run(connected.changed).result is True
+    assert connected.links()["good"] == connected.digest(connected.changed)
+
+
+@pytest.mark.parametrize(
+    ("days", "sans", "expected"),
+    [
+        (10, ["kube-scheduler", "more"], ["kubeconfig", "tls.crt", "tls.key"]),
+        (10, ["other"], ["kubeconfig"]),
+        (1, ["other"], ["kubeconfig", "tls.crt", "tls.key"]),
+        (60, ["kube-scheduler"], []),
+    ],
+    ids=["expiring", "a name would be lost", "last chance", "not urgent"],
+)
+def test_renewal_after_a_refusal_keeps_the_live_settings(scheduler, authorities, testmode, days, sans, expected):
+    def issue(days, sans):
+        for file, name in {"scheduler-server": "kube-scheduler", "scheduler": "system:kube-scheduler"}.items():
+            options = {"usage": ["serverAuth"], "sans": sans} if "server" in file else {}
+            pair = authorities["kubernetes"].issue(name, days=(-1, days), **options)
+            scheduler.minion.opts["pillar"]["kubernetes_controller_pki"].update(
+                {f"{file}.crt": pair.crt, f"{file}.key": pair.key}
+            )
+
+    issue(days, ["kube-scheduler"])
+    scheduler.run()
+    issue(365, sans)
+    rehearsal = scheduler.minion.fake("node.rehearsal.steps.beside_live")
+    refused = scheduler.declare(
+        {"settings": {"v": 4}, "files": {"kubeconfig": {"kubeconfig": {"server": "https://127.0.0.1:7443"}}}}
+    )
+    ret = scheduler.apply(testmode, scheduler.minion, "k8s_component.renewed", "renewal", components={scheduler.name: refused})
+    assert ret.result is not False and ret.changes == ({scheduler.name: {"renewed": expected}} if expected else {})
+    assert rehearsal.called is (days == 10 and not testmode)
+    if expected[1:] and not testmode:
+        assert scheduler.links() == dict.fromkeys(("live", "good"), scheduler.digest())

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import time
 from pathlib import Path
 from unittest import mock
 
@@ -9,6 +10,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
+from k8s_core.model import clock
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import https
 
@@ -24,13 +26,21 @@ def promote(node, components):
         node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
 
 
-def stamp(node, components, *names, data="snapshot"):
+def stamp(node, components, *names, data="snapshot", age_s=0, **fields):
     """As a rehearsal of these together leaves it, with the others as they are live."""
     cast = {name: node.core["node.generation.disk.links"](row["home"])["live"] for name, row in components.items()}
     live = dict(cast)
     cast |= {name: node.core["node.generation.store.prepare"](components[name]) for name in names}
     for name in names:
-        said = {cast[name]: {"passed": "2026-11-25T02:30:00Z", "generations": cast, "live": live, "data": data}}
+        said = {
+            cast[name]: {
+                "passed": clock.timestamp(time.time() - age_s),
+                "generations": cast,
+                "live": live,
+                "data": data,
+                **fields,
+            }
+        }
         Path(components[name]["home"], "rehearsed.json").write_text(json.dumps(said))
 
 
@@ -56,6 +66,19 @@ def test_what_passed_alone_takes_part_again_with_what_did_not(node, rows):
     assert due(node, components) == []
     components = rows(settings(apiserver=3, scheduler=3, controller_manager=4))
     assert due(node, components) == [A, M, S]
+
+
+@pytest.mark.parametrize(
+    ("fields", "rollout"),
+    [({"age_s": 30 * 86400}, {"mode": "manual"}), ({"mode": "manual"},) * 2, ({"ignore": ["workloads"]},) * 2],
+    ids=["a month old", "of a highstate", "with the override"],
+)
+def test_rollout_does_not_rely_on_a_rehearsal_under_other_conditions(node, rows, fields, rollout):
+    promote(node, rows())
+    components = rows(settings(apiserver=3))
+    stamp(node, components, A, **fields)
+    assert due(node, components) == [A]
+    assert due(node, rows(settings(apiserver=3), {"rollout": rollout})) == []
 
 
 def test_what_passed_with_an_earlier_edition_of_the_formula_counts(node, rows):

@@ -60,7 +60,8 @@ def create(kubectl, *documents):
 
 def phantom():
     capacity = {"cpu": "1000", "memory": "1000Gi", "pods": "10000"}
-    return document("v1", "Node", "", PHANTOM, ON_PHANTOM["nodeSelector"], status={"capacity": capacity, "allocatable": capacity})
+    spec, status = {"taints": [{"key": PHANTOM, "effect": "NoSchedule"}]}, {"capacity": capacity, "allocatable": capacity}
+    return document("v1", "Node", "", PHANTOM, ON_PHANTOM["nodeSelector"], spec=spec, status=status)
 
 
 def mixed(numbers, pod=ON_PHANTOM):

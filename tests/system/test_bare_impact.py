@@ -101,7 +101,7 @@ def test_rehearse_rolls_nothing_out(cluster, untouched):
     assert run(cluster, "rehearse", once(flags("apiserver", v=3))).endswith(" 8 workloads checked, none affected")
     assert "Nothing to do" in run(cluster, "plan")
     assert "kubernetes_controller:worker cannot be rehearsed" in run(
-        cluster, "rehearse", once({"worker": {"at_once": 2}}), status=1
+        cluster, "rehearse", once({"worker": {"batch_size": 2}}), status=1
     )
     assert "no such flag" in run(cluster, "rehearse", once(flags("apiserver", no_such_flag=1)), status=1)
 

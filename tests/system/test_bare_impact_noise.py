@@ -162,14 +162,21 @@ def test_harmless_change_raises_no_alarm(cluster, change):
     assert_quiet(report(cluster, "rehearse", once(HARMLESS[change])))
 
 
-def test_workload_of_another_scheduler_raises_no_alarm(cluster):
+def test_cordon_and_another_scheduler_raise_no_alarm(cluster):
     busy.create(cluster.kubectl, manifest("Job", "noise", "gang", {"schedulerName": "volcano"}))
+    busy.create(cluster.kubectl, manifest("Job", "noise", "placed"))
+    cluster.wait_for("its pod", lambda: "Running" in cluster.kubectl("get", "pods", "-n", "noise", "-l", "app=placed").stdout)
+    cluster.kubectl("cordon", "worker-1")
     result = report(cluster, "rehearse", once(HARMLESS["scoring"]))
+    cluster.kubectl("uncordon", "worker-1")
     assert_quiet(result)
-    assert "gang" in [entry["name"] for entry in result["already_failing"]]
+    assert "placed" in [entry["name"] for entry in result["already_failing"]]
 
 
 def test_noise_hides_no_loss(cluster):
     exempt = [f"team-{number}" for number in range(4)]
-    result = report(cluster, "rehearse", once(busy.pod_security("restricted", "noise", "mutated", *exempt)), status=1)
-    assert [entry["name"] for entry in result["affected"]] == ["at-quota"]
+    change = busy.pod_security("restricted", "noise", "mutated", *exempt)
+    result = report(
+        cluster, "rehearse", once(change | flags("controller_manager", controllers="*,-persistentvolume-binder")), status=1
+    )
+    assert [entry["name"] for entry in result["affected"]] == ["at-quota", "no-volume"]

@@ -17,7 +17,7 @@ from unittest import mock
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
-from simulation import BUNDLES, Cluster, Interruption, Machine, address, public_keys
+from simulation import BUNDLES, HARMFUL, Cluster, Interruption, Machine, address, public_keys
 
 from k8s_core.master.state import restoring
 from k8s_core.model import restore
@@ -131,7 +131,7 @@ class Operator(RuleBasedStateMachine):
         responses = {state["state"]["comment"] for _, nodes in trace.errors for state in nodes.values() if state}
         self.log.append(f"{workflow} {arguments} {interruption or ''}: {trace.outcome} {responses or ''}\n{text.strip()}")
         self.rebooted |= {node: cluster.now() for node in machines if cluster.machines[node].boots > machines[node].boots}
-        if request.is_preview or request.workflow in READ_ONLY:
+        if request.is_preview or request.workflow in (*READ_ONLY, Workflow.REHEARSE):
             assert self._state() == before, "a preview changed something"
         if served and was_whole and (not interruption or interruption.kind in ("stop", "fail") or len(cluster.nodes) > 2):
             assert cluster.serves or trace.outcome is None, "the API was left down"
@@ -385,6 +385,26 @@ class Operator(RuleBasedStateMachine):
                 self.run("rotate_ca", authority=["etcd"], overlap=overlap, confirm=True)
             if len(cluster.nodes) > 2 and not self.has_failed:
                 self.evict(None)
+
+    @rule(interruption=interruptions(["Survey", "Apply"]))
+    def rehearse(self, interruption):
+        self.run("rehearse", interruption, pillar={"kubernetes_controller": {"apiserver": {"settings": {"v": 9}}}})
+
+    @rule(scheduled=st.booleans())
+    def harmful_change_is_left_in_the_pillar(self, scheduled):
+        cluster, change = self.cluster, {"apiserver": {"settings": {HARMFUL: "ServiceAccount"}}}
+        if not self.follow_status(20) or self.run("deploy").errors:
+            return
+        assert self.run("rehearse", pillar={"kubernetes_controller": change}).errors, "a rehearsal missed a loss"
+        pillar = cluster.pillar
+        cluster.declare(**change)
+        assert self.run("deploy").errors, "a harmful change was rolled out"
+        for machine in self._declared():
+            machine.is_expiring = True
+        assert self.run("renew" if scheduled else "deploy", scheduled=scheduled).errors, "a renewal hid a refusal"
+        assert not any(machine.is_expiring for machine in self._declared()), "a refusal lets certificates expire"
+        cluster.pillar = pillar
+        cluster.declare()
 
     @rule(step=st.sampled_from(ROLLOUT_STEPS), kind=st.sampled_from(["stop", "kill"]))
     def timer_follows_a_stop(self, step, kind):

@@ -64,6 +64,7 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_reboot.problems": [],
     "k8s_reboot.settle": True,
 }
+HARMFUL = "disable-admission-plugins"  # a flag of the API server with which the rehearsal finds a loss
 REAL_TIME, REAL_GMTIME = time.time, time.gmtime
 trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(text)))
 
@@ -99,6 +100,7 @@ class Machine:
     kubelet: Kubelet = field(default_factory=Kubelet)
     is_adopted: bool = False  # and can still be given back
     untrusted: tuple = ()  # errors about its directories
+    is_expiring: bool = False  # the certificates that its components run with
     boots: int = 0
     on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
     requires_reboot: bool | None = None  # None: always
@@ -523,6 +525,7 @@ class Cluster:
         live = {name: machine.live[name].release for name in (API, "etcd") if name in machine.live}
         changes = self._member_changes(lost) if known and self.running("etcd") else []
         changes = [{"how": change.how, "minion": change.minion, "said": str(change)} for change in changes]
+        certificates = {API: {"tls.crt": {"days": 3, "until": "soon"}}} if machine.is_expiring else {}
         return {
             **{"code": {}, "errors": [], "notes": [], "test": False, "saltenv": "base"},
             **({"converged": True} if compare is not None and not due else {}),
@@ -539,7 +542,7 @@ class Cluster:
             **({"pending": self.pending(node), "untrusted": [*machine.untrusted]} if pending else {}),
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
-            "health": {"serving": API in machine.running if API in live else None, "certificates": {}},
+            "health": {"serving": API in machine.running if API in live else None, "certificates": certificates},
         }
 
     def apply(self, nodes, sls, pillar, test):
@@ -578,7 +581,12 @@ class Cluster:
                 raise Refused("a directory is open to another account")
             if "overlap" not in rollout["ignore"]:
                 self._check_trust(declared)
-            self.rehearsed |= declared
+            if any(self._harms(node, declared[node]) for node in nodes) and "workloads" not in rollout["ignore"]:
+                raise Refused("This change would harm 1 workload")
+            self.rehearsed |= {} if pillar.get("kubernetes_controller_preview") else declared
+        elif sls == "renewal":
+            for node in nodes:
+                self.machines[node].is_expiring = False
         elif sls in ("", "switch", *CONTROL_PLANE):
             for component in [CONTROL_PLANE[sls]] if sls in CONTROL_PLANE else ORDER:
                 generations = {node: declared[node][component] for node in nodes if component in declared[node]}
@@ -596,6 +604,10 @@ class Cluster:
             raise Refused("not every component serves")
         if sls in ("", "health") and self.members and self.members.keys() != {*self.nodes}:
             raise Refused("the members are not the declared controllers")
+
+    def _harms(self, node, declared):
+        live = self.machines[node].live
+        return self.serves and API in live and HARMFUL in declared[API].settings and HARMFUL not in live[API].settings
 
     def _check_trust(self, declared):
         """As the preflight does: running components and new generations accept each other's signatures."""

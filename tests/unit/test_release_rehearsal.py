@@ -35,7 +35,7 @@ def _servers(monkeypatch):
         url = urllib.parse.urlsplit(path)
         entries = [{"name": name, "kind": name, "namespaced": True, "verbs": ["watch"]} for name in row["pages"]]
         lists = {inventory.SERVICES: row.get("services", []), inventory.DEFINITIONS: row.get("definitions", [])}
-        fixed = {"/apis": {"groups": []}, "/api/v1": {"resources": entries}}
+        fixed = {"/readyz": {}, "/apis": {"groups": []}, "/api/v1": {"resources": entries}}
         fixed |= {key: {"items": items, "metadata": {}} for key, items in lists.items()}
         if url.path in fixed:
             return {"status": 200, "body": json.dumps(fixed[url.path])}
@@ -51,7 +51,7 @@ def _servers(monkeypatch):
 
 
 def read_all(new, live, deadline=math.inf):
-    return " ".join(release.read_all(new, live, 7, deadline))
+    return " ".join(release.unserved(new, live, live) + release.read_all(new, live, 7, deadline))
 
 
 def test_object_that_only_the_live_release_reads_is_refused():
@@ -76,6 +76,11 @@ def test_other_causes_are_named_as_not_checked(new, live, warning):
 
 def test_deadline_refuses_nothing():
     assert "timeout_s has passed: pods." in read_all(server(NEW), server(OLD), deadline=0)
+
+
+def test_kind_that_a_flag_turns_off():
+    with pytest.raises(FormulaError, match="With these settings, the API server does not serve gone"):
+        read_all(server(NEW), server(NEW, {"gone": [200]}))
 
 
 def test_kind_that_is_no_longer_served():

@@ -403,6 +403,15 @@ defragment:
     outcome: failed
     steps: [Report]
 
+rehearse:
+  pending flag:
+    pillar: *flag
+    steps: [Survey, rehearsal on c1 c2 c3]
+  no API server:
+    stopped: {c1: [kube-apiserver], c2: [kube-apiserver], c3: [kube-apiserver]}
+    outcome: failed
+    steps: [Survey, Report]
+
 migrate:
   healthy cluster:
     steps: [Survey, BackUpFirst required, MigrateObjects]

@@ -45,7 +45,8 @@ class Workload:
 
     subject: Subject
     template: str = ""
-    newest_pod: tuple[str, str] = ("", "")  # its creation time, and the pod
+    newest_pod: str = ""  # an active one, if there is one
+    rank: tuple[bool, str] = (False, "")  # of that pod: whether it is active, and its creation time
     replicas: int | None = None
     pods: dict[str, tuple[str, str]] = field(default_factory=dict)  # name and node of the active ones, by UID
     revisions: set[str] = field(default_factory=set)  # names of its ReplicaSets or ControllerRevisions
@@ -53,6 +54,7 @@ class Workload:
     is_updated: bool = True  # all its pods have the present template
     replaces_pods: bool = True  # when it gets a new revision
     has_owner: bool = False
+    claims_volumes: bool = False  # its new pods may come with new PersistentVolumeClaims
 
     @property
     def nodes(self) -> list[str]:
@@ -61,7 +63,7 @@ class Workload:
     @property
     def has_sample(self) -> bool:
         """Whether a stored pod shows what webhooks make of the template."""
-        return bool(self.newest_pod[1]) and self.is_observed and self.is_updated
+        return bool(self.newest_pod and self.pods) and self.is_observed and self.is_updated
 
 
 def collect(items: Callable[[str], Iterable[Object]]) -> dict[Subject, Workload]:
@@ -94,11 +96,13 @@ def collect(items: Callable[[str], Iterable[Object]]) -> dict[Subject, Workload]
         if uid not in by_uid and is_active and not _is_built_in(owner):
             # With its group, a custom kind cannot be mistaken for a built-in one of the same name.
             kind = f"{owner['kind']}.{owner['apiVersion'].partition('/')[0]}" if owner else "Pod"
-            by_uid[uid] = Workload(Subject(kind, metadata["namespace"], (owner or metadata)["name"]), has_owner=bool(owner))
+            by_uid[uid] = Workload(
+                Subject(kind, metadata["namespace"], (owner or metadata)["name"]), has_owner="ownerReferences" in metadata
+            )
         if (workload := by_uid.get(uid)) and is_active:
             workload.pods[metadata["uid"]] = metadata["name"], pod["spec"].get("nodeName", "")
-        if workload and owner and metadata["creationTimestamp"] > workload.newest_pod[0]:
-            workload.newest_pod = metadata["creationTimestamp"], json.dumps(_as_new(pod))
+        if workload and owner and (rank := (is_active, metadata["creationTimestamp"])) > workload.rank:
+            workload.rank, workload.newest_pod = rank, json.dumps(_as_new(pod))
     return {workload.subject: workload for workload in by_uid.values()}
 
 
@@ -141,6 +145,7 @@ def _workload(kind: str, item: Object) -> Workload:
         is_updated=status.get(updated, 0) >= status.get(total, 0) if has_revisions else kind != "CronJob",
         replaces_pods=strategy.get("type") != "OnDelete" and not is_held,
         has_owner="ownerReferences" in metadata,
+        claims_volumes=bool(claims) or any("ephemeral" in volume for volume in template["spec"].get("volumes", ())),
     )
 
 
@@ -151,7 +156,7 @@ def _as_new(pod: Object) -> Object:
 
 def sample(workload: Workload) -> Object:
     """Return the best likeness of the workload's next pod; {} if nothing would create one."""
-    return dict(json.loads(workload.newest_pod[1] if workload.has_sample else workload.template or "{}"))
+    return dict(json.loads(workload.newest_pod if workload.has_sample else workload.template or "{}"))
 
 
 def next_pod(workload: Workload, pod: Object) -> Object:

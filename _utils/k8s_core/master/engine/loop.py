@@ -127,8 +127,8 @@ def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
     queue = collections.deque(steps)
     try:
         outcome = _execute_queue(queue, run, observer)
-        if outcome is Outcome.FAILED and run.fallback:
-            _execute_queue(collections.deque([run.fallback]), run, observer)
+        for step in _expand(run.fallback, run) if outcome is Outcome.FAILED and run.fallback else ():
+            _execute_queue(collections.deque([step]), run, observer)
     except BaseException:  # of the observer, which cannot report the undo either
         if run.outage:
             run.outage.attempt(run)

@@ -52,7 +52,7 @@ class Run:
     stranded: dict[str, str] = field(default_factory=dict)  # why running kubelets could not be connected to the cluster again
     health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
-    fallback: "Step | None" = None  # executed if the run fails, before ``undo``
+    fallback: "Plan | None" = None  # if the run fails, each of its steps is tried before ``undo``
     outage: "Step | None" = None  # while this run has stopped all API servers: what starts them if it fails
     operation: Operation | None = None  # that this run has begun or resumed
     has_reached_nodes: bool = False  # a step that may change a node has begun

@@ -101,7 +101,7 @@ class Rehearsal(TypedDict):
     directory: Annotated[str, optional(directory), ""]  #: Where the copy is, preferably not on etcd's disk. Empty: in memory.
     max_mib: Annotated[int, mebibytes, 2560]  #: With more data in etcd, the run fails and copies nothing.
     memory_max_mib: Annotated[int, mebibytes, 0]  #: Memory limit, with the copy. 0: 2048 plus four times the size of the data.
-    timeout_s: Annotated[float, timeout, 120]  #: When a rehearsal fails.
+    timeout_s: Annotated[float, timeout, 120]  #: When a rehearsal fails. The check of the workloads has as long again.
     window_s: Annotated[float, seconds, 6]  #: How long everything must keep running once it is ready.
 
 

@@ -71,6 +71,15 @@ def only_renews(component: Component) -> bool:
     return _without_renewable(build.contents(component)) == _without_renewable(build.as_prepared(component, live))
 
 
+def only_reconnects(component: Component) -> bool:
+    """Tell whether the declared generation differs from the live one in nothing but keys, CAs and the members of etcd."""
+    changes, wanted = differences(component), build.contents(component)
+    keys = {name for name, file in wanted.items() if file.text.startswith("-----BEGIN")}
+    keys |= {name for name, file in component["files"].items() if "kubeconfig" in file or "encryption" in file}
+    has_same_flags = {*changes.get("flags", ())} <= {"etcd-servers"}
+    return {*changes} <= {"generation", "files", "flags"} and has_same_flags and {*changes.get("files", ())} <= keys
+
+
 def _without_renewable(files: Files) -> dict[str, File]:
     """Return the files of a generation, each with its text reduced to what a renewal of certificates leaves unchanged."""
     texts = {name: pem.without_stand_in(file.text) for name, file in files.items()}

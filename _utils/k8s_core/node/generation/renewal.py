@@ -9,6 +9,7 @@ from k8s_core.model.pki import pem
 from k8s_core.node.generation import build, difference, disk, store
 from k8s_core.system.pki import expiry, kubeconfig
 
+LAST_DAYS = 2
 EMBEDDED = "client-key-data: "
 
 
@@ -19,25 +20,31 @@ def due(component: Component) -> dict[str, str]:
     if not expiring or links["live"] != links["good"]:
         return {}
     live, declared = build.as_prepared(component, links["live"]), build.available(component)
+    renews = functools.partial(_renews, may_lose_names=is_last_chance(component))
     for name in sorted(expiring.keys() & declared.keys()):
         old, new = live[name].text, declared[name].text
         with suppress(FormulaError):  # the preflight reports a file that cannot be read
-            if EMBEDDED in old and _renews(kubeconfig.certificate(old), *kubeconfig.pair(new)):
+            if EMBEDDED in old and renews(kubeconfig.certificate(old), *kubeconfig.pair(new)):
                 lines = dict(zip(difference.PAIR.findall(old), difference.PAIR.findall(new), strict=True))
                 texts[name] = functools.reduce(lambda text, line: text.replace(*line), lines.items(), old)
             for key in live.keys() & declared.keys() if pem.is_file(old) else ():
-                if "PRIVATE KEY" in live[key].text and pem.is_pair(old, live[key].text) and _renews(old, new, declared[key].text):
+                if "PRIVATE KEY" in live[key].text and pem.is_pair(old, live[key].text) and renews(old, new, declared[key].text):
                     texts |= {name: new, key: declared[key].text}
     return texts
 
 
-def _renews(old: str, new: str, key: str) -> bool:
+def is_last_chance(component: Component) -> bool:
+    """Tell whether a live certificate expires so soon that waiting is the greater risk."""
+    return bool(expiry.ends(os.path.join(component["home"], "live"), LAST_DAYS))
+
+
+def _renews(old: str, new: str, key: str, may_lose_names: bool) -> bool:
     """Tell whether a certificate and its key can take the place of another one without any other change."""
     previous, present = pem.certificates(old)[0], pem.certificates(new)[0]
     return (
         bool(pem.purpose(old))
-        and {*pem.purpose(old).splitlines()} <= {*pem.purpose(new).splitlines()}
-        and present.issuer == previous.issuer
+        and (may_lose_names or {*pem.purpose(old).splitlines()} <= {*pem.purpose(new).splitlines()})
+        and (present.issuer, present.subject) == (previous.issuer, previous.subject)
         and present.not_valid_after_utc > previous.not_valid_after_utc
         and not pem.problems(new, key)
     )

@@ -9,11 +9,11 @@ import os
 import time
 from collections.abc import Collection, Mapping
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError
 from k8s_core.model import messages, workloads
 from k8s_core.model.config.types import Component, Instance
 from k8s_core.model.impact import NAMED
-from k8s_core.node.clients import apiserver
+from k8s_core.node.clients import apiserver, progress
 from k8s_core.node.clients.apiserver import ApiError, Client
 from k8s_core.node.cluster import inventory, nodes
 from k8s_core.node.probe import webhooks
@@ -28,9 +28,12 @@ CUT_OFF = {"client-ca", "foreign-nodes"}  # with these overrides, the operator g
 
 def remember(component: Component, generation: str) -> None:
     """Save what the running API server reaches, before ``generation`` replaces it. One that is down has nothing to lose."""
-    with suppress(FormulaError), apiserver.running(component, generation) as api:
-        if apiserver.is_ready(api) and (reached := [name for name, error in _ask(api).items() if not error]):
-            files.write(os.path.join(component["home"], FILE), json.dumps({"reached": reached}))
+    try:
+        with apiserver.running(component, generation) as api:
+            if apiserver.is_ready(api) and (reached := [name for name, error in _ask(api).items() if not error]):
+                files.write(os.path.join(component["home"], FILE), json.dumps({"reached": reached}))
+    except FormulaError as exc:
+        progress.tell(component["job"], component["name"], "prepare", f"its connections cannot be compared: {exc}")
 
 
 def forget(component: Component) -> None:

@@ -9,7 +9,6 @@ import re
 import urllib.parse
 from collections.abc import Collection, Iterator, Sequence
 
-from k8s_core.errors import suppress
 from k8s_core.model.config.types import Instance
 from k8s_core.model.resources import Resource
 from k8s_core.node.clients.apiserver import HEADS, ApiError, Client, Object
@@ -20,6 +19,7 @@ TYPES = {"admit": "mutating", "validating": "validating"}  # by the label of the
 SAMPLE = re.compile(r"^apiserver_admission_webhook_(request_total|fail_open_count|rejection_count){(.*)} (\S+)$", re.M)
 PLUGIN = re.compile(r'^apiserver_admission_controller_admission_duration_seconds_count{name="(\w+)"', re.M)
 OPERATORS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
+UNASKED = "the API server cannot be made to call it"
 RESOURCES, CANDIDATES = 3, 50  # tried for each webhook, and objects that are looked at for each resource
 
 
@@ -46,6 +46,8 @@ def ask(client: Client, resources: Sequence[Resource], names: Collection[str] | 
             errors[name] = responses[index] or "its calls fail; `journalctl -u kube-apiserver -g 'calling webhook'` says why"
         elif plugins and plugin not in plugins:
             errors[name] = f"the admission plugin {plugin} is disabled"
+        elif responses[index].startswith(UNASKED):
+            errors[name] = responses[index]
     return errors
 
 
@@ -62,8 +64,12 @@ def _calls(metrics: str) -> collections.Counter[tuple[str, str]]:
 
 def _trigger(api: Instance, webhook: Object, resources: Sequence[Resource]) -> str:
     """Send the dry runs for a webhook. Returns the error of a failed call; other errors may quote the object."""
-    with Client(api) as client, suppress(ApiError):
-        for method, path, document in _writes(client, webhook, resources):
+    with Client(api) as client:
+        try:
+            writes = [*_writes(client, webhook, resources)]
+        except ApiError as exc:  # as while the caches of a new process fill
+            return f"{UNASKED}: a read returned {exc.status or 'nothing'}"
+        for method, path, document in writes:
             try:
                 client.call(f"{path}?dryRun=All&timeout={WEBHOOK_S}s", method, document)
             except ApiError as exc:

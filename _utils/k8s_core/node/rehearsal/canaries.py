@@ -24,8 +24,9 @@ from k8s_core.system import https, observations
 NAME = workloads.POD_NAME  # also of the Namespace, the ServiceAccount and the PriorityClass
 NAMESPACE = f"/api/v1/namespaces/{NAME}"
 SLICES = f"/apis/discovery.k8s.io/v1/namespaces/{NAME}/endpointslices"
+CLAIMS = f"{NAMESPACE}/persistentvolumeclaims"
 SILENCE_S = 15  # without any progress, before a component counts as not doing this work
-QUEUES = "|".join(["endpoint_slice", *(kind.queue for kind in KINDS.values())])
+QUEUES = "|".join(["endpoint_slice", "claims", "volumes", *(kind.queue for kind in KINDS.values())])
 # The stored pods have had the defaults of their own namespaces.
 NO_DEFAULTS = {
     f"scheduler.alpha.kubernetes.io/{key}": "" for key in ("node-selector", "defaultTolerations", "tolerationsWhitelist")
@@ -59,6 +60,16 @@ class Canaries:
             self._expect(Expectation(Question(subject, "endpoints"), error), f"{NAMESPACE}/services", name, spec)
         elif kind in KINDS and (nodes or kind != "DaemonSet"):
             self._expect(Expectation(Question(subject, "creation"), error), KINDS[kind].path(NAME), name, _spec(kind, nodes))
+
+    def expect_binding(self, subject: Subject) -> None:
+        """Expect a new PersistentVolumeClaim to be bound to the volume that waits for it."""
+        size, common = {"storage": "1"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+        if "claim" not in self._pending:
+            volume = {**common, "capacity": size, "hostPath": {"path": "/none"}, "claimRef": {"namespace": NAME, "name": "claim"}}
+            with suppress(ApiError):  # then the claim stays unbound
+                self._client.call("/api/v1/persistentvolumes", "POST", {"metadata": {"name": NAME}, "spec": volume})
+        expectation = Expectation(Question(subject, "scheduling", "/volumes"), "a new PersistentVolumeClaim is not bound")
+        self._expect(expectation, CLAIMS, "claim", {**common, "resources": {"requests": size}})
 
     def expect_scheduler(self, workload: Workload, spec: Object) -> None:
         """Expect a scheduler to take the pod with this admitted ``spec``, and to find it a node if the workload has one now."""
@@ -103,6 +114,8 @@ class Canaries:
 
     def _collect(self) -> bool:
         """Record the results that have come. Returns whether some are missing."""
+        if "claim" in self._pending and self._client.call(f"{CLAIMS}/claim")["spec"].get("volumeName"):
+            self._answers.errors |= {expectation.question: "" for expectation in self._pending.pop("claim")}
         slices = (self._client.find(SLICES) or {}).get("items", ()) if "service" in self._pending else ()
         for item in (*slices, *self._client.items(f"{NAMESPACE}/pods")):
             name, is_owned = _canary_of(item["metadata"]["name"]), "ownerReferences" in item["metadata"]

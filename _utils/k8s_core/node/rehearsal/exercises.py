@@ -180,7 +180,7 @@ def _checks(api: Component, components: Components, name: str, deadline: float) 
         _request_certificate(api, name)
         checks.append((MANAGER, "it signed no approved CertificateSigningRequest", lambda: _is_signed(api, name)))
     if SCHEDULER in components:
-        _create_pod(api, name, _profile(components[SCHEDULER]), None if makes_accounts else account, deadline)
+        _create_pod(api, name, profiles(live.flags(components[SCHEDULER]))[0], None if makes_accounts else account, deadline)
         checks.append((SCHEDULER, "it did not try to schedule a new Pod", lambda: _was_attempted(api, name)))
     return checks
 
@@ -254,11 +254,10 @@ def _was_attempted(api: Component, name: str) -> bool:
     return any(condition["type"] == "PodScheduled" for condition in pod.get("status", {}).get("conditions", []))
 
 
-def _profile(component: Component) -> str:
-    """Return a name by which pods can ask for the scheduler in the sandbox."""
-    for profile in inspection.document(files.text(live.flags(component).get("config", ""))).get("profiles") or []:
-        return str(profile.get("schedulerName", "default-scheduler"))
-    return "default-scheduler"
+def profiles(flags: Settings) -> list[str]:
+    """Return the names by which pods can ask for a scheduler with these flags."""
+    entries = inspection.document(files.text(flags.get("config", ""))).get("profiles") or [{}]
+    return [str(entry.get("schedulerName", "default-scheduler")) for entry in entries]
 
 
 def _read_all(api: Component, resource: str, revision: int) -> None:

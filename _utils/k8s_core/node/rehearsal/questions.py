@@ -12,10 +12,14 @@ from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
 from k8s_core.model.config.types import Components, Instance
 from k8s_core.model.impact import TIMEOUT, Answers, Question, Subject
 from k8s_core.model.workloads import KINDS, Workload
+from k8s_core.node.clients import apiserver
 from k8s_core.node.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiError, Client, Object
+from k8s_core.node.cluster.admission import GROUP
 from k8s_core.node.rehearsal.canaries import Canaries
+from k8s_core.system import observations
 
-TRIES, KUBELETS = 5, 50
+TRIES, KUBELETS, MARGIN_S = 5, 50, 3
+MUTATORS = ("v1/mutatingwebhookconfigurations", "v1/mutatingadmissionpolicybindings", "v1beta1/mutatingadmissionpolicybindings")
 INCONCLUSIVE = (NO_ANSWER, TOO_MANY, 504)
 QUOTA = re.compile("exceeded quota|status unknown for quota")  # quota is the last plugin, so all others have admitted the pod
 MERGE = "application/merge-patch+json"
@@ -25,14 +29,26 @@ class Inquiry:
     """
     The questions of one rehearsal. Call ``read`` before the controller manager starts, then ``ask``, and last ``finish``.
 
-    ``live`` is the cluster's own API server, which only gets dry runs. With ``subjects``, nothing else is asked about.
+    ``live`` is the cluster's own API server, which only gets dry runs. ``schedulers`` are the profiles of the live scheduler: the
+    pods of any other cannot lose it.
     """
 
-    def __init__(self, live: Instance, subjects: Collection[Subject] | None = None) -> None:
-        self.answers, self.live, self._subjects, self._live_responds = Answers(), live, subjects, True
+    def __init__(self, live: Instance, schedulers: Collection[str]) -> None:
+        self.answers, self.live, self._schedulers = Answers(), live, schedulers
+        self._live_client, self._live_responds = Client(live), True
+        self._subjects: Collection[Subject] | None = None  # if only some are asked about
+        self._began = self._watch_s = 0.0  # when the controller manager started, and for how long it is or was watched
         self.live_errors: dict[Question, str] = {}  # failures that the live API server has answered in the same words
         self._workloads: dict[Subject, Workload] = {}
         self._pods: dict[str, str] = {}  # the path of one pod on each node
+
+    def control(self, suspects: Collection[Question]) -> "Inquiry":
+        """Return the inquiry that repeats failed questions. It watches for as long as this one, so that the same timers expire."""
+        control = Inquiry(self.live, self._schedulers)
+        control._subjects = {question.subject for question in suspects}
+        if any(question.check == "stability" for question in suspects):
+            control._watch_s = self._watch_s + MARGIN_S
+        return control
 
     def read(self, api: Instance) -> None:
         """Read the workloads as the live controller manager has left them. Raises ApiError."""
@@ -41,10 +57,11 @@ class Inquiry:
                 self._pods.setdefault(node, f"/api/v1/namespaces/{subject.namespace}/pods/{name}")
             if self._is_asked(subject):
                 self._workloads[subject] = workload
+        self._began = time.monotonic()
 
     def ask(self, staged: Components, deadline: float) -> None:
         """Ask whether kubelets have access, and whether new pods are admitted, created and scheduled. Raises ApiError."""
-        with Client(staged[API], TRIES) as client:
+        with Client(staged[API], TRIES) as client, self._live_client:
             canaries = Canaries(client, staged, self.answers)
             nodes = [node["metadata"]["name"] for node in _items(client, "/api/v1/nodes")]
             for subject in [*self._workloads, *self._services(client)] if MANAGER in staged else ():
@@ -53,13 +70,18 @@ class Inquiry:
                 if self._is_asked(Subject("Node", "", node)):
                     self._ask_as_kubelet(client, node, deadline)
             for workload in self._workloads.values():
-                if (spec := self._ask_admission(client, workload, deadline)) and SCHEDULER in staged:
+                if workload.claims_volumes and MANAGER in staged:
+                    canaries.expect_binding(workload.subject)
+                spec = self._ask_admission(client, workload, deadline)
+                if spec.get("schedulerName") in self._schedulers and SCHEDULER in staged:
                     canaries.expect_scheduler(workload, spec)
             canaries.wait(deadline)
 
     def finish(self, staged: Components) -> None:
         """Ask what the controller manager has done to the workloads by itself. Raises ApiError."""
+        observations.pause(max(0, self._began + self._watch_s - time.monotonic()))
         after = _collect(staged[API]) if self._workloads else {}
+        self._watch_s = time.monotonic() - self._began
         for subject, workload in self._workloads.items():
             self.answers.errors[Question(subject, "stability")] = workloads.disruption(workload, after)
 
@@ -82,28 +104,37 @@ class Inquiry:
             return {}
         try:
             admitted, error = _admit(client, workload, pod)
-            # No stored pod shows what webhooks add to this template, and the sandbox has none.
-            if error and not workload.has_sample and (mutated := self._ask_live(workload, pod, error)):
-                admitted, error = _admit(client, workload, mutated)
+            # A stored pod may be outdated, and a template lacks what webhooks add. The live API server has the last word on both.
+            if workload.template and (error or (not workload.has_sample and self._has_mutators)):
+                fresh, live_error = self._ask_live(workload)
+                if better := fresh or (self._has_mutators and json.loads(workload.newest_pod or "{}")):
+                    admitted, error = _admit(client, workload, better)
+                if error and error == live_error:
+                    self.live_errors[question] = error
+                elif error and self._has_mutators and not better:
+                    self.answers.unknown[question] = f"its template is rejected, unless a webhook changes it: {error}"
+                    return {}
         except ApiError as exc:
             self.answers.unknown[question] = f"the API server in the sandbox gave no answer: {exc.reason}"
             return {}
         self.answers.errors[question] = error
         return {} if error else dict(admitted["spec"])
 
-    def _ask_live(self, workload: Workload, pod: Object, error: str) -> Object:
-        """Return the pod as the live API server would create it; {} if it would not."""
-        if not self._live_responds:
-            return {}
-        try:
-            mutated, live_error = _admit(Client(self.live), workload, pod, probe=True)
-        except FormulaError as exc:
-            log_ignored(exc)
-            self._live_responds = False  # each further request might take as long to fail
-            return {}
-        if live_error == error:
-            self.live_errors[Question(workload.subject, "admission")] = error
-        return {} if live_error else mutated
+    @functools.cached_property
+    def _has_mutators(self) -> bool:
+        return any((apiserver.peek(self.live, f"{GROUP}/{path}?limit=1") or {}).get("items") for path in MUTATORS)
+
+    def _ask_live(self, workload: Workload) -> tuple[Object, str]:
+        """Return the pod that the live API server would make of a template, or else {} and its reason."""
+        if self._live_responds:
+            try:
+                return _create(
+                    self._live_client, workload, workloads.next_pod(workload, json.loads(workload.template)), probe=True
+                )
+            except FormulaError as exc:
+                log_ignored(exc)
+                self._live_responds = False  # each further request might take as long to fail
+        return {}, ""
 
     def _ask_as_kubelet(self, client: Client, node: str, deadline: float) -> None:
         pod = client.find(self._pods[node]) if node in self._pods else None
@@ -139,20 +170,30 @@ def _kubelet_requests(node: str, pod: Object | None) -> dict[str, tuple[str, str
     return requests
 
 
-def _admit(client: Client, workload: Workload, pod: Object, probe: bool = False) -> tuple[Object, str]:
-    """Create a pod like ``pod`` as a dry run. Returns it, and the error. Raises ApiError without a conclusive response."""
-    request, kind = workloads.next_pod(workload, pod), KINDS.get(workload.subject.kind)
+def _admit(client: Client, workload: Workload, pod: Object) -> tuple[Object, str]:
+    """Ask the sandbox for a new pod like ``pod``. Returns it, and the error. Raises ApiError without a conclusive response."""
+    request = workloads.next_pod(workload, pod)
+    admitted, error = _create(client, workload, request)
+    if error.startswith("Internal error"):  # on a busy node, a plugin may time out once
+        admitted, error = _create(client, workload, request)
+    if error:
+        return request, "" if QUOTA.search(error) else error
+    fields = workloads.lost_fields(pod, request, admitted)
+    return admitted, f"they would lack {', '.join(fields)}" if fields else ""
+
+
+def _create(client: Client, workload: Workload, request: Object, probe: bool = False) -> tuple[Object, str]:
+    """Create a pod as a dry run. Returns it, or else {} and the reason. Raises ApiError without a conclusive response."""
+    kind = KINDS.get(workload.subject.kind)
     # Admission can exempt a controller by its name. The canaries show whether it has the rights.
     user = f"system:serviceaccount:kube-system:{kind.account}" if kind else FORMULA, "system:masters"
     path = f"/api/v1/namespaces/{workload.subject.namespace}/pods?dryRun=All"
     try:
-        admitted = client.call(path, "POST", request, user=user, probe=probe)
+        return client.call(path, "POST", request, user=user, probe=probe), ""
     except ApiError as exc:
         if exc.status in INCONCLUSIVE:
             raise
-        return request, "" if QUOTA.search(exc.reason) else re.sub(rf'^\w+ "{workloads.POD_NAME}" is \w+: ', "", exc.reason)
-    fields = workloads.lost_fields(pod, request, admitted)
-    return admitted, f"they would lack {', '.join(fields)}" if fields else ""
+        return {}, re.sub(rf'^\w+ "{workloads.POD_NAME}" is \w+: ', "", exc.reason)
 
 
 def _collect(api: Instance) -> dict[Subject, Workload]:

@@ -291,6 +291,11 @@ def start_plain_etcd(component: Component, data: str) -> str:
     return name
 
 
+def duration_s(component: Component) -> float:
+    """Return how long a rehearsal may take. The components have ``timeout_s``, and so has the check of the workloads."""
+    return 2 * component["rehearsal"]["timeout_s"] + component["rehearsal"]["window_s"]
+
+
 def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function in the sandbox's network and return what it returns."""
     return confined.in_network(NETWORK, function, *args, **kwargs)
@@ -313,7 +318,7 @@ def _write_sysctls(settings: dict[str, str]) -> None:
 
 def _low_priority(component: Component) -> dict[str, Any]:
     """Return the settings of a unit that give it less priority than what serves, and a time limit."""
-    lifetime_s = sum(component["rehearsal"][key] for key in ("timeout_s", "window_s")) + SPARE_S
+    lifetime_s = duration_s(component) + SPARE_S
     limits = {"TimeoutStartSec": lifetime_s, "RuntimeMaxSec": lifetime_s}  # a start takes longer there than in earnest
     return {"Slice": SLICE, "OOMScoreAdjust": run.FIRST_TO_GO, **limits}
 

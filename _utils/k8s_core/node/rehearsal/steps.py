@@ -14,7 +14,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import impact, messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.schema import API, API_CLIENTS, MANAGER, ORDER
+from k8s_core.model.config.schema import API, API_CLIENTS, MANAGER, ORDER, SCHEDULER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.status import same_data
 from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
@@ -89,7 +89,8 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
         spare, inquiry = stack.enter_context(contextlib.closing(baseline.SpareCopy())), None
         is_due = API in generations and (preview or _can_harm(components, names))
         if is_due and not baseline.is_down(components[API]):
-            inquiry = Inquiry(stack.enter_context(apiserver.running(components[API], generations[API])))
+            schedulers = exercises.profiles(adoption.flags(components[SCHEDULER])) if SCHEDULER in components else []
+            inquiry = Inquiry(stack.enter_context(apiserver.running(components[API], generations[API])), schedulers)
 
         def copy(place: str) -> str | None:
             path = _data(components, generations, names, place)
@@ -111,9 +112,17 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
     return result
 
 
+def beside_live(component: Component, generation: str) -> None:
+    """Rehearse a generation that the pillar does not declare, with the other components as they are live. See ``perform``."""
+    components, name = stamps.with_neighbours(component), component["name"]
+    stand_ins, generations = baseline.running(components, _generations(components, []))
+    generations[name] = generation
+    _rehearse(stand_ins, generations, [name], lambda place: _data(components, generations, [name], place))
+
+
 def _can_harm(components: Components, names: list[str]) -> bool:
-    """Tell whether a change can affect workloads. Neither etcd nor a renewed certificate decides anything about them."""
-    return any(name != "etcd" and not difference.only_renews(components[name]) for name in names)
+    """Tell whether a change can affect workloads. Neither etcd nor a key decides anything about them."""
+    return any(name != "etcd" and not difference.only_reconnects(components[name]) for name in names)
 
 
 def _live_answers(
@@ -123,7 +132,7 @@ def _live_answers(
     api, suspects = components[API], inquiry.answers.failures.keys() - inquiry.live_errors.keys()
     if declared == _generations(components, []):
         return inquiry.answers
-    control = Inquiry(inquiry.live, {question.subject for question in suspects})
+    control = inquiry.control(suspects)
     if suspects:
         stand_ins, generations = baseline.running(components, declared)
         progress.tell(api["job"], ", ".join(names), "rehearsal", "comparing with the live configuration")
@@ -150,6 +159,10 @@ def _judge(api: Component, names: list[str], result: Passed, report: impact.Repo
     if report["affected"] and impact.OVERRIDE not in api["ignore"]:
         tell(f"failed: {impact.summary(report)}", result="failed")
         raise Harmful(report, api["ignore"])
+    late = [entry for entry in report["not_checked"] if entry["reason"] == impact.TIMEOUT]
+    if late and impact.OVERRIDE not in api["ignore"]:
+        tell(f"failed: {impact.summary(report)}", result="failed")
+        raise FormulaError(f"{impact.TIMEOUT} before {impact.names(late)} could be checked. Raise it. {_override(api['ignore'])}")
     if report["affected"]:
         warnings.append(f"Accepted with rollout:ignore. {impact.describe_losses(report)}")
     outcome = f"{result['said']}; {impact.summary(report)}"
@@ -211,7 +224,7 @@ def serving(
 def _sandbox(components: Components, name: str, copy: Callable[[str], str | None]) -> Iterator[tuple[str | None, float]]:
     """Hold the sandbox with the limits of the component ``name``. Yields the path of the data, and the deadline for starts."""
     settings, memory_max_mib = components[name]["rehearsal"], 0
-    place = _build(_addresses(components), settings["timeout_s"] + settings["window_s"], settings["directory"])
+    place = _build(_addresses(components), sandbox.duration_s(components[name]), settings["directory"])
     started = time.monotonic()
     deadline = started + settings["timeout_s"]
     try:
@@ -394,7 +407,9 @@ def _run(
             ready[name] = time.monotonic()
         exercises.controllers(api, staged, deadline - time.monotonic())
     if inquiry:
-        inquiry.ask(staged, deadline)
+        began = time.monotonic()
+        inquiry.ask(staged, began + live["rehearsal"]["timeout_s"])
+        deadline += time.monotonic() - began
         _watch(staged, clients, 0)  # one that has exited would look as if it ignored its work
     _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
     if inquiry:

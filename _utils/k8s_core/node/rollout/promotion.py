@@ -106,10 +106,16 @@ def renew(component: Component, test: bool) -> list[str]:
     if component["mode"] == "manual" or restore.refusal(hold.last_note({component["name"]: component})):
         return []
     renewed = renewal.due(component)
+    if renewed and (error := foreign.process(component)):
+        raise FormulaError(error)
     if renewed and not test:
         plan = change.for_changes(component, {"files": renewed})
         _begin(component, Step.PREPARE, str(plan))
-        _switch(component, plan, renewal.prepare(component, renewed), _facts(component), compares=False)
+        generation = renewal.prepare(component, renewed)
+        # The rollout may have failed because no new process can start, for example without its KMS plugin.
+        if plan.starts and component["rehearsal"]["enabled"] and not renewal.is_last_chance(component):
+            steps.beside_live(component, generation)
+        _switch(component, plan, generation, _facts(component), compares=False)
     return [*renewed]
 
 

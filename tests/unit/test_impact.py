@@ -1,0 +1,130 @@
+"""The comparison of two rehearsals, and what counts as a workload and as its disruption."""
+
+import copy
+import json
+
+import pytest
+
+from k8s_core.master.report import rehearsal
+from k8s_core.master.report.record import Recorder
+from k8s_core.model import impact, workloads
+from k8s_core.model.impact import Answers, Question, Subject
+from k8s_core.model.result import Outcome, Result
+
+WEB = Subject("Deployment", "shop", "web")
+ADMISSION, CREATION, STABILITY = (Question(WEB, check) for check in ("admission", "creation", "stability"))
+TEMPLATE = {"spec": {"containers": [{"name": "main"}], "nodeSelector": {"disk": "ssd"}}}
+ACCOUNT = {"name": "kube-api-access-x", "mountPath": workloads.ACCOUNT_MOUNT}
+
+
+@pytest.mark.parametrize(
+    ("declared", "live", "field", "line"),
+    [
+        (Answers({ADMISSION: ""}), Answers(), None, "1 workload checked, none affected"),
+        (Answers({ADMISSION: ""}), Answers({ADMISSION: "denied"}), None, "1 workload checked, none affected"),
+        (Answers({ADMISSION: "denied"}), Answers({ADMISSION: ""}), "affected", "1 workload checked, 1 affected"),
+        (Answers({ADMISSION: "denied"}), Answers({ADMISSION: "other"}), "already_failing", "1 workload checked, none affected"),
+        (Answers({ADMISSION: "denied"}), Answers(), "not_checked", "0 workloads checked, none affected, 1 workload not checked"),
+        (Answers({STABILITY: "deleted"}), Answers({STABILITY: "", CREATION: "off"}), None, "1 workload checked, none affected"),
+    ],
+    ids=["works", "repaired", "lost", "broken before", "no comparison", "catching up"],
+)
+def test_only_what_worked_before_is_a_loss(declared, live, field, line):
+    report = impact.compare(declared, live)
+    assert [name for name, entries in report.items() if name != "checked" and entries] == ([field] if field else [])
+    assert impact.summary(report) == line
+
+
+def losses(*subjects):
+    questions = [Question(subject, "admission") for subject in subjects]
+    return impact.compare(Answers(dict.fromkeys(questions, "denied")), Answers(dict.fromkeys(questions, "")))
+
+
+def test_message_names_ten_and_the_record_has_all_of_all_controllers():
+    first, second = losses(*(WEB._replace(name=f"web-{number}") for number in range(12))), losses(Subject("Node", "", "w1"))
+    message = impact.describe_losses(first)
+    assert (message.count("Deployment shop/"), message.count("denied")) == (10, 1) and "and 2 more" in message
+    reports = {"c1": first, "c2": first, "c3": second, "c4": "garbage"}
+    responses = {node: {"state": {"result": False, "comment": message, "workloads": report}} for node, report in reports.items()}
+    recorder = Recorder("1", "rehearsal", False, 0)
+    recorder.step("Rehearse", "rehearsal", Result("", Outcome.FAILED, responses=responses), 0, 1)
+    recorder.end(Outcome.FAILED, 1)
+    assert len(recorder.record["workloads"]["affected"]) == 13
+    assert rehearsal.text(recorder.record).endswith("\n12 workloads checked, 12 workloads and 1 Node affected")
+
+
+def stored(name, owner=None, api="apps/v1", **fields):
+    metadata = {"namespace": "shop", "name": name, "uid": name, "generation": 1, "creationTimestamp": "2026-01-01T00:00:00Z"}
+    if owner:
+        metadata["ownerReferences"] = [
+            {"apiVersion": api, "kind": owner[0], "name": owner[1], "uid": owner[1], "controller": True}
+        ]
+    return copy.deepcopy({"metadata": metadata, "spec": {"replicas": 1, "template": TEMPLATE}, "status": {}, **fields})
+
+
+def pod(name, *owner):
+    containers = [{"name": "main", "volumeMounts": [ACCOUNT]}, {"name": "injected", "resizePolicy": ["x"]}]
+    return stored(
+        name, *owner, spec={"containers": containers, "nodeName": "w1", "priority": 5, "nodeSelector": {"default": "a"}}
+    )
+
+
+@pytest.fixture
+def objects():
+    return {
+        "deployments": [stored("web", status={"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1})],
+        "replicasets": [stored("web-1", ("Deployment", "web"))],
+        "pods": [pod("web-1-a", ("ReplicaSet", "web-1"))],
+    }
+
+
+def collect(objects):
+    return workloads.collect(lambda path: objects.get(path.rpartition("/")[2], ()))
+
+
+def test_workloads_are_what_owns_pods_or_will_create_some(objects):
+    objects["jobs"] = [stored("done", status={"conditions": [{"type": "Complete", "status": "True"}]}), stored("running")]
+    objects["replicasets"].append(stored("orphan", ("Deployment", "gone")))
+    objects["pods"] += [pod("bare"), pod("static", ("Node", "w1"), "v1"), pod("db-0", ("StatefulSet", "db"), "example.com/v1")]
+    names = ["Deployment shop/web", "Job shop/running", "Pod shop/bare", "StatefulSet.example.com shop/db"]
+    assert {str(subject): bool(workloads.sample(workload)) for subject, workload in collect(objects).items()} == {
+        name: "bare" not in name for name in names
+    }
+    assert collect(objects | {"namespaces": [{"metadata": {"name": "shop", "deletionTimestamp": "now"}}]}) == {}
+
+
+def test_next_pod_has_what_webhooks_added_and_must_keep_it(objects):
+    workload = collect(objects)[WEB]
+    sample = workloads.sample(workload)
+    request = workloads.next_pod(workload, sample)
+    assert request["spec"].keys() == {"containers", "nodeSelector"} and request["spec"]["nodeSelector"] == {"disk": "ssd"}
+    assert "injected" in json.dumps(request) and "kube-api-access" not in json.dumps(request)
+    assert workloads.lost_fields(sample, request, {"spec": {**sample["spec"], "nodeSelector": {"disk": "ssd"}}}) == []
+    admitted = copy.deepcopy(request)
+    del admitted["spec"]["containers"][1]["resizePolicy"]
+    lost = ["spec.containers.resizePolicy", "spec.priority", "the token of their service account"]
+    assert workloads.lost_fields(sample, request, admitted) == lost
+
+
+CHANGES = {
+    "deletes it": {"deployments": []},
+    "scales it from 1 to 0": {"deployments": [stored("web", spec={"replicas": 0, "template": TEMPLATE})]},
+    "new revision": {"replicasets": [stored(name, ("Deployment", "web")) for name in ("web-1", "web-2")]},
+    "deletes its pod web-1-a": {"pods": []},
+    "more than its 1": {"pods": [pod(name, ("ReplicaSet", "web-1")) for name in ("web-1-a", "web-1-b")]},
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_disruption_counts_unless_the_user_asked_for_it(objects, change):
+    after, status = collect(objects | CHANGES[change]), objects["deployments"][0]["status"]
+    assert workloads.disruption(collect(objects)[WEB], collect(objects)) == ""
+    assert change in workloads.disruption(collect(objects)[WEB], after)
+    status["updatedReplicas"] = 0  # a rollout in progress replaces pods, and does nothing else
+    assert bool(workloads.disruption(collect(objects)[WEB], after)) is ("pods" not in CHANGES[change])
+    status["observedGeneration"] = 0
+    assert workloads.disruption(collect(objects)[WEB], after) == ""
+
+
+def test_sample_of_nodes_has_both_ends():
+    assert workloads.spread("gfedcba", 3) == ["a", "d", "g"] and workloads.spread("ba", 3) == ["a", "b"]
