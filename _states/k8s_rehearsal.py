@@ -11,6 +11,7 @@ from k8s_core.errors import NotYetAvailable
 from k8s_core.model.config.types import Components
 from k8s_core.node.rehearsal import sandbox, stamps, steps
 from k8s_core.node.rehearsal.exercises import Failed
+from k8s_core.node.rehearsal.verdict import Harmful
 from k8s_core.node.rollout import decision
 from k8s_core.system.loader import JOB, Outcome, state
 
@@ -46,7 +47,7 @@ def passed(name: str, components: Components, preview: bool = False) -> Outcome:
         if JOB.test:
             return {"result": None, "comment": f"{', '.join(due)} would be rehearsed."}
         rehearsal = steps.perform(components, due, preview)
-    except steps.Harmful as exc:
+    except Harmful as exc:
         return {"result": False, "comment": str(exc), "workloads": exc.report}
     except (CommandExecutionError, OSError) as exc:
         if JOB.test and isinstance(exc, NotYetAvailable):

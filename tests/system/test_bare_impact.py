@@ -41,10 +41,7 @@ MISTAKES = {
         ["CronJob monitoring/trim", "disallowed by cluster policy", "lack the token of their service account"],
     ),
     "authorizers": (
-        merge(
-            flags("apiserver", authorization_mode=None, authorization_config="{live}/authorization.yaml"),
-            {"apiserver": {"files": {"authorization.yaml": {"yaml": ONLY_RBAC}}}},
-        ),
+        flags("apiserver", authorization_mode=None, authorization_config="/etc/authorization.yaml"),
         ["Node worker-1: the kubelet would lose access", "forbidden"],
     ),
     "kinds": (
@@ -71,6 +68,7 @@ def cluster(bare_shared):
     )
     busy.create(cluster.kubectl, *busy.mixed(range(4), {}), *agents)
     webhook.deploy(cluster)
+    cluster.nodes[0].write("/etc/authorization.yaml", json.dumps(ONLY_RBAC), 0o644)  # where no rule of the pillar sees it
     busy.as_release_1_33_stored(cluster.kubectl, "team-0", "app-1")
     yield cluster
     lab.pillar(None)

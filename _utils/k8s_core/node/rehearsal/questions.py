@@ -43,7 +43,7 @@ class Inquiry:
         self._pods: dict[str, str] = {}  # the path of one pod on each node
 
     def control(self, suspects: Collection[Question]) -> "Inquiry":
-        """Return the inquiry that repeats failed questions. It watches for as long as this one, so that the same timers expire."""
+        """Return the inquiry that repeats failed questions. It watches as long as this one, so that the same timers expire."""
         control = Inquiry(self.live, self._schedulers)
         control._subjects = {question.subject for question in suspects}
         if any(question.check == "stability" for question in suspects):

@@ -7,7 +7,6 @@ import os
 import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypedDict
 
 from salt.exceptions import CommandExecutionError
 
@@ -21,11 +20,12 @@ from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.clients.etcdctl import Access
 from k8s_core.node.cluster import encrypted, identity
 from k8s_core.node.etcd import quota, snapshot
-from k8s_core.node.generation import adoption, difference, disk, live, store
+from k8s_core.node.generation import adoption, disk, live, store
 from k8s_core.node.probe import gate, storage
-from k8s_core.node.rehearsal import baseline, exercises, outside, release, sandbox, stamps
+from k8s_core.node.rehearsal import baseline, exercises, outside, release, sandbox, stamps, verdict
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.node.rehearsal.questions import Inquiry
+from k8s_core.node.rehearsal.verdict import Harmful, Passed
 from k8s_core.system import observations, processes
 
 BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
@@ -41,27 +41,8 @@ UNCHECKED = "The workloads were not checked against this change, because the API
 SLOW_S = 12  # a copy of large data takes longer to be ready; at this interval, the cause is looked for
 
 
-class _Workloads(TypedDict, total=False):
-    workloads: impact.Report  # if they were checked
-
-
-class Passed(_Workloads):
-    seconds: float
-    said: str  # for the operator
-    warnings: list[str]
-
-
 class NoSandbox(FormulaError):
     """The machine could not run the rehearsal, so the generations were not tested."""
-
-
-class Harmful(FormulaError):
-    """The generations work, but workloads would no longer work with them."""
-
-    def __init__(self, report: impact.Report, ignore: Sequence[str]) -> None:
-        self.report = report
-        advice = f"Nothing was touched. Change the pillar, or adapt the workloads first.\n{_override(ignore)}"
-        super().__init__(f"{impact.describe_losses(report)}\n{advice}")
 
 
 class LostLease(Failed):
@@ -87,7 +68,7 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
     generations = _generations(components, names)
     with contextlib.ExitStack() as stack:
         spare, inquiry = stack.enter_context(contextlib.closing(baseline.SpareCopy())), None
-        is_due = API in generations and (preview or _can_harm(components, names))
+        is_due = API in generations and (preview or verdict.can_harm(components, names))
         if is_due and not baseline.is_down(components[API]):
             schedulers = exercises.profiles(adoption.flags(components[SCHEDULER])) if SCHEDULER in components else []
             inquiry = Inquiry(stack.enter_context(apiserver.running(components[API], generations[API])), schedulers)
@@ -104,7 +85,7 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
             raise
         if inquiry and data:
             report = impact.compare(inquiry.answers, _live_answers(components, generations, names, inquiry, spare))
-            result = _judge(components[API], names, result, report)
+            result = verdict.judge(components[API], names, result, report)
         elif is_due and components[API]["rehearsal"]["data"] != "empty":
             result["warnings"].append(UNCHECKED)
     if not preview:
@@ -118,11 +99,6 @@ def beside_live(component: Component, generation: str) -> None:
     stand_ins, generations = baseline.running(components, _generations(components, []))
     generations[name] = generation
     _rehearse(stand_ins, generations, [name], lambda place: _data(components, generations, [name], place))
-
-
-def _can_harm(components: Components, names: list[str]) -> bool:
-    """Tell whether a change can affect workloads. Neither etcd nor a key decides anything about them."""
-    return any(name != "etcd" and not difference.only_reconnects(components[name]) for name in names)
 
 
 def _live_answers(
@@ -147,31 +123,9 @@ def _live_answers(
             if not is_repair and impact.OVERRIDE not in api["ignore"]:
                 question = min(suspects)
                 failure = f"{question.subject} fails with this change ({inquiry.answers.errors[question]})"
-                raise FormulaError(f"{failure}, and {reason}. Run this again. {_override(api['ignore'])}") from exc
+                raise FormulaError(f"{failure}, and {reason}. Run this again. {verdict.override(api['ignore'])}") from exc
             return impact.Answers(inquiry.live_errors, dict.fromkeys(suspects, reason))
     return impact.Answers(control.answers.errors | inquiry.live_errors, control.answers.unknown)
-
-
-def _judge(api: Component, names: list[str], result: Passed, report: impact.Report) -> Passed:
-    """Add the report on the workloads to a result. Raises Harmful for a loss that the operator has not accepted."""
-    tell = functools.partial(progress.tell, api["job"], ", ".join(names), "rehearsal")
-    warnings = [*result["warnings"], *impact.describe_unchecked(report)]
-    if report["affected"] and impact.OVERRIDE not in api["ignore"]:
-        tell(f"failed: {impact.summary(report)}", result="failed")
-        raise Harmful(report, api["ignore"])
-    late = [entry for entry in report["not_checked"] if entry["reason"] == impact.TIMEOUT]
-    if late and impact.OVERRIDE not in api["ignore"]:
-        tell(f"failed: {impact.summary(report)}", result="failed")
-        raise FormulaError(f"{impact.TIMEOUT} before {impact.names(late)} could be checked. Raise it. {_override(api['ignore'])}")
-    if report["affected"]:
-        warnings.append(f"Accepted with rollout:ignore. {impact.describe_losses(report)}")
-    outcome = f"{result['said']}; {impact.summary(report)}"
-    tell(outcome, seconds=result["seconds"])
-    return {"seconds": result["seconds"], "said": outcome, "warnings": warnings, "workloads": report}
-
-
-def _override(ignore: Sequence[str]) -> str:
-    return messages.override({"ignore": [*ignore, impact.OVERRIDE]})
 
 
 def _fails_as_live(components: Components, name: str) -> str:

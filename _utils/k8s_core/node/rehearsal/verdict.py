@@ -1,0 +1,57 @@
+"""The result of a rehearsal, and whether its report on the workloads refuses the change."""
+
+import functools
+from collections.abc import Sequence
+from typing import TypedDict
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import impact, messages
+from k8s_core.model.config.types import Component, Components
+from k8s_core.node.clients import progress
+from k8s_core.node.generation import difference
+
+
+class _Workloads(TypedDict, total=False):
+    workloads: impact.Report  # if they were checked
+
+
+class Passed(_Workloads):
+    seconds: float
+    said: str  # for the operator
+    warnings: list[str]
+
+
+class Harmful(FormulaError):
+    """The generations work, but workloads would no longer work with them."""
+
+    def __init__(self, report: impact.Report, ignore: Sequence[str]) -> None:
+        self.report = report
+        advice = f"Nothing was touched. Change the pillar, or adapt the workloads first.\n{override(ignore)}"
+        super().__init__(f"{impact.describe_losses(report)}\n{advice}")
+
+
+def can_harm(components: Components, names: list[str]) -> bool:
+    """Tell whether a change can affect workloads. Neither etcd nor a key decides anything about them."""
+    return any(name != "etcd" and not difference.only_reconnects(components[name]) for name in names)
+
+
+def judge(api: Component, names: list[str], result: Passed, report: impact.Report) -> Passed:
+    """Add the report on the workloads to a result. Raises Harmful for a loss that the operator has not accepted."""
+    tell = functools.partial(progress.tell, api["job"], ", ".join(names), "rehearsal")
+    warnings = [*result["warnings"], *impact.describe_unchecked(report)]
+    if report["affected"] and impact.OVERRIDE not in api["ignore"]:
+        tell(f"failed: {impact.summary(report)}", result="failed")
+        raise Harmful(report, api["ignore"])
+    late = [entry for entry in report["not_checked"] if entry["reason"] == impact.TIMEOUT]
+    if late and impact.OVERRIDE not in api["ignore"]:
+        tell(f"failed: {impact.summary(report)}", result="failed")
+        raise FormulaError(f"{impact.TIMEOUT} before {impact.names(late)} could be checked. Raise it. {override(api['ignore'])}")
+    if report["affected"]:
+        warnings.append(f"Accepted with rollout:ignore. {impact.describe_losses(report)}")
+    outcome = f"{result['said']}; {impact.summary(report)}"
+    tell(outcome, seconds=result["seconds"])
+    return {"seconds": result["seconds"], "said": outcome, "warnings": warnings, "workloads": report}
+
+
+def override(ignore: Sequence[str]) -> str:
+    return messages.override({"ignore": [*ignore, impact.OVERRIDE]})
