@@ -280,7 +280,7 @@ def test_the_pod_of_a_rehearsal_does_not_wait_for_those_that_wait_already(node):
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
     node.fake("node.clients.apiserver.request", respond)
-    assert node.core["node.rehearsal.exercises.controllers"]({"name": A}, {S: {"files": {}}}, 9) is None
+    assert node.core["node.rehearsal.exercises.controllers"]({"name": A}, {S: {"home": "/nonexistent"}}, 9) is None
     first = made["PriorityClass"]
     assert (first["value"], first["preemptionPolicy"]) == (10**9, "Never")
     assert made["Pod"]["spec"]["priorityClassName"] == first["metadata"]["name"]
@@ -298,7 +298,7 @@ def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
     node.fake("node.clients.apiserver.request", respond)
-    judge, scheduler = node.core["node.rehearsal.exercises.controllers"], {S: {"files": {}}}
+    judge, scheduler = node.core["node.rehearsal.exercises.controllers"], {S: {"home": "/nonexistent"}}
     assert judge({"name": A}, scheduler, 9) is None
     assert len(asked) == 2
     with pytest.raises(Failed) as raised:

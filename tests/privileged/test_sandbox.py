@@ -106,7 +106,7 @@ def test_components_find_few_configmaps_and_secrets_also_where_that_takes_too_lo
     assert leave_out(node, place) == 41
     deletions = [line for line in (place / "asked").read_text().splitlines() if line.startswith("del ")]
     assert deletions[0] == "del --prefix '/registry/validatingwebhookconfigurations/'"
-    assert deletions[4:] == [
+    assert deletions[5:] == [
         "del --prefix '/registry/leases/a/b'",
         "del --range '/registry/configmaps/' '/registry/configmaps/kube-system/'",
         "del --range '/registry/configmaps/kube-system0' '/registry/configmaps0'",

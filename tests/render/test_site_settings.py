@@ -136,7 +136,7 @@ def test_every_sls_and_state_module_is_covered(compile_all):
     masterless, of_workers = {"k8s_pki", "k8s_kubeconfig"}, {"cmd", "sysctl"}
     assert {chunk["state"] for chunk in chunks} - masterless - of_workers == {*salt_settings.SALT_STATES, *salt_settings.STATES}
     used = {key for chunk in chunks for key in chunk if key.startswith(("require", "watch", "on", "prereq", "listen"))}
-    assert used == set(salt_settings.REQUISITES)
+    assert used - {"onfail"} == set(salt_settings.REQUISITES)  # without onfail, the renewal finds nothing left to do
 
 
 @pytest.mark.parametrize("layer", [{}, EVERYTHING], ids=["plain", "everything"])

@@ -104,9 +104,10 @@ def test_all_of_a_node_compiles_with_requisites_that_are_there(rendering, cluste
     one = rendering(CLUSTERS[cluster]["pillar"])
     chunks, errors = one.low("kubernetes_controller")
     assert errors == []
-    ids = [chunk["__id__"] for chunk in chunks if chunk["state"] == "k8s_component"]
+    ids = [chunk["__id__"] for chunk in chunks if (chunk["state"], chunk["fun"]) == ("k8s_component", "running")]
     assert [state_id.removesuffix(" runs as declared") for state_id in ids] == CLUSTERS[cluster]["components"]
-    health, flush = chunks[-2:]
+    health, renewal, flush = chunks[-3:]
+    assert renewal["onfail"] == [{"k8s_component": state_id} for state_id in ids]
     assert (health["state"], health["mended_before"], flush["fun"]) == ("k8s_health", True, "flushed")
     for chunk in chunks:
         for requisite in chunk.get("require", []):
@@ -148,7 +149,7 @@ def test_the_survey_knows_every_state_beside_the_components():
     """A new state needs its counterpart in node/report/drift.py, and a case in tests/system/test_drift.py."""
     root = Path(__file__).parents[2] / "kubernetes_controller"
     included = re.findall(r"^  - kubernetes_controller\.(\w+)", (root / "init.sls").read_text(), re.M)
-    assert {*included} - {*drift.SLS} == {"flush", "rehearsal", "etcd", "apiserver", "controller_manager", "scheduler"}
+    assert {*included} - {*drift.SLS} == {"flush", "rehearsal", "renewal", "etcd", "apiserver", "controller_manager", "scheduler"}
     functions = {sls: re.findall(r"^  (?!test\.)\w+\.(\w+):", (root / f"{sls}.sls").read_text(), re.M) for sls in drift.SLS}
     assert {sls: " ".join(names) for sls, names in functions.items()} == {
         "binaries": "reachable installed pruned",

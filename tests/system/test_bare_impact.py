@@ -189,6 +189,16 @@ def test_refusal_lets_no_certificate_expire(cluster):
     assert not any(states.changes for states in cluster.apply().values())
 
 
+def test_refused_state_apply_renews_certificates_too(cluster):
+    cluster.pillar(merge(UNREHEARSED, {"pki": {"certificates": {"scheduler": {"days_valid": 20}}}}))
+    run(cluster, "renew", "force=True")
+    cluster.pillar(BASELINE)
+    cluster.make_pki()
+    (states,) = cluster.apply().values()
+    assert "DaemonSet monitoring/node-agent" in "".join(states.failures)
+    assert [*states.changes.values()] == [{"kube-scheduler": {"renewed": ["kubeconfig"]}}]
+
+
 def test_cluster_that_is_down_is_repaired(cluster):
     cluster.nodes[0].exec(["systemctl", "stop", "kube-apiserver"])
     assert "No API server is ready" in run(cluster, "rehearse", status=1)

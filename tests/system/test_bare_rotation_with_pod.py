@@ -7,7 +7,7 @@ import pytest
 import yaml
 from kclab import worker
 from signals import signalled
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+from variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 from watching import Watching
 
 ROTATE = ["k8s_rollout.rotate_ca", '["kubernetes", "service-account"]']
@@ -41,7 +41,7 @@ WHOAMI = (
 def cluster_with_worker(bare):
     bare.lab.boot_with_mirror(workers=1)
     worker.declare(bare.lab)
-    cluster = variant(bare, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, controllers=2)
+    cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=2)
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
     worker.connect(bare.lab)
     # Its pod would hold the rotation up, too. The node keeps its network.

@@ -91,7 +91,8 @@ def test_refused_rollout_prints_its_reason_once(cluster, runner, minions, capsys
     record = runner.deploy()
     text = "".join(capsys.readouterr())
     assert (text.count("vv: no such flag"), runner.context["retcode"]) == (1, 1)
-    assert minions.targets("state.sls") == [NODES]
+    # These controllers have expiring certificates. Each gets its renewal, even if that fails on another one.
+    assert minions.targets("state.sls") == [NODES, *([node] for node in NODES)]
     assert f"Not started: {len(record['not_started'])} steps" in text.splitlines()[-1]
 
 

@@ -406,7 +406,7 @@ defragment:
 rehearse:
   pending flag:
     pillar: *flag
-    steps: [Survey, rehearsal on c1 c2 c3]
+    steps: [Survey, rehearsal on c1 c2 c3 (mode=manual keep_releases preview)]
   no API server:
     stopped: {c1: [kube-apiserver], c2: [kube-apiserver], c3: [kube-apiserver]}
     outcome: failed

@@ -51,7 +51,7 @@ def outage(record: Record) -> list[str]:
     )
     if record.get("unfinished"):
         then = "Run the next command above"
-    is_reader = record.get("what") in ("backup", "drill", "extraction")  # it starts nothing
+    is_reader = record.get("what") in ("backup", "drill", "extraction", "rehearsal")  # it starts nothing
     advice = "\n  Next: salt-run k8s_rollout.status" if is_reader else f" {then} to bring it back."
     return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}.{advice}"]
 

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, WriteKubeconfig
 from k8s_core.master.controllers.steps import Apply, options
-from k8s_core.master.engine.step import Plan, Run, Step
+from k8s_core.master.engine.step import Plan, Run, Step, warning
 from k8s_core.master.nodes import credentials, inventory
+from k8s_core.master.pki import links, workers
 from k8s_core.model.bootstrap import FOUNDED
 from k8s_core.model.request import Workflow
 from k8s_core.model.status import NodeStatus
@@ -32,6 +33,11 @@ def _steps(run: Run) -> Iterator[Step]:
     nodes = [node for node, status in run.cluster.nodes.items() if _is_expiring(status)]
     if not (nodes or run.request.scheduled or run.request.workflow is Workflow.RENEW):
         return
+    links.refuse_foreign(run.config["pki"], workers.declared(run.config))
+    if nodes:
+        yield warning(
+            TITLE, f"Certificates of {', '.join(nodes)} expire soon. Their renewal does not wait for the failed change."
+        )
     yield from (IssueCertificates(provisional=True), AwaitCertificates())
     if run.config["admin"]["kubeconfig"]:
         yield WriteKubeconfig(keep_server=True)

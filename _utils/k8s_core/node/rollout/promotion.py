@@ -242,9 +242,11 @@ def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: L
         check = check._replace(seconds=round(check.seconds + stop_s, 1), downtime_s=round(check.downtime_s + stop_s, 1))
         if check.ok and component["name"] == "etcd":
             members.complete(component, functools.partial(_begin, component, Step.JOIN))
+        compared = time.monotonic()
         if check.ok and (errors := connections.lost(component, generation)):
             message = connections.describe(errors)
-            return check._replace(message=message, finding=Finding(Cause.NOT_READY, message))
+            seconds = round(check.seconds + time.monotonic() - compared, 1)
+            return check._replace(message=message, finding=Finding(Cause.NOT_READY, message), seconds=seconds)
         return check
     except restart_lock.LockLost:
         raise  # a rollback would restart it, too; the next run completes the promotion
