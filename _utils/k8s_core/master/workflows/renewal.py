@@ -6,8 +6,9 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine.step import Plan, Run, Step, warning
 from k8s_core.master.nodes import credentials, inventory
-from k8s_core.master.pki import links, workers
+from k8s_core.master.pki import links
 from k8s_core.model.bootstrap import FOUNDED
+from k8s_core.model.config import workers
 from k8s_core.model.request import Workflow
 from k8s_core.model.status import NodeStatus
 from k8s_core.system.pki import expiry
