@@ -68,16 +68,12 @@ def test_adoption_takes_the_current_data_and_abandon_puts_all_back(cluster):
 
 
 def test_adoption_that_harms_workloads_is_refused_or_rolled_back(cluster):
-    agent, foreign_scheduler = {"hostNetwork": True}, {"schedulerName": "another"}
-    workloads = (
-        busy.manifest("DaemonSet", "monitoring", "agent", agent),
-        busy.manifest("Job", "monitoring", "batch", foreign_scheduler),
-    )
-    busy.create(cluster.kubectl, *workloads)
+    already_rejected = busy.manifest("Job", "monitoring", "batch", {"hostNetwork": True})  # this cluster enforces baseline
+    busy.create(cluster.kubectl, busy.manifest("Deployment", "monitoring", "agent"), already_rejected)
     cluster.generate()
-    cluster.declare(busy.pod_security("baseline"))
+    cluster.declare(busy.pod_security("restricted"))
     output = cluster.run("adopt", "confirm=True", status=1)
-    assert "DaemonSet monitoring/agent" in output and "violates PodSecurity" in output and "monitoring/batch" not in output
+    assert "Deployment monitoring/agent" in output and "violates PodSecurity" in output and "monitoring/batch" not in output
     cluster.declare(busy.flags("apiserver", kubelet_preferred_address_types="ExternalIP"))
     output = cluster.run("adopt", "confirm=True", status=1)
     assert "no longer reaches kubelet" in output and "Rolled back to its static pod, which serves" in output
