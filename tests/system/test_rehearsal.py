@@ -158,8 +158,17 @@ class Freeze(Watching):
                 time.sleep(seconds)
 
 
-def test_lost_lease_blames_the_load(cluster, world):
+def test_stall_costs_no_lease(cluster, world):
     declared = {"controller_manager": flag()["scheduler"], "rollout": {"rehearsal": {"window_s": 35}}}
+    with Freeze(world.node) as freeze:
+        response = rehearse(cluster, world.node, declared)
+    assert freeze.done
+    assert response.ok, response.failures
+
+
+def test_lost_lease_blames_the_load(cluster, world):
+    timing = {"settings": {"leader-elect-renew-deadline": "9s"}}
+    declared = {"controller_manager": timing, "rollout": {"rehearsal": {"window_s": 35}}}
     with Freeze(world.node) as freeze:
         response = rehearse(cluster, world.node, declared)
     assert freeze.done

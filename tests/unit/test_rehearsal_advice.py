@@ -2,7 +2,8 @@
 
 import pytest
 
-from k8s_core.node.rehearsal import steps
+from k8s_core.model.config import election
+from k8s_core.node.rehearsal import steps, verdict
 from k8s_core.node.rehearsal.exercises import Failed
 
 TIMEOUTS = [steps.LostLease("kube-scheduler"), Failed("kube-apiserver", "cannot list secrets: 504 Timeout.", 504)]
@@ -22,3 +23,21 @@ def test_other_failure_blames_the_input():
     error = Failed("kube-apiserver", "cannot list secrets: 500 cannot decrypt", 500)
     assert "Correct the declaration" in steps.explain(error)
     assert steps.explain_on("the snapshot", error) == f"kube-apiserver fails on the snapshot: {error}"
+
+
+def test_refusal_ends_with_its_override():
+    lines = steps.explain(verdict.Refused("Time is up.", "Raise that limit.", ["plain-mirror"])).splitlines()
+    assert lines[:2] == ["Time is up.", "Nothing was touched. Raise that limit."]
+    assert lines[2].endswith("""["plain-mirror", "workloads"]}}}'.""")
+
+
+@pytest.mark.parametrize(
+    ("flags", "config", "is_default"),
+    [
+        ({"leader-elect": "true"}, "leaderElection: {leaderElect: true}", True),
+        ({"leader-elect-lease-duration": "1s"}, None, False),
+        ({}, "leaderElection: {retryPeriod: 0}", False),
+    ],
+)
+def test_declared_timing_of_an_election_is_recognised(flags, config, is_default):
+    assert election.has_default_timing(flags, config) is is_default

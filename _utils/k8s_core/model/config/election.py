@@ -14,6 +14,11 @@ ELECTION = {
     "leader-elect-resource-name": "resourceName",
     "leader-elect-resource-namespace": "resourceNamespace",
 }
+TIMING = {
+    "leader-elect-lease-duration": "leaseDuration",
+    "leader-elect-renew-deadline": "renewDeadline",
+    "leader-elect-retry-period": "retryPeriod",
+}
 SYSTEM = "kube-system"
 
 
@@ -28,13 +33,22 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
     config
         Its configuration (dict, or a text with YAML), if it has one.
     """
-    config = parsed(config)
-    section = config.get("leaderElection") if isinstance(config, Mapping) else None
-    options = section if isinstance(section, Mapping) else {}
-    elects, own, namespace = (flags.get(flag, options.get(key)) for flag, key in ELECTION.items())
+    elects, own, namespace = _options(ELECTION, flags, config)
     if is_on(elects) is False:
         return ""
     return f"{namespace}/{own or name}" if namespace and namespace != SYSTEM else str(own or name)
+
+
+def has_default_timing(flags: Mapping[str, Any], config: Any = None) -> bool:
+    """Tell whether neither flags nor configuration set a duration of the election. See ``lease`` for the arguments."""
+    return all(value is None for value in _options(TIMING, flags, config))
+
+
+def _options(names: Mapping[str, str], flags: Mapping[str, Any], config: Any) -> list[Any]:
+    config = parsed(config)
+    section = config.get("leaderElection") if isinstance(config, Mapping) else None
+    options = section if isinstance(section, Mapping) else {}
+    return [flags.get(flag, options.get(key)) for flag, key in names.items()]
 
 
 def parsed(config: Any) -> Any:

@@ -9,6 +9,7 @@ from k8s_core.model.pki import pem
 from k8s_core.node.generation import disk, live
 from k8s_core.system import https, observations, processes
 
+SILENCE_S = 15  # longer than an election of etcd, and enough for two requests that hang (https.TIMEOUT_S) and a third
 STRANGER = (401, 403)  # the statuses without a certificate if anonymous requests are off, or have no rights
 
 

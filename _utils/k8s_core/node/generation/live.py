@@ -2,6 +2,7 @@
 
 import os
 import urllib.parse
+from typing import Any
 
 from k8s_core.errors import suppress
 from k8s_core.model import net
@@ -20,6 +21,17 @@ def own_urls(etcd: Instance, flags: Settings) -> list[str]:
     return list(dict.fromkeys(urls))
 
 
+def settings(component: Component, link: str) -> tuple[dict[str, Any], str | None]:
+    """Return the flags of a generation, and the text of its configuration file, if it has one."""
+    flags, config = disk.flags(component["home"], link=link), None
+    file = flags.get("config", "")
+    if file.startswith(f"{component.get('stands_for', component['home'])}/live/"):
+        file = os.path.join(component["home"], link, os.path.basename(file))
+    with suppress(OSError, ValueError), open(file, encoding="utf-8") as handle:
+        config = handle.read()
+    return flags, config
+
+
 def lease(component: Component, link: str = "live") -> str:
     """
     Return the lease of a component's leader election as NAMESPACE/NAME; "" without an election.
@@ -28,13 +40,7 @@ def lease(component: Component, link: str = "live") -> str:
     """
     name = component["probe"].get("lease", "")
     if component["probe"].get("by_flags"):
-        flags, config = disk.flags(component["home"], link=link), None
-        file = flags.get("config", "")
-        if file.startswith(f"{component.get('stands_for', component['home'])}/live/"):
-            file = os.path.join(component["home"], link, os.path.basename(file))
-        with suppress(OSError, ValueError), open(file, encoding="utf-8") as handle:
-            config = handle.read()
-        name = election.lease(component["name"], flags, config)
+        name = election.lease(component["name"], *settings(component, link))
     return name if "/" in name or not name else f"kube-system/{name}"
 
 

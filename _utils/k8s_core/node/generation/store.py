@@ -104,6 +104,12 @@ def record_failure(home: str, name: str, reason: str) -> None:
     files.write(os.path.join(home, FAILED), text)
 
 
+def forget_failure(home: str, name: str) -> None:
+    """Forget that generation ``name`` failed; it may be tried again."""
+    others = {digest: reason for digest, reason in failures(home).items() if digest != disk.digest_in(name)}
+    files.write(os.path.join(home, FAILED), json.dumps(others, indent=1))
+
+
 def forget_failures(home: str) -> list[str]:
     """Forget which generations failed; they may be tried again."""
     known = failures(home)

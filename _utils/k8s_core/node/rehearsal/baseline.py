@@ -16,7 +16,6 @@ from k8s_core.node.clients import neighbours, readiness
 from k8s_core.node.generation import adoption, disk
 from k8s_core.system import files, processes
 
-SILENCE_S = 15  # longer than an election of etcd
 MEMORY = "/dev/shm"  # noqa: S108 (the file has no name)
 MAX_MIB, SHARE, MIB = 256, 8, 1 << 20  # a second copy may take so much, and an eighth of the available memory
 # Flags that only connect the components with each other, with their keys and with the rehearsal.
@@ -62,7 +61,7 @@ class SpareCopy:
 
 def is_down(api: Component) -> bool:
     """Tell whether no API server of the cluster serves, so that nothing works that a change could harm."""
-    if adoption.pending(api) or readiness.serves(api, timeout_s=SILENCE_S):
+    if adoption.pending(api) or readiness.serves(api, timeout_s=readiness.SILENCE_S):
         return False
     return not any(response and response["status"] == 200 for response in neighbours.read(api, "/readyz").values())
 

@@ -12,7 +12,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import impact, messages
-from k8s_core.model.config import schema
+from k8s_core.model.config import election, schema
 from k8s_core.model.config.schema import API, API_CLIENTS, MANAGER, ORDER, SCHEDULER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.status import same_data
@@ -25,7 +25,7 @@ from k8s_core.node.probe import gate, storage
 from k8s_core.node.rehearsal import baseline, exercises, outside, release, sandbox, stamps, verdict
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.node.rehearsal.questions import Inquiry
-from k8s_core.node.rehearsal.verdict import Harmful, Passed
+from k8s_core.node.rehearsal.verdict import Passed
 from k8s_core.system import observations, processes
 
 BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
@@ -37,6 +37,8 @@ GATEWAY_TIMEOUT = 504
 BUSY = "A node without a free processor core can cause this. Check its load, and run this again."
 # No kubelet reports to the sandbox. That must not make the controller manager taint their Nodes, or evict their pods.
 SILENT_KUBELETS: Settings = {"node-monitor-grace-period": "24h", "node-startup-grace-period": "24h"}
+# A leader has no rival in the sandbox. With the default deadline of 10 s, it would exit whenever the node is busy.
+LONG_LEASE: Settings = {"leader-elect-lease-duration": "10m", "leader-elect-renew-deadline": "5m"}
 UNCHECKED = "The workloads were not checked against this change, because the API was down."
 SLOW_S = 12  # a copy of large data takes longer to be ready; at this interval, the cause is looked for
 
@@ -123,7 +125,7 @@ def _live_answers(
             if not is_repair and impact.OVERRIDE not in api["ignore"]:
                 question = min(suspects)
                 failure = f"{question.subject} fails with this change ({inquiry.answers.errors[question]})"
-                raise FormulaError(f"{failure}, and {reason}. Run this again. {verdict.override(api['ignore'])}") from exc
+                raise verdict.Refused(f"{failure}, and {reason}.", "Run this again.", api["ignore"]) from exc
             return impact.Answers(inquiry.live_errors, dict.fromkeys(suspects, reason))
     return impact.Answers(control.answers.errors | inquiry.live_errors, control.answers.unknown)
 
@@ -230,7 +232,7 @@ def explain(error: Exception) -> str:
 
     An override is offered only if the machine had no sandbox: a generation that failed there would fail in the cluster, too.
     """
-    if isinstance(error, Harmful):
+    if isinstance(error, verdict.Refused):
         return str(error)
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
@@ -345,24 +347,23 @@ def _run(
         ready[API] = time.monotonic()
         if not is_baseline:
             _check_apiserver(live, api, revision, has_data=bool(data), is_backup=bool(inspect))
-        if inquiry and API in names and not is_baseline:
-            warnings += release.unserved(api, inquiry.live, live)
         if inquiry:
+            began = time.monotonic()
+            if API in names and not is_baseline:
+                warnings += release.unserved(api, inquiry.live, live)
             inquiry.read(api)
+            read_s = time.monotonic() - began
+            deadline += read_s  # the check of the workloads has a limit of its own
         # Only now, because a leader exits if the API server is too busy with reading to renew its lease.
         for name in clients:
-            staged[name] = {
-                **sandbox.adapt(components[name], generations[name], SILENT_KUBELETS if name == MANAGER else {}),
-                "api": api,
-            }
-            sandbox.start(staged[name])
+            staged[name] = _start_client(components[name], generations[name], api, name in names and not is_baseline)
         for name in clients:
             _wait(staged[name], deadline)
             ready[name] = time.monotonic()
         exercises.controllers(api, staged, deadline - time.monotonic())
     if inquiry:
         began = time.monotonic()
-        inquiry.ask(staged, began + live["rehearsal"]["timeout_s"])
+        inquiry.ask(staged, began + live["rehearsal"]["timeout_s"] - read_s)
         deadline += time.monotonic() - began
         _watch(staged, clients, 0)  # one that has exited would look as if it ignored its work
     _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
@@ -444,6 +445,16 @@ def _start_apiserver(
                 raise
             if reason := exercises.unreadable(staged, _encrypted(component), revision):
                 raise Failed(staged["name"], reason) from None
+
+
+def _start_client(component: Component, generation: str, api: Component, is_rehearsed: bool) -> Component:
+    """Start the controller manager or the scheduler. Declared durations of a rehearsed one's election stay: they may be wrong."""
+    flags = dict(SILENT_KUBELETS) if component["name"] == MANAGER else {}
+    if not is_rehearsed or election.has_default_timing(*live.settings(component, f"generations/{generation}")):
+        flags |= LONG_LEASE
+    staged: Component = {**sandbox.adapt(component, generation, flags), "api": api}
+    sandbox.start(staged)
+    return staged
 
 
 def _leases(components: Components, generations: dict[str, str]) -> list[str]:

@@ -21,13 +21,20 @@ class Passed(_Workloads):
     warnings: list[str]
 
 
-class Harmful(FormulaError):
+class Refused(FormulaError):
+    """The check of the workloads refuses a change. The message is complete, and ends with the override."""
+
+    def __init__(self, reason: str, advice: str, ignore: Sequence[str]) -> None:
+        override = messages.override({"ignore": [*ignore, impact.OVERRIDE]})
+        super().__init__(f"{reason}\nNothing was touched. {advice}\n{override}")
+
+
+class Harmful(Refused):
     """The generations work, but workloads would no longer work with them."""
 
     def __init__(self, report: impact.Report, ignore: Sequence[str]) -> None:
         self.report = report
-        advice = f"Nothing was touched. Change the pillar, or adapt the workloads first.\n{override(ignore)}"
-        super().__init__(f"{impact.describe_losses(report)}\n{advice}")
+        super().__init__(impact.describe_losses(report), "Change the pillar, or adapt the workloads first.", ignore)
 
 
 def can_harm(components: Components, names: list[str]) -> bool:
@@ -45,13 +52,9 @@ def judge(api: Component, names: list[str], result: Passed, report: impact.Repor
     late = [entry for entry in report["not_checked"] if entry["reason"] == impact.TIMEOUT]
     if late and impact.OVERRIDE not in api["ignore"]:
         tell(f"failed: {impact.summary(report)}", result="failed")
-        raise FormulaError(f"{impact.TIMEOUT} before {impact.names(late)} could be checked. Raise it. {override(api['ignore'])}")
+        raise Refused(f"{impact.TIMEOUT} before {impact.names(late)} could be checked.", "Raise that limit.", api["ignore"])
     if report["affected"]:
         warnings.append(f"Accepted with rollout:ignore. {impact.describe_losses(report)}")
     outcome = f"{result['said']}; {impact.summary(report)}"
     tell(outcome, seconds=result["seconds"])
     return {"seconds": result["seconds"], "said": outcome, "warnings": warnings, "workloads": report}
-
-
-def override(ignore: Sequence[str]) -> str:
-    return messages.override({"ignore": [*ignore, impact.OVERRIDE]})

@@ -31,7 +31,6 @@ from k8s_core.node.rollout import decision, predecessor
 from k8s_core.system import observations, pillar, processes
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
-SILENCE_S = 15  # longer than an election of etcd, and enough for two requests that hang (https.TIMEOUT_S) and a third
 
 
 class Step(str, enum.Enum):
@@ -267,7 +266,7 @@ def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> N
     reason = store.failures(component["home"]).get(disk.digest_in(declared))
     if reason and connections.is_loss(reason) and connections.OVERRIDE in component["ignore"]:
         if not test:
-            store.forget_failures(component["home"])
+            store.forget_failure(component["home"], declared)
     elif reason:
         revived = None if test else _revive(component)
         raise FormulaError(
@@ -293,7 +292,7 @@ def _revive(component: Component) -> Check | None:
 
 def _still_serves(component: Component, test: bool) -> Outcome:
     """A component that is as declared must also pass a short gate. A test run only waits out a stall."""
-    timeout_s = SILENCE_S if test else CATCH_UP_S
+    timeout_s = readiness.SILENCE_S if test else CATCH_UP_S
     check = gate.wait(component, timeout_s=timeout_s, consecutive=1)
     if check.ok:
         if not test:
@@ -429,7 +428,7 @@ def _serves(component: Component, staged: str | None) -> bool:
     """Tell whether there is something to protect. A running component that does not respond is retried."""
     if staged:
         return readiness.foreign_serves(component, staged)
-    return readiness.serves(component, timeout_s=SILENCE_S)
+    return readiness.serves(component, timeout_s=readiness.SILENCE_S)
 
 
 def _promote(component: Component, generation: str, lock: Lock | None = None) -> float:
