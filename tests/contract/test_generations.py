@@ -30,6 +30,7 @@ SPELLINGS = {
     for kind, pillars in salt.utils.yaml.safe_load((HERE / "spellings.yaml").read_text()).items()
     for pillar in pillars
 }
+pytestmark = pytest.mark.xdist_group("generations")  # so that only one of pytest's workers builds each
 
 
 def with_intended_changes(defaults):
@@ -67,21 +68,29 @@ def in_tables(root):
             yield str(row["pillar"]), row["pillar"]
 
 
-# In groups, so that only one of pytest's workers builds the generations of a release.
-@pytest.fixture(scope="module", params=[pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in RELEASES])
+@pytest.fixture(scope="module", params=RELEASES)
 def release(request, tmp_path_factory):
     interface.export(RELEASES[request.param]["commit"], directory := tmp_path_factory.mktemp("release"))
     return directory
 
 
+@pytest.fixture(scope="session")
+def built():
+    """The results so far, by checkout and pillar. The releases have most of their pillars in common."""
+    return {}
+
+
 @pytest.fixture(scope="module")
-def build(release, defaults_yaml, declared, helpers):
+def build(release, defaults_yaml, declared, helpers, built):
     """Return a function: {name: (result of the release, result of this checkout)} for layers over the declared pillar."""
     old_defaults = with_intended_changes(yaml.safe_load((release / DEFAULTS).read_text()))
 
     def run(root, defaults, pillars):
-        command = [sys.executable, HERE / "generations.py", root]
-        return json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, pillars))))
+        results = built.setdefault(root, {})
+        if missing := {repr(pillar): pillar for pillar in pillars.values() if repr(pillar) not in results}:
+            command = [sys.executable, HERE / "generations.py", root]
+            results |= json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, missing))))
+        return {name: results[repr(pillar)] for name, pillar in pillars.items()}
 
     def build_(layers):
         pillars = {name: helpers.over(declared, layer) for name, layer in layers.items() if isinstance(layer, dict)}

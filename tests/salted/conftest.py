@@ -5,6 +5,7 @@ import json
 import pytest
 import salt.utils.network
 import yaml
+from saltfactories.manager import FactoriesManager
 
 MINION = "controller-1"
 # A controller is declared with an address that leads to it. Nobody connects to this machine's one here.
@@ -78,4 +79,14 @@ def new_salted():
 
 @pytest.fixture(scope="session")
 def salt_factories_config(tmp_path_factory):
-    return {"root_dir": tmp_path_factory.mktemp("salt")}
+    """Salt runs as on a real machine: its processes keep bytecode, and write no debug log. Both save much time."""
+    tweak = FactoriesManager.final_common_config_tweaks
+
+    def log_less(manager, config, role):
+        tweak(manager, config, role)
+        config["log_level_logfile"] = config[f"pytest-{role}"]["log"]["level"] = "info"
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONDONTWRITEBYTECODE", "")
+        patch.setattr(FactoriesManager, "final_common_config_tweaks", log_less)
+        yield {"root_dir": tmp_path_factory.mktemp("salt")}
