@@ -140,12 +140,7 @@ class Lab:
             if not self.record:
                 self._remove()
                 self._create(count or 3, disk)
-            if workers is not None:
-                self._have_workers(workers)
-            if kubelets is not None and kubelets != bool(self.record.get("kubelets")):
-                for node in self.nodes:
-                    node.kill()
-                self.note(kubelets=kubelets)
+            self._reshape(workers, kubelets)
             self._start([*self.minions, self.master])
             master.link_formula(self.master)
             self.master.flush()
@@ -153,6 +148,19 @@ class Lab:
             master.wait_for_minions(self.master, self.minions, timeout)
         of_them = f", {len(self.workers)} workers" if self.workers else ""
         say(f"lab {self.name}: {len(self.nodes)} nodes{of_them} and the salt-master are up")
+
+    def remove_kubelets(self):
+        """Remove the workers, and power off controllers that may run pods. They are plain controllers from their next boot on."""
+        with self._alone():
+            self._reshape(0, False)
+
+    def _reshape(self, workers, kubelets):
+        if workers is not None:
+            self._have_workers(workers)
+        if kubelets is not None and kubelets != bool(self.record.get("kubelets")):
+            for node in self.nodes:
+                node.kill()
+            self.note(kubelets=kubelets)
 
     def _create(self, count, disk):
         """Make all files of a new lab; the record comes last and says that they are complete."""

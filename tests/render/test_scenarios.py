@@ -32,6 +32,7 @@ def test_id_matches_whole_names_only():
 def test_lanes_are_balanced_by_file():
     parsed = scenarios.parse("a.py  # 10 s\nb.py::one  # 30 s\nc.py  # 40 s\nb.py::two  # 20 s")
     assert scenarios.assign_lanes(parsed, 2) == {"b.py": 0, "c.py": 1, "a.py": 1}
+    assert scenarios.assign_lanes(parsed, 2, together={"b.py", "c.py"}) == {"b.py": 0, "c.py": 0, "a.py": 1}
 
 
 SAMPLE = """

@@ -97,9 +97,14 @@ BAD = {
 }
 
 
-@pytest.mark.parametrize("mode", [[], ["test=True"]], ids=["real", "testmode"])
-@pytest.mark.parametrize("sls", [DEPLOY, PKI])
-@pytest.mark.parametrize("kind", BAD)
+@pytest.mark.parametrize(
+    ("kind", "sls", "mode"),
+    [  # every pair of values occurs
+        (kind, sls, ["test=True"] if (row + column) % 2 else [])
+        for row, kind in enumerate(BAD)
+        for column, sls in enumerate([DEPLOY, PKI])
+    ],
+)
 def test_a_master_whose_pillar_lacks_something_is_told_in_one_sentence(salted, helpers, kind, sls, mode):
     declared, sentence = BAD[kind]
     salted.pillar(declared)

@@ -88,7 +88,7 @@ def select_scenarios(config, items):
         raise pytest.UsageError(f"tests/scenarios.txt: no test matches {', '.join(unmatched)}")
     config.hook.pytest_deselected(items=[item for item in items if not scenarios.find(SCENARIOS, item.nodeid)])
     items[:] = [item for item in items if scenarios.find(SCENARIOS, item.nodeid)]
-    lanes = scenarios.assign_lanes(SCENARIOS, LANES)
+    lanes = scenarios.assign_lanes(SCENARIOS, LANES, {item.nodeid.partition("::")[0] for item in items if has_rollout(item)})
     for item in items:
         item.add_marker(pytest.mark.xdist_group(f"lane{lanes[item.nodeid.partition('::')[0]]}"))
 

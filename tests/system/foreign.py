@@ -96,7 +96,7 @@ def machines(lab, **kinds):
             lab.master.write("/etc/hosts", (lab.master.root / "etc/hosts").read_text().replace(HOST, ""))
             lab.pillar(None)
             master.write_pillar(lab.master, lab.nodes)
-            lab.boot(workers=0, kubelets=False)
+            lab.remove_kubelets()
 
 
 class Foreign:

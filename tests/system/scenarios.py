@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -38,13 +38,17 @@ def find(scenarios: Iterable[Scenario], nodeid: str) -> Scenario | None:
     return next((scenario for scenario in scenarios if scenario.matches(nodeid)), None)
 
 
-def assign_lanes(scenarios: Iterable[Scenario], count: int) -> Mapping[str, int]:
-    """Return the lane of each file: the longest file first, each to the lane with the least work. A file shares fixtures."""
+def assign_lanes(scenarios: Iterable[Scenario], count: int, together: Collection[str] = ()) -> Mapping[str, int]:
+    """
+    Return the lane of each file: the longest file first, each to the lane with the least work. A file shares fixtures.
+
+    The files of ``together`` all get the first lane, so that the cluster which they share is built only once.
+    """
     seconds: Counter[str] = Counter()
     for scenario in scenarios:
         seconds[scenario.file] += scenario.seconds
     loads, lanes = [0] * count, {}
-    for file, duration in seconds.most_common():
-        lanes[file] = loads.index(min(loads))
-        loads[lanes[file]] += duration
+    for file in sorted(seconds, key=lambda file: (file not in together, -seconds[file])):
+        lanes[file] = 0 if file in together else loads.index(min(loads))
+        loads[lanes[file]] += seconds[file]
     return lanes

@@ -72,7 +72,7 @@ def cluster(bare_shared):
     busy.as_release_1_33_stored(cluster.kubectl, "team-0", "app-1")
     yield cluster
     lab.pillar(None)
-    lab.boot(workers=0, kubelets=False)
+    lab.remove_kubelets()
 
 
 @pytest.fixture(autouse=True)

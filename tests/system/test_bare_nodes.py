@@ -4,12 +4,12 @@ Declared nodes, from bare machines through an upgrade to their removal. The test
 Two controllers with kubelets share an address. The third worker joins by hand, later.
 """
 
-import functools
 import json
 import re
 
 import busy
 import by_hand
+import probes
 import pytest
 import webhook
 from kclab import binaries, packages, worker
@@ -19,6 +19,8 @@ from signals import signalled
 from variants import SHORT_REHEARSAL, merge, variant
 
 SHARED = {"endpoint": {"managed": True, "address": "10.8.0.100"}}
+# Both controllers rehearse at once, at a low priority, on the cores that all nodes and another lab share.
+TIMEOUTS = {"rollout": {"rehearsal": {"timeout_s": 400}}, "worker": {"drain_timeout_s": 120}}
 WORKERS = ["worker-1", "worker-2"]
 NODES = ["controller-1", "controller-2", *WORKERS]
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -32,9 +34,9 @@ def cluster(bare_shared):
     packages.offer(lab, ["haproxy", "keepalived"])
     worker.declare(lab)
     lab.nodes[2].kill()
-    yield variant(bare_shared, SHARED, SHORT_REHEARSAL, {"worker": {"drain_timeout_s": 120}}, controllers=2)
+    yield variant(bare_shared, SHARED, SHORT_REHEARSAL, TIMEOUTS, controllers=2)
     lab.pillar(None)
-    lab.boot(workers=0, kubelets=False)
+    lab.remove_kubelets()
 
 
 @pytest.fixture(scope="module")
@@ -121,10 +123,7 @@ def test_open_files_are_closed_without_a_restart(cluster):
 def test_upgrade_fails_no_request(cluster, service):
     cluster.pillar({"release": RELEASE})
     before = pods(cluster)
-    with (
-        webhook.Requests(functools.partial(webhook.service_error, cluster.nodes[0], service), 0.2) as requests,
-        webhook.Requests(functools.partial(webhook.admission_error, cluster), 1) as admissions,
-    ):
+    with probes.service(cluster.nodes[0], service) as requests, probes.admission(cluster.lab) as admissions:
         output = run(cluster, "deploy")
     print(f"{requests.count} requests to the Service, {admissions.count} admissions")
     assert (requests.errors, admissions.errors) == ([], [])
@@ -304,7 +303,7 @@ def test_reboot_drains_and_resumes(cluster, service):
     boots = {name: node["status"]["nodeInfo"]["bootID"] for name, node in objects(cluster).items()}
     command = ["k8s_rollout.reboot", "controller-2,worker-1,worker-2", "confirm=True"]
     assert "These workers are drained and rebooted, one at a time: worker-1, worker-2" in run(cluster, "reboot", status=1)
-    with webhook.Requests(functools.partial(webhook.service_error, cluster.nodes[0], service), 0.2) as requests:
+    with probes.service(cluster.nodes[0], service) as requests:
         status, output = signalled(cluster, command, after="Reboot worker-1: starts")
         assert (status, "Drain controller-2" in output) == (1, True)
         assert "Rebooted worker-2" in run(cluster, "reboot", *command[1:]).replace("worker-1, ", "")

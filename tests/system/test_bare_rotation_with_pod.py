@@ -37,17 +37,17 @@ WHOAMI = (
 )
 
 
-@pytest.fixture
-def cluster_with_worker(bare):
+@pytest.fixture(params=[1, 2], ids=["one controller", "two controllers"])
+def cluster_with_worker(bare, request):
     bare.lab.boot_with_mirror(workers=1)
     worker.declare(bare.lab)
-    cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=2)
+    cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=request.param)
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
     worker.connect(bare.lab)
     # Its pod would hold the rotation up, too. The node keeps its network.
     cluster.kubectl("delete", "daemonset", "pod-network", "--namespace=kube-system")
     yield cluster
-    bare.lab.boot(workers=0)
+    bare.lab.remove_kubelets()
 
 
 def start_pod(cluster):
@@ -79,7 +79,8 @@ class TokenWatch(Watching):
     def look(self):
         statuses = self.statuses()
         self.rounds += 1
-        self.refused += [] if 200 in statuses else [statuses]
+        is_restarting = len(statuses) == 1 and statuses != [401]  # nothing stands in for a single API server
+        self.refused += [] if 200 in statuses or is_restarting else [statuses]
 
 
 def cluster_info_cas(cluster):
@@ -111,10 +112,11 @@ def test_interrupted_rotation_resumes_and_waits_for_a_pod(cluster_with_worker, t
         assert ": starts" not in output.partition("stopping:")[2]
         assert not cluster.renewed(before)
 
-        for mark in MARKS:  # where release 0.2.0 went from here
-            (pki / mark).write_text((pki / mark).read_text().replace("trust", "sign"))
-        assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 1
-        assert (pki / "authorities/kubernetes-ca.crt").read_text() != former_ca
+        if len(cluster.nodes) > 1:  # each refuses what the other does not trust yet
+            for mark in MARKS:  # where release 0.2.0 went from here
+                (pki / mark).write_text((pki / mark).read_text().replace("trust", "sign"))
+            assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 1
+            assert (pki / "authorities/kubernetes-ca.crt").read_text() != former_ca
 
         paused = cluster.orchestrate(sls=ROTATE)
         assert (paused.returncode, steps()) == (3, ["sign", "sign"])

@@ -41,6 +41,8 @@ http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
 # The only image has no TLS server, so the pod borrows the node's Python.
 HOST = {"usr": ("/usr", "/usr"), "lib": ("/usr/lib", "/lib"), "lib64": ("/usr/lib64", "/lib64")}
 LABELS = {"app": "web"}
+PROBE = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "probe", "labels": LABELS}})
+PROBE_PATH, ADMITTED = "/api/v1/namespaces/default/configmaps?dryRun=All", '"admitted":"yes"'
 POD = {
     "terminationGracePeriodSeconds": 6,
     "topologySpreadConstraints": [
@@ -116,10 +118,8 @@ def deploy(cluster):
 
 
 def admission_error(cluster, *options):
-    document = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "probe", "labels": LABELS}})
-    path = "/api/v1/namespaces/default/configmaps?dryRun=All"
-    result = cluster.kubectl(*options, "create", "--raw", path, "-f", "-", input=document, check=False)
-    return "" if '"admitted":"yes"' in result.stdout else result.stderr or result.stdout
+    result = cluster.kubectl(*options, "create", "--raw", PROBE_PATH, "-f", "-", input=PROBE, check=False)
+    return "" if ADMITTED in result.stdout else result.stderr or result.stdout
 
 
 class Requests(Watching):
