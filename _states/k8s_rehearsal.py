@@ -44,6 +44,8 @@ def passed(name: str, components: Components, preview: bool = False) -> Outcome:
             if not JOB.test:
                 sandbox.sweep()
             return {"comment": "No rehearsal is needed."}
+        if preview and (errors := decision.known_failures(components)):
+            return {"result": False, "comment": "\n".join(errors)}
         if JOB.test:
             return {"result": None, "comment": f"{', '.join(due)} would be rehearsed."}
         rehearsal = steps.perform(components, due, preview)

@@ -1160,6 +1160,13 @@ def test_kubelet_that_dies_during_the_restart_fails_no_change(connected):
     assert connected.links()["good"] == connected.digest(connected.changed)
 
 
+def issue_for_scheduler(scheduler, authorities, days, sans=("kube-scheduler",)):
+    for file, name in {"scheduler-server": "kube-scheduler", "scheduler": "system:kube-scheduler"}.items():
+        options = {"usage": ["serverAuth"], "sans": sans} if "server" in file else {}
+        pair = authorities["kubernetes"].issue(name, days=(-1, days), **options)
+        scheduler.minion.opts["pillar"]["kubernetes_controller_pki"].update({f"{file}.crt": pair.crt, f"{file}.key": pair.key})
+
+
 @pytest.mark.parametrize(
     ("days", "sans", "expected"),
     [
@@ -1171,17 +1178,9 @@ def test_kubelet_that_dies_during_the_restart_fails_no_change(connected):
     ids=["expiring", "a name would be lost", "last chance", "not urgent"],
 )
 def test_renewal_after_a_refusal_keeps_the_live_settings(scheduler, authorities, testmode, days, sans, expected):
-    def issue(days, sans):
-        for file, name in {"scheduler-server": "kube-scheduler", "scheduler": "system:kube-scheduler"}.items():
-            options = {"usage": ["serverAuth"], "sans": sans} if "server" in file else {}
-            pair = authorities["kubernetes"].issue(name, days=(-1, days), **options)
-            scheduler.minion.opts["pillar"]["kubernetes_controller_pki"].update(
-                {f"{file}.crt": pair.crt, f"{file}.key": pair.key}
-            )
-
-    issue(days, ["kube-scheduler"])
+    issue_for_scheduler(scheduler, authorities, days)
     scheduler.run()
-    issue(365, sans)
+    issue_for_scheduler(scheduler, authorities, 365, sans)
     rehearsal = scheduler.minion.fake("node.rehearsal.steps.beside_live")
     refused = scheduler.declare(
         {"settings": {"v": 4}, "files": {"kubeconfig": {"kubeconfig": {"server": "https://127.0.0.1:7443"}}}}
@@ -1191,3 +1190,21 @@ def test_renewal_after_a_refusal_keeps_the_live_settings(scheduler, authorities,
     assert rehearsal.called is (days == 10 and not testmode)
     if expected[1:] and not testmode:
         assert scheduler.links() == dict.fromkeys(("live", "good"), scheduler.digest())
+
+
+@pytest.mark.parametrize("days", [10, 1])
+def test_renewal_completes_an_interrupted_promotion_and_changes_no_member(scheduler, authorities, days):
+    node = scheduler.minion
+    issue_for_scheduler(scheduler, authorities, days)
+    scheduler.run()
+    changed = scheduler.declare({"settings": {"v": 4}})
+    scheduler.promote(changed)
+    scheduler.gets_turn()
+    node.fake("node.clients.readiness.serves", return_value=True)
+    issue_for_scheduler(scheduler, authorities, 365)
+    node.fake("node.rehearsal.steps.beside_live")
+    membership, neighbours = node.fake("node.etcd.members.pending_change"), node.fake("node.probe.redundancy.wait")
+    assert scheduler.apply(False, node, "k8s_component.renewed", "renewal", components={scheduler.name: changed}).result
+    assert scheduler.links() == dict.fromkeys(("live", "good"), scheduler.digest(changed))
+    assert not membership.called
+    assert ("neighbours" in neighbours.call_args.args[0]["ignore"]) is (days == 1)

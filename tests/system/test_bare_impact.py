@@ -17,6 +17,8 @@ BUG_OF_1_34 = flags("controller_manager", feature_gates="StatefulSetSemanticRevi
 NO_KUBELETS = flags("apiserver", kubelet_preferred_address_types="ExternalIP")
 NOWHERE = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]}
 AFFINITY = {"name": "NodeAffinity", "args": {"addedAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": NOWHERE}}}
+ZONES = {"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}
+SPREAD = {"name": "PodTopologySpread", "args": {"defaultingType": "List", "defaultConstraints": [ZONES]}}
 ONLY_RBAC = {
     "apiVersion": "apiserver.config.k8s.io/v1",
     "kind": "AuthorizationConfiguration",
@@ -32,6 +34,10 @@ MISTAKES = {
         ["StatefulSet team-0/app-1", "cannot create resource"],
     ),
     "affinity": (busy.profiles({"pluginConfig": [AFFINITY]}), ["Deployment team-0/app-0", "scheduler-enforced node affinity"]),
+    "spread and default limits": (
+        merge(busy.profiles({"pluginConfig": [SPREAD]}), flags("apiserver", disable_admission_plugins="LimitRanger")),
+        ["Deployment team-0/app-0", "topology spread constraints", "ReplicaSet limited/app", "must specify limits.memory"],
+    ),
     "node selector": (
         busy.admission("PodNodeSelector", {"podNodeSelectorPluginConfig": {"clusterDefaultNodeSelector": "pool=none"}}),
         ["Deployment team-0/app-0", "didn't match Pod's node affinity/selector"],
@@ -66,7 +72,14 @@ def cluster(bare_shared):
         manifest("DaemonSet", "monitoring", "node-agent", {"hostNetwork": True}),
         manifest("CronJob", "monitoring", "trim", privileged),
     )
-    busy.create(cluster.kubectl, *busy.mixed(range(4), {}), *agents)
+    limited = (
+        busy.document(
+            "v1", "LimitRange", "limited", "all", spec={"limits": [{"type": "Container", "default": {"memory": "64Mi"}}]}
+        ),
+        busy.document("v1", "ResourceQuota", "limited", "all", spec={"hard": {"limits.memory": "1Gi"}}),
+        manifest("ReplicaSet", "limited", "app"),
+    )
+    busy.create(cluster.kubectl, *limited, *busy.mixed(range(4), {}), *agents)
     webhook.deploy(cluster)
     cluster.nodes[0].write("/etc/authorization.yaml", json.dumps(ONLY_RBAC), 0o644)  # where no rule of the pillar sees it
     busy.as_release_1_33_stored(cluster.kubectl, "team-0", "app-1")
@@ -96,7 +109,7 @@ def live_flags(cluster):
 
 
 def test_rehearse_rolls_nothing_out(cluster, untouched):
-    assert run(cluster, "rehearse", once(flags("apiserver", v=3))).endswith(" 8 workloads checked, none affected")
+    assert run(cluster, "rehearse", once(flags("apiserver", v=3))).endswith(" 9 workloads checked, none affected")
     assert "Nothing to do" in run(cluster, "plan")
     assert "kubernetes_controller:worker cannot be rehearsed" in run(
         cluster, "rehearse", once({"worker": {"batch_size": 2}}), status=1
@@ -134,14 +147,40 @@ def test_lost_kubelets_roll_back_also_after_an_interruption(cluster):
     output = run(cluster, "deploy", status=1)
     assert re.search("no longer reaches kubelet controller-1, kubelet worker-1: no preferred addresses.* Rolled back", output)
     cluster.kubectl("logs", "deployment/web")
+    cluster.pillar(NO_KUBELETS)
+    assert "failed before and is not tried again" in run(cluster, "rehearse", status=1)
     run(cluster, "deploy", override(output))
     assert "types=ExternalIP" in live_flags(cluster)
     cluster.pillar(UNREHEARSED)
     run(cluster, "deploy")
 
 
+def create_converted(cluster, client_config):
+    """Create a custom object that is still stored in v1, although its kind has moved on to v2."""
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    versions = {
+        stored: [{"name": name, "served": True, "storage": name == stored, "schema": schema} for name in ("v1", "v2")]
+        for stored in ("v1", "v2")
+    }
+    spec = {
+        "group": "example.org",
+        "scope": "Namespaced",
+        "names": {"kind": "Item", "plural": "items"},
+        "versions": versions["v1"],
+    }
+    spec["conversion"] = {"strategy": "Webhook", "webhook": {"clientConfig": client_config, "conversionReviewVersions": ["v1"]}}
+    busy.create(
+        cluster.kubectl, busy.document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", "items.example.org", spec=spec)
+    )
+    cluster.kubectl("wait", "--for=condition=established", "crd/items.example.org")
+    item = json.dumps(busy.document("example.org/v1", "Item", "default", "old"))
+    cluster.kubectl("create", "--raw", "/apis/example.org/v1/namespaces/default/items", "-f", "-", input=item)
+    cluster.kubectl("patch", "crd/items.example.org", "--type=merge", "-p", json.dumps({"spec": {"versions": versions["v2"]}}))
+
+
 def test_lost_webhooks_and_aggregated_apis_roll_back(cluster):
     (hook,) = json.loads(cluster.kubectl("get", "mutatingwebhookconfiguration", "web", "-o", "json").stdout)["webhooks"]
+    create_converted(cluster, hook["clientConfig"])
     rule = {"apiGroups": ["apps"], "apiVersions": ["*"], "operations": ["UPDATE"], "resources": ["daemonsets"]}
     hook |= {"name": "open.example.com", "failurePolicy": "Ignore", "objectSelector": {}, "rules": [rule]}
     api = {"group": "example.com", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1, **hook["clientConfig"]}
@@ -151,11 +190,14 @@ def test_lost_webhooks_and_aggregated_apis_roll_back(cluster):
         busy.document("apiregistration.k8s.io/v1", "APIService", "", "v1.example.com", spec=api),
     )
     cluster.kubectl("wait", "--for=condition=Available", "apiservice/v1.example.com")
+    cluster.pillar(flags("apiserver", v=3))
+    assert "Rolled back" not in run(cluster, "deploy")
     proxy = ["HTTPS_PROXY=http://127.0.0.1:9", "NO_PROXY=10.8.0.0/24"]
     cluster.pillar(merge(UNREHEARSED, {"apiserver": {"unit": {"Service": {"Environment": proxy}}}}))
     output = run(cluster, "deploy", status=1)
-    cluster.kubectl("delete", "apiservice/v1.example.com", "mutatingwebhookconfiguration/open")
-    assert "reaches aggregated API example.com/v1, mutating webhook open.example.com, mutating webhook web.example.com" in output
+    cluster.kubectl("delete", "apiservice/v1.example.com", "mutatingwebhookconfiguration/open", "crd/items.example.org")
+    assert "reaches aggregated API example.com/v1, conversion webhook of items.example.org, " in output
+    assert "mutating webhook open.example.com, mutating webhook web.example.com" in output
     assert "Correct the pillar" in output and not webhook.admission_error(cluster)
 
 

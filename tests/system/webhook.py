@@ -1,4 +1,4 @@
-"""A Deployment with a disruption budget. Behind its Service it answers HTTP, and admits ConfigMaps as a webhook."""
+"""A Deployment with a disruption budget. Behind its Service it answers HTTP, and is an admission and a conversion webhook."""
 
 import base64
 import datetime
@@ -24,6 +24,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if review["kind"] == "ConversionReview":
+            request = review.pop("request")
+            objects = [{**item, "apiVersion": request["desiredAPIVersion"]} for item in request["objects"]]
+            review["response"] = {"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": objects}
+            return self.do_GET(json.dumps(review).encode())
         patch = base64.b64encode(b'[{"op": "add", "path": "/data", "value": {"admitted": "yes"}}]').decode()
         review["response"] = {"uid": review.pop("request")["uid"], "allowed": True, "patchType": "JSONPatch", "patch": patch}
         self.do_GET(json.dumps(review).encode())

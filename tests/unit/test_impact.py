@@ -10,6 +10,7 @@ from k8s_core.master.report.record import Recorder
 from k8s_core.model import impact, workloads
 from k8s_core.model.impact import Answers, Question, Subject
 from k8s_core.model.result import Outcome, Result
+from k8s_core.node.probe import webhooks
 
 WEB = Subject("Deployment", "shop", "web")
 ADMISSION, CREATION, STABILITY = (Question(WEB, check) for check in ("admission", "creation", "stability"))
@@ -128,3 +129,36 @@ def test_disruption_counts_unless_the_user_asked_for_it(objects, change):
 
 def test_sample_of_nodes_has_both_ends():
     assert workloads.spread("gfedcba", 3) == ["a", "d", "g"] and workloads.spread("ba", 3) == ["a", "b"]
+
+
+def test_stored_pod_is_also_asked_about_without_its_defaults():
+    condition, sidecar = {"key": "node.kubernetes.io/not-ready"}, {"name": "sidecar", "resources": {"limits": {"cpu": "1"}}}
+    plain = {"spec": {"containers": [{"name": "main", "resources": {}}, sidecar], "tolerations": [condition]}}
+    completed = {"spec": {"containers": [{**sidecar, "name": "main"}, sidecar], "tolerations": [{"key": "gpu"}, condition]}}
+    for newest, expected in ((completed, plain), (plain, {})):
+        workload = workloads.Workload(WEB, json.dumps(TEMPLATE), json.dumps(newest), pods={"uid": ("web-1", "w1")})
+        assert workloads.without_defaults(workload) == expected
+
+
+def test_pod_that_needs_a_webhooks_defaults_is_not_failing():
+    answers = Answers({ADMISSION: "", ADMISSION._replace(aspect=impact.WITHOUT_DEFAULTS): "must specify limits.cpu"})
+    assert impact.compare(answers, answers) == {"checked": 1, "affected": [], "already_failing": [], "not_checked": []}
+
+
+def test_cancelled_call_is_no_answer_of_a_webhook():
+    samples = [
+        ("request_total", "agrees", 'code="200"'),
+        ("request_total", "denies", 'code="400"'),
+        ("rejection_count", "denies", 'error_type="no_error"'),
+        ("request_total", "hangs", 'code="503"'),
+        ("request_total", "hangs", 'code="500"'),
+        ("fail_open_count", "hangs", ""),
+    ]
+    metrics = "\n".join(
+        f'apiserver_admission_webhook_{metric}{{name="{name}",type="admit",{label}}} 1' for metric, name, label in samples
+    )
+    assert [f"{name} {outcome}" for name, outcome in webhooks._calls(metrics)] == [
+        "mutating webhook agrees answered",
+        "mutating webhook denies answered",
+        "mutating webhook hangs failed",
+    ]

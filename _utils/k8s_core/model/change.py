@@ -14,6 +14,7 @@ class Plan(NamedTuple):
     reason: str = ""
     interrupted: bool = False  # an earlier run promoted a generation and did not reach its gate
     adopted: bool = False  # the process was not started by this formula
+    only_renews: bool = False  # nothing that is declared applies, except for certificates
 
     def __str__(self) -> str:
         reasons = [self.reason, "an earlier run was interrupted" if self.interrupted else "", "adopted" if self.adopted else ""]

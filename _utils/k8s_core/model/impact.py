@@ -21,6 +21,8 @@ CONSEQUENCES: Mapping[Check, str] = {
     "endpoints": "endpoints would no longer follow the pods",
     "access": "the kubelet would lose access",
 }
+# Begins the aspect of a pod without what admission has added. If the live generations fail that, too, a webhook may add it.
+WITHOUT_DEFAULTS = "without defaults "
 NO_WORKLOADS = ("Node", "Service")
 TIMEOUT = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
 
@@ -78,7 +80,8 @@ def compare(declared: Answers, live: Answers) -> Report:
         if question not in live.errors:
             unknown[question] = live.unknown.get(question, "the live configuration gave no answer to compare with")
         elif live.errors[question]:
-            known[question] = live.errors[question]
+            if not question.aspect.startswith(WITHOUT_DEFAULTS):
+                known[question] = live.errors[question]
         elif not is_catching_up:
             losses[question] = error
     subjects = {question.subject for question in declared.errors} - {question.subject for question in unknown}

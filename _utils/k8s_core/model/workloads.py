@@ -13,6 +13,8 @@ ACCOUNT_VOLUME = "kube-api-access-"  # the prefix of the volume that the admissi
 ACCOUNT_MOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 ASSIGNED = ("priority", "preemptionPolicy", "overhead", "ephemeralContainers")  # a new pod must not bring these
 PLACEMENT = ("nodeName", "nodeSelector", "affinity", "topologySpreadConstraints")  # admission and scheduling rewrite these
+SPREAD = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")  # the scheduler has default constraints for these
+NODE_CONDITION = "node.kubernetes.io/"  # the prefix of the taints that the DaemonSet controller lets its pods tolerate
 DAEMON_NODES = 5  # of a DaemonSet's nodes, so many are tried
 
 
@@ -169,6 +171,31 @@ def next_pod(workload: Workload, pod: Object) -> Object:
     for container in _containers(spec):
         container["volumeMounts"] = [mount for mount in container.get("volumeMounts", ()) if not _is_token(mount)]
     return _as_new({**pod, "spec": spec})
+
+
+def without_defaults(workload: Workload) -> Object:
+    """
+    Return the sample with the tolerations and resources of its template; {} if it has no others.
+
+    Admission plugins add these to a pod, so a stored pod would hide that such a plugin is gone.
+    """
+    if not (workload.template and workload.has_sample):
+        return {}
+    pod, template = sample(workload), json.loads(workload.template)["spec"]
+    if tolerations := pod["spec"].get("tolerations"):
+        own = template.get("tolerations", [])
+        kept = [entry for entry in tolerations if entry in own or entry.get("key", "").startswith(NODE_CONDITION)]
+        tolerations[:] = [*kept, *(entry for entry in own if entry not in kept)]
+    resources = {container["name"]: container.get("resources", {}) for container in _containers(template)}
+    for container in _containers(pod["spec"]):
+        if container.get("resources") and container["name"] in resources:
+            container["resources"] = resources[container["name"]]
+    return {} if pod == sample(workload) else pod
+
+
+def gets_default_spread(workload: Workload, spec: Object) -> bool:
+    """Tell whether the scheduler applies its default topology spread constraints to the workload's pod with this ``spec``."""
+    return workload.subject.kind in SPREAD and not spec.get("topologySpreadConstraints")
 
 
 def lost_fields(pod: Object, request: Object, admitted: Object) -> list[str]:

@@ -17,7 +17,7 @@ def due(component: Component) -> dict[str, str]:
     """Return the new texts of the live generation's expiring certificates and of their keys, by file."""
     links, texts = disk.links(component["home"]), dict[str, str]()
     expiring = expiry.ends(os.path.join(component["home"], "live"), expiry.URGENT_DAYS)
-    if not expiring or links["live"] != links["good"]:
+    if not expiring or not links["good"]:
         return {}
     live, declared = build.as_prepared(component, links["live"]), build.available(component)
     renews = functools.partial(_renews, may_lose_names=is_last_chance(component))

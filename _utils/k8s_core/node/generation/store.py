@@ -106,8 +106,9 @@ def record_failure(home: str, name: str, reason: str) -> None:
 
 def forget_failure(home: str, name: str) -> None:
     """Forget that generation ``name`` failed; it may be tried again."""
-    others = {digest: reason for digest, reason in failures(home).items() if digest != disk.digest_in(name)}
-    files.write(os.path.join(home, FAILED), json.dumps(others, indent=1))
+    known = failures(home)
+    if known.pop(disk.digest_in(name), None):
+        files.write(os.path.join(home, FAILED), json.dumps(known, indent=1))
 
 
 def forget_failures(home: str) -> list[str]:

@@ -13,6 +13,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model import messages, workloads
 from k8s_core.model.config.types import Component, Instance
 from k8s_core.model.impact import NAMED
+from k8s_core.model.resources import Resource
 from k8s_core.node.clients import apiserver, progress
 from k8s_core.node.clients.apiserver import ApiError, Client
 from k8s_core.node.cluster import inventory, nodes
@@ -77,12 +78,28 @@ def _ask(api: Instance, names: Collection[str] | None = None) -> dict[str, str]:
             for name in (kubelets if names else workloads.spread(kubelets, KUBELETS))
         }
         paths |= {f"aggregated API {version}": f"/apis/{version}" for version in aggregated}
-        for resource in resources:
-            if resource.converted and len(resource.versions) > 1:
-                paths[f"conversion webhook of {resource.name}"] = f"{resource.path(resource.versions[-1])}?limit=1"
-        asked = [name for name in paths if names is None or name in names]
-        errors = observations.parallel(lambda name: _get(api, paths[name]), asked, KUBELETS)
+        converted = {f"conversion webhook of {resource.name}": resource for resource in resources if resource.converted}
+        asked = [name for name in (*paths, *converted) if names is None or name in names]
+        errors = observations.parallel(
+            lambda name: _get(api, paths[name]) if name in paths else _convert(api, converted[name]), asked, KUBELETS
+        )
         return errors | webhooks.ask(client, resources, names)
+
+
+def _convert(api: Instance, resource: Resource) -> str:
+    """Read one object in each version, as it may be stored in any. Unlike a list, this never comes from the watch cache."""
+    if not resource.versions:
+        return ""
+    try:
+        with Client(api) as client:
+            page = client.call(f"{resource.path(resource.versions[0])}?limit=1", accept=apiserver.HEADS, probe=True)
+            for item in page.get("items") or ():
+                for version in resource.versions:
+                    collection = resource.path(version, item["metadata"].get("namespace", ""))
+                    client.send(f"{collection}/{item['metadata']['name']}", accept=apiserver.HEAD, probe=True)
+    except ApiError as exc:
+        return exc.reason
+    return ""
 
 
 def _get(api: Instance, path: str) -> str:

@@ -40,7 +40,7 @@ def ask(client: Client, resources: Sequence[Resource], names: Collection[str] | 
     calls, plugins, errors = _calls(metrics) - before, PLUGIN.findall(metrics), {}
     for index, (name, _) in enumerate(webhooks):
         plugin = f"{name.partition(' ')[0].title()}AdmissionWebhook"
-        if calls[name, "all"] > calls[name, "failed"]:
+        if calls[name, "answered"]:
             errors[name] = ""
         elif calls[name, "failed"]:
             errors[name] = responses[index] or "its calls fail; `journalctl -u kube-apiserver -g 'calling webhook'` says why"
@@ -52,13 +52,14 @@ def ask(client: Client, resources: Sequence[Resource], names: Collection[str] | 
 
 
 def _calls(metrics: str) -> collections.Counter[tuple[str, str]]:
-    """Count all calls of each webhook, and those that failed. A denial is an answer."""
+    """Count the answered and the failed calls of each webhook. A denial is an answer, and a cancelled call is neither."""
     counts = collections.Counter[tuple[str, str]]()
     for metric, text, value in SAMPLE.findall(metrics):
         labels = dict(re.findall(r'(\w+)="([^"]*)"', text))
-        if labels.get("error_type") != "no_error":
+        is_answer = labels["code"] == "200" if metric == "request_total" else labels.get("error_type") == "no_error"
+        if is_answer or metric != "request_total":
             name = f"{TYPES.get(labels['type'])} webhook {labels['name']}"
-            counts[name, "all" if metric == "request_total" else "failed"] += int(float(value))
+            counts[name, "answered" if is_answer else "failed"] += int(float(value))
     return counts
 
 

@@ -47,7 +47,7 @@ class Canaries:
         self._client, self._staged, self._answers = client, staged, answers
         self._pending: dict[str, list[Expectation]] = {}  # by the name of the canary
         self._rejections: dict[str, str] = {}  # why canaries could not be created
-        self._pods: dict[str, str] = {}  # their names, by placement
+        self._pods: dict[tuple[str, bool], str] = {}  # their names, by placement and by whether they are spread
         # How long the components took to start tells how busy this machine is.
         self._silence_s = max(SILENCE_S, 2 * (time.monotonic() - max(component["since"] for component in staged.values())))
 
@@ -71,13 +71,15 @@ class Canaries:
         expectation = Expectation(Question(subject, "scheduling", "/volumes"), "a new PersistentVolumeClaim is not bound")
         self._expect(expectation, CLAIMS, "claim", {**common, "resources": {"requests": size}})
 
-    def expect_scheduler(self, workload: Workload, spec: Object) -> None:
+    def expect_scheduler(self, workload: Workload, spec: Object, aspect: str) -> None:
         """Expect a scheduler to take the pod with this admitted ``spec``, and to find it a node if the workload has one now."""
         error = f'no scheduler takes pods with schedulerName "{spec.get("schedulerName")}"'
+        is_spread = workloads.gets_default_spread(workload, spec)
         for node, placement in workloads.placements(workload, spec).items():
-            name = self._pods.setdefault(placement, f"pod{len(self._pods)}")
-            expectation = Expectation(Question(workload.subject, "scheduling", node), error, bool(workload.nodes))
-            self._expect(expectation, f"{NAMESPACE}/pods", name, {**POD, **json.loads(placement), "priorityClassName": NAME})
+            name = self._pods.setdefault((placement, is_spread), f"pod{len(self._pods)}")
+            expectation = Expectation(Question(workload.subject, "scheduling", aspect + node), error, bool(workload.nodes))
+            pod = {**POD, **json.loads(placement), "priorityClassName": NAME}
+            self._expect(expectation, f"{NAMESPACE}/pods", name, pod, is_spread)
 
     def wait(self, deadline: float) -> None:
         """Wait until all canaries have a result, or until the components have been idle for a while."""
@@ -93,12 +95,16 @@ class Canaries:
                 self._give_up(name, TIMEOUT)
             observations.pause(0.5)
 
-    def _expect(self, expectation: Expectation, path: str, name: str, spec: Object) -> None:
+    def _expect(self, expectation: Expectation, path: str, name: str, spec: Object, is_spread: bool = False) -> None:
         if name not in self._pending:
             try:
                 if not self._pending:
                     self._create_namespace()
-                exercises.create(self._client, path, {"metadata": {"name": name}, "spec": spec}, time.monotonic() + SILENCE_S)
+                metadata = {"name": name, "labels": {NAME: name}}
+                if is_spread:  # the scheduler spreads the pods of a Service as it does those of a ReplicaSet
+                    service = {"metadata": {"name": f"spread-{name}"}, "spec": {"clusterIP": "None", "selector": {NAME: name}}}
+                    self._client.call(f"{NAMESPACE}/services", "POST", service)
+                exercises.create(self._client, path, {"metadata": metadata, "spec": spec}, time.monotonic() + SILENCE_S)
                 if name == "cronjob":  # with a missed run, it starts at once
                     status = {"status": {"lastScheduleTime": clock.timestamp(time.time() - 120)}}
                     self._client.call(f"{path}/{name}/status", "PATCH", status, content_type="application/merge-patch+json")

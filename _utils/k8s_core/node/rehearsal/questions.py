@@ -10,7 +10,7 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import workloads
 from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
 from k8s_core.model.config.types import Components, Instance
-from k8s_core.model.impact import TIMEOUT, Answers, Question, Subject
+from k8s_core.model.impact import TIMEOUT, WITHOUT_DEFAULTS, Answers, Question, Subject
 from k8s_core.model.workloads import KINDS, Workload
 from k8s_core.node.clients import apiserver
 from k8s_core.node.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiError, Client, Object
@@ -22,6 +22,7 @@ TRIES, KUBELETS, MARGIN_S = 5, 50, 3
 MUTATORS = ("v1/mutatingwebhookconfigurations", "v1/mutatingadmissionpolicybindings", "v1beta1/mutatingadmissionpolicybindings")
 INCONCLUSIVE = (NO_ANSWER, TOO_MANY, 504)
 QUOTA = re.compile("exceeded quota|status unknown for quota")  # quota is the last plugin, so all others have admitted the pod
+SILENT = "the API server in the sandbox gave no answer"
 MERGE = "application/merge-patch+json"
 
 
@@ -72,9 +73,12 @@ class Inquiry:
             for workload in self._workloads.values():
                 if workload.claims_volumes and MANAGER in staged:
                     canaries.expect_binding(workload.subject)
-                spec = self._ask_admission(client, workload, deadline)
-                if spec.get("schedulerName") in self._schedulers and SCHEDULER in staged:
-                    canaries.expect_scheduler(workload, spec)
+                specs = {"": self._ask_admission(client, workload, deadline)}
+                if specs[""]:
+                    specs[WITHOUT_DEFAULTS] = self._ask_without_defaults(client, workload)
+                for aspect, spec in specs.items():
+                    if spec.get("schedulerName") in self._schedulers and SCHEDULER in staged:
+                        canaries.expect_scheduler(workload, spec, aspect)
             canaries.wait(deadline)
 
     def finish(self, staged: Components) -> None:
@@ -115,10 +119,24 @@ class Inquiry:
                     self.answers.unknown[question] = f"its template is rejected, unless a webhook changes it: {error}"
                     return {}
         except ApiError as exc:
-            self.answers.unknown[question] = f"the API server in the sandbox gave no answer: {exc.reason}"
+            self.answers.unknown[question] = f"{SILENT}: {exc.reason}"
             return {}
         self.answers.errors[question] = error
         return {} if error else dict(admitted["spec"])
+
+    def _ask_without_defaults(self, client: Client, workload: Workload) -> Object:
+        """Repeat ``_ask_admission`` for a pod that has yet to get its default tolerations and resources, if it has any."""
+        question, pod = Question(workload.subject, "admission", WITHOUT_DEFAULTS), workloads.without_defaults(workload)
+        if not pod:
+            return {}
+        try:
+            admitted, error = _admit(client, workload, pod)
+        except ApiError as exc:
+            self.answers.unknown[question] = f"{SILENT}: {exc.reason}"
+            return {}
+        self.answers.errors[question] = error
+        # A full quota hides what the plugins before it have added.
+        return dict(admitted["spec"]) if not error and "status" in admitted else {}
 
     @functools.cached_property
     def _has_mutators(self) -> bool:

@@ -9,8 +9,8 @@ from k8s_core.model import change
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.cluster import identity, revision
 from k8s_core.node.etcd import quota
-from k8s_core.node.generation import adoption, difference, disk, owners, service
-from k8s_core.node.probe import foreign, gate
+from k8s_core.node.generation import adoption, difference, disk, owners, service, store
+from k8s_core.node.probe import connections, foreign, gate
 from k8s_core.system import processes
 from k8s_core.system.pki import expiry
 from k8s_core.system.processes import Process
@@ -64,6 +64,26 @@ def _replaces_expiring(component: Component, changes: change.Changes) -> bool:
     """Tell whether the declared generation replaces a certificate that has expired or expires soon."""
     expiring = expiry.ends(os.path.join(component["home"], "live"), LAST_DAYS, short_lived=True)
     return bool({*expiring} & {*changes.get("files", {})})
+
+
+def failed_before(component: Component, generation: str) -> str:
+    """Return the refusal of a generation that has failed its gate by its own fault; "" if it may be tried."""
+    reason = store.failures(component["home"]).get(disk.digest_in(generation))
+    if not reason or connections.is_loss(reason) and connections.OVERRIDE in component["ignore"]:
+        return ""
+    return (
+        f"generation {generation} failed before and is not tried again: {reason}. Change the declaration, or run "
+        f"`salt {component['minion']} k8s_component.retry {component['name']}`."
+    )
+
+
+def known_failures(components: Components) -> list[str]:
+    """Return ``failed_before`` for each declared generation that a rollout would refuse."""
+    return [
+        f"{name}: {error}"
+        for name, component in components.items()
+        if (changes := difference.differences(component)) and (error := failed_before(component, changes["generation"]["new"]))
+    ]
 
 
 def reasons(components: Components) -> str:

@@ -108,11 +108,16 @@ def renew(component: Component, test: bool) -> list[str]:
     if renewed and (error := foreign.process(component)):
         raise FormulaError(error)
     if renewed and not test:
-        plan = change.for_changes(component, {"files": renewed})
+        plan = change.for_changes(component, {"files": renewed})._replace(only_renews=True)
+        links, is_last_chance = disk.links(component["home"]), renewal.is_last_chance(component)
+        if links["live"] != links["good"]:  # this gate completes that promotion, or rolls it back
+            plan = plan._replace(action="restart", interrupted=True)
+        if is_last_chance:  # the failed rollout cannot repair a neighbour
+            component = {**component, "ignore": [*component["ignore"], "neighbours"]}
         _begin(component, Step.PREPARE, str(plan))
         generation = renewal.prepare(component, renewed)
         # The rollout may have failed because no new process can start, for example without its KMS plugin.
-        if plan.starts and component["rehearsal"]["enabled"] and not renewal.is_last_chance(component):
+        if plan.starts and component["rehearsal"]["enabled"] and not is_last_chance:
             steps.beside_live(component, generation)
         _switch(component, plan, generation, _facts(component), compares=False)
     return [*renewed]
@@ -209,7 +214,7 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
 
 def _switch(component: Component, plan: Plan, generation: str, before: dict[str, str | None], compares: bool) -> Check:
     """Promote a generation and gate it, or roll back and raise. With ``compares``, it has to reach what the running one does."""
-    with _lock(component, plan, generation) as lock, _join(component, generation):
+    with _lock(component, plan, generation) as lock, _join(component, plan, generation):
         _checkpoint(component, plan, generation)
         links = disk.links(component["home"])
         if links["live"] == links["good"]:  # else an interrupted run has saved them already
@@ -239,7 +244,7 @@ def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: L
         _activate(component, plan, since, lock)
         check = _gate(component, plan, since)
         check = check._replace(seconds=round(check.seconds + stop_s, 1), downtime_s=round(check.downtime_s + stop_s, 1))
-        if check.ok and component["name"] == "etcd":
+        if check.ok and component["name"] == "etcd" and not plan.only_renews:
             members.complete(component, functools.partial(_begin, component, Step.JOIN))
         compared = time.monotonic()
         if check.ok and (errors := connections.lost(component, generation)):
@@ -263,17 +268,11 @@ def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> N
     if newer:
         raise FormulaError(newer)
     declared = changes.get("generation", {}).get("new") or ""
-    reason = store.failures(component["home"]).get(disk.digest_in(declared))
-    if reason and connections.is_loss(reason) and connections.OVERRIDE in component["ignore"]:
-        if not test:
-            store.forget_failure(component["home"], declared)
-    elif reason:
+    if error := decision.failed_before(component, declared):
         revived = None if test else _revive(component)
-        raise FormulaError(
-            f"generation {declared} failed before and is not tried again: {reason}. Change the declaration, or run "
-            f"`salt {component['minion']} k8s_component.retry {component['name']}`. "
-            f"{revived.message if revived else 'The good generation keeps running.'}"
-        )
+        raise FormulaError(f"{error} {revived.message if revived else 'The good generation keeps running.'}")
+    if not test:
+        store.forget_failure(component["home"], declared)
 
 
 def _revive(component: Component) -> Check | None:
@@ -379,9 +378,9 @@ def _snapshot(component: Component, changes: Changes) -> None:
 
 
 @contextlib.contextmanager
-def _join(component: Component, generation: str) -> Iterator[None]:
+def _join(component: Component, plan: Plan, generation: str) -> Iterator[None]:
     """Let an etcd member without data join as a learner, or bootstrap the cluster, during this change only. Raises if unsafe."""
-    if component["name"] != "etcd":
+    if component["name"] != "etcd" or plan.only_renews:
         yield
         return
     try:
@@ -405,7 +404,7 @@ def _lock(component: Component, plan: Plan, generation: str) -> Iterator[Lock | 
     until it votes. It interrupts nobody, and the others' health is checked before each change of membership.
     """
     directory = f"{component['home']}/generations/{generation}"
-    change = members.pending_change(component, directory)
+    change = None if plan.only_renews else members.pending_change(component, directory)
     staged = directory if plan.adopted or change else None
     alone = not component["neighbours"] and component["name"] != "etcd"  # etcd may have members that the pillar does not name
     if not change and (plan.action == "none" or alone or not _serves(component, staged)):

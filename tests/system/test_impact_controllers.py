@@ -1,0 +1,34 @@
+"""The check of the workloads, and the renewal after its refusal, with three controllers. The tests go on from each other."""
+
+import busy
+import pytest
+from busy import flags, once, run
+from variants import SHORT_REHEARSAL, UNREHEARSED, merge, variant
+
+BASELINE = busy.pod_security("baseline")
+
+
+@pytest.fixture(scope="module")
+def cluster(disposable_shared):
+    cluster = variant(disposable_shared, SHORT_REHEARSAL)
+    agent = busy.manifest("Deployment", "monitoring", "agent", {"hostNetwork": True})
+    busy.create(cluster.kubectl, busy.phantom(), agent, *busy.mixed(range(3)))
+    return cluster
+
+
+def test_workloads_are_counted_once(cluster):
+    assert run(cluster, "rehearse", once(flags("scheduler", v=3))).endswith(" 4 workloads checked, none affected")
+
+
+def test_refusal_names_a_workload_once_and_all_controllers_renew(cluster):
+    short = {name: {"days_valid": 20} for name in ("etcd-server", "scheduler-server")}
+    cluster.pillar(merge(UNREHEARSED, {"pki": {"certificates": short}}))
+    for path in [path for name in short for path in cluster.lab.master.root.glob(f"srv/*/pki/hosts/*/*/{name}.crt")]:
+        path.unlink()
+    run(cluster, "deploy")
+    before = cluster.processes()
+    cluster.pillar(BASELINE)
+    assert run(cluster, "deploy", status=1).count("Deployment monitoring/agent: new pods would not be admitted") == 1
+    assert cluster.renewed(before) == {(node.name, name) for node in cluster.nodes for name in ("etcd", "kube-scheduler")}
+    cluster.pillar()
+    assert "Nothing to do" in run(cluster, "deploy")
