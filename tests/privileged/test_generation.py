@@ -452,7 +452,7 @@ def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_
 )
 def test_only_what_the_component_takes_up_by_itself_is_a_reload(core, resolve, change, how, why):
     row = resolve()["components"]["kube-apiserver"]
-    assert core["model.change.for_changes"](row, {"generation": {}, **change}) == core["model.change.Plan"](how, why)
+    assert core["model.change.for_changes"](row, {"generation": {}, **change}) == (how, why, False, False, False)
 
 
 def test_touching_changes_times_and_no_content(apiserver, helpers):
