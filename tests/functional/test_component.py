@@ -1208,3 +1208,14 @@ def test_renewal_completes_an_interrupted_promotion_and_changes_no_member(schedu
     assert scheduler.links() == dict.fromkeys(("live", "good"), scheduler.digest(changed))
     assert not membership.called
     assert ("neighbours" in neighbours.call_args.args[0]["ignore"]) is (days == 1)
+
+
+@pytest.mark.parametrize(("has_data", "error"), [(True, "data of another member"), (False, "only a rollout lets it join")])
+def test_renewal_starts_etcd_only_on_its_own_data(node, rows, has_data, error):
+    node.fake("node.etcd.datadir.has_data", return_value=has_data)
+    node.fake("node.etcd.members.allow_first_start", side_effect=CommandExecutionError("data of another member"))
+    node.fake("node.etcd.members.forbid_first_start")
+    names = node.core.names("node.rollout.promotion")
+    plan = names["Plan"]("restart", only_renews=True)
+    with pytest.raises(CommandExecutionError, match=error), names["_join"](rows()["etcd"], plan, "generation"):
+        pass

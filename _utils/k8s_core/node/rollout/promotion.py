@@ -22,7 +22,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.job import Job
 from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.cluster import admission, identity, revision
-from k8s_core.node.etcd import hold, leader, members, quota, restart_lock, snapshot
+from k8s_core.node.etcd import datadir, hold, leader, members, quota, restart_lock, snapshot
 from k8s_core.node.generation import adoption, difference, disk, owners, renewal, service, store
 from k8s_core.node.preflight import published, versions
 from k8s_core.node.probe import connections, foreign, gate, redundancy, vip
@@ -380,9 +380,11 @@ def _snapshot(component: Component, changes: Changes) -> None:
 @contextlib.contextmanager
 def _join(component: Component, plan: Plan, generation: str) -> Iterator[None]:
     """Let an etcd member without data join as a learner, or bootstrap the cluster, during this change only. Raises if unsafe."""
-    if component["name"] != "etcd" or plan.only_renews:
+    if component["name"] != "etcd":
         yield
         return
+    if plan.only_renews and not datadir.has_data(component):
+        raise FormulaError("this member has no data, and only a rollout lets it join. Next: `salt-run k8s_rollout.status`")
     try:
         tell = functools.partial(_begin, component, Step.JOIN)
         mode = members.allow_first_start(component, f"{component['home']}/generations/{generation}", tell)
