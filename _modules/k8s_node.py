@@ -13,10 +13,11 @@ from k8s_core.model import node_files
 from k8s_core.model.config.types import Component, Download
 from k8s_core.model.displacement import Limits
 from k8s_core.model.drain import Blocker
+from k8s_core.model.node_check import Complaint
 from k8s_core.model.node_gate import Observation, Workload
 from k8s_core.model.nodes import Machine, Marks, NodeObject, Question, Update, Vitals
 from k8s_core.node.cluster import canary, nodes, workloads
-from k8s_core.node.kubelet import bridge, layout, lifecycle, machine, vitals
+from k8s_core.node.kubelet import bridge, dry_run, layout, lifecycle, machine, plugins, vitals
 from k8s_core.node.operations import reboot as boot
 from k8s_core.node.report import metrics as as_metrics
 from k8s_core.node.report import support
@@ -39,7 +40,12 @@ def survey(
 
 def manages_runtime(socket: str) -> bool:
     """Internal. Whether the formula has installed containerd here, or this machine has no runtime for ``socket``."""
-    return machine.runtime(socket)["managed"]
+    return machine.installs_runtime(socket)
+
+
+def needs(question: Question) -> machine.Needs:
+    """Internal. What the SLS ``runtime`` has to ensure here."""
+    return machine.needs(JOB, question)
 
 
 def exposed() -> list[str]:
@@ -49,25 +55,40 @@ def exposed() -> list[str]:
 
 def untrusted_plugins() -> str:
     """Internal. Why root must not run the CNI plugins of this node; empty if it may."""
-    return machine.untrusted_plugins()
+    return plugins.untrusted()
 
 
 def fetch(downloads: dict[str, list[Download]]) -> bool:
-    """Internal. Download and verify kubelet and kube-proxy. ``downloads`` is by architecture."""
+    """Internal. Download and verify this node's programs. ``downloads`` is by architecture."""
     with layout.locked():
         lifecycle.fetch(JOB.bind(downloads[pillar.architecture(JOB)]))
     return True
 
 
+def check(expected: dict[str, dict[str, str]], previews: dict[str, dict[str, str]]) -> list[Complaint]:
+    """
+    Internal. What kubelet, kube-proxy and containerd have against the files whose fingerprints ``expected`` has by node, or
+    against those in ``previews``, which the master has not handed out.
+    """
+    return dry_run.complaints(previews.get(JOB.minion) or lifecycle.delivered(JOB, expected[JOB.minion]))
+
+
 def update(
-    expected: dict[str, dict[str, str]], timeout_s: float, ready: list[str], keep: dict[str, int], trials: list[str] | None = None
+    expected: dict[str, dict[str, str]],
+    timeout_s: float,
+    ready: list[str],
+    keep: dict[str, int],
+    trials: list[str] | None = None,
+    pulls: bool = False,
 ) -> Update:
     """
     Internal. Run the files whose fingerprints ``expected`` has by node. Those in ``ready`` must be Ready again, and those in
-    ``trials`` wait for ``conclude``.
+    ``trials`` wait for ``conclude``. With ``pulls``, these must also keep reaching their registries.
     """
     with layout.locked():
-        return lifecycle.update(JOB, expected[JOB.minion], JOB.minion in ready, timeout_s, keep, JOB.minion in (trials or ()))
+        return lifecycle.update(
+            JOB, expected[JOB.minion], JOB.minion in ready, timeout_s, keep, JOB.minion in (trials or ()), pulls
+        )
 
 
 def conclude(errors: dict[str, str], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:

@@ -316,7 +316,7 @@ etcd:
     Service:
       Type: notify
       LimitNOFILE: 65536 # open files
-      OOMScoreAdjust: -500 # -1000 to 1000; the higher it is, the earlier the kernel kills it if memory is short
+      OOMScoreAdjust: -999 # the last of the components to be killed
       SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"] # enable-log-rotation calls chown
       TimeoutStartSec: infinity # a new member is ready only after the leader's snapshot, and a restart begins that again
       TimeoutStopSec: 30 # seconds
@@ -331,6 +331,7 @@ unit:
     Group: "{group}"
     Restart: always
     RestartSec: 1 # seconds
+    OOMScoreAdjust: -998 # if memory is short, the kernel kills the highest first; guaranteed pods have -997
     # The following options limit what the processes can do, see systemd.exec(5). The formula also closes the directories of
     # the other components (InaccessiblePaths), except those that a flag names.
     CapabilityBoundingSet: "" # a port below 1024 needs CAP_NET_BIND_SERVICE here and in AmbientCapabilities
@@ -448,14 +449,21 @@ worker:
     kubelet.yaml:
       apiVersion: kubelet.config.k8s.io/v1beta1
       kind: KubeletConfiguration
-      authentication: {x509: {clientCAFile: /etc/kubernetes/client-ca.crt}}
+      authentication: {anonymous: {enabled: false}, x509: {clientCAFile: /etc/kubernetes/client-ca.crt}}
       # An API server that has just started knows no roles yet, and refuses everybody. By default, that counts for 30 s.
-      authorization: {webhook: {cacheUnauthorizedTTL: 2s}}
+      authorization: {mode: Webhook, webhook: {cacheUnauthorizedTTL: 2s}}
       clusterDNS: ["{dns_ip}"]
       clusterDomain: "{domain}"
       rotateCertificates: true
       tlsCertFile: /etc/kubernetes/kubelet.crt
       tlsPrivateKeyFile: /etc/kubernetes/kubelet.key
+      tlsCipherSuites: # of TLS 1.2, spelled as the CIS benchmark has them
+        - TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
+        - TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
+        - TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305
+        - TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256
+        - TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
+        - TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305
     kube-proxy.yaml:
       apiVersion: kubeproxy.config.k8s.io/v1alpha1
       kind: KubeProxyConfiguration
@@ -479,7 +487,8 @@ worker:
       ExecStartPre=/bin/sh -c 'exec >/run/kubelet.env; \
         if ! grep -q ^resolvConf: /etc/kubernetes/kubelet.yaml && grep -q "^nameserver 127.0.0.53" /etc/resolv.conf; \
         then echo RESOLV_CONF=--resolv-conf=/run/systemd/resolve/resolv.conf; fi; \
-        if ! grep -q ^cgroupDriver: /etc/kubernetes/kubelet.yaml && containerd config dump | grep -q "SystemdCgroup = true"; \
+        if ! grep -q ^cgroupDriver: /etc/kubernetes/kubelet.yaml && containerd --version | grep -q " v*1[.]" \
+        && containerd config dump | grep -q "SystemdCgroup = true"; \
         then echo CGROUP_DRIVER=--cgroup-driver=systemd; fi'
       EnvironmentFile=-/run/kubelet.env
       ExecStart=kubelet --config=/etc/kubernetes/kubelet.yaml --bootstrap-kubeconfig=/etc/kubernetes/bootstrap.kubeconfig \

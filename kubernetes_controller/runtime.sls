@@ -2,19 +2,18 @@
 {# What a kubelet needs of its machine. A rollout applies this to the nodes on which node/kubelet/machine.py misses some of it. #}
 {% from "kubernetes_controller/macros.jinja" import refused with context %}
 {% set manifest = pillar.get("kubernetes_worker", {}).get("node.json") %}
-{% if not manifest or "k8s_node.exposed" not in salt %}
+{% set needs = salt["k8s_node.needs"](manifest | load_json) if manifest and "k8s_node.needs" in salt else {} %}
+{% if not needs %}
 
 A rollout has prepared this node:
 {{ refused("It lacks its files or the modules. Declare it in kubernetes_controller:workers, and run on the master: salt-run k8s_rollout.deploy") }}
-{% elif salt["k8s_node.manages_runtime"]((manifest | load_json).socket) and salt["k8s_node.untrusted_plugins"]() %}
+{% elif needs.error %}
 
 Only root can change the CNI plugins:
-{{ refused(salt["k8s_node.untrusted_plugins"]()) }}
+{{ refused(needs.error) }}
 {% else %}
-{% set node = manifest | load_json %}
 {% set mark = "/etc/kubernetes/node/runtime" %}
-{% set ipv6 = ["net.ipv6.conf.all.forwarding", "net.bridge.bridge-nf-call-ip6tables"] if node.ipv6 else [] %}
-{% for path in salt["k8s_node.exposed"]() %}
+{% for path in needs.exposed %}
 
 {{ ("Only root can read " ~ path) | yaml_dquote }}:
   file.managed:
@@ -23,7 +22,17 @@ Only root can change the CNI plugins:
     - mode: "0600"
     - replace: False
 {% endfor %}
-{% if salt["k8s_node.manages_runtime"](node.socket) %}
+{% if needs.needrestart %}
+
+needrestart leaves kubelet, kube-proxy and containerd alone:
+  file.managed:
+    - name: /etc/needrestart/conf.d/kubernetes_node.conf
+    - contents: {{ needs.needrestart | yaml_dquote }}
+    - mode: "0644"
+    - makedirs: True
+    - order: 1
+{% endif %}
+{% if needs.containerd %}
 
 The formula manages containerd here:
   file.managed:
@@ -37,31 +46,26 @@ That is on disk before containerd is:
     - onchanges:
       - file: {{ mark }}
 
-containerd and the CNI plugins are installed:
+{# A downloaded containerd runs in this package's unit, and falls back on its programs. #}
+containerd is installed:
   pkg.installed:
     - pkgs: [containerd, containernetworking-plugins]
     - install_recommends: False
     - require:
       - cmd: That is on disk before containerd is
-
-{# Copies, as the pods that install a network see only this directory. The one that shows them complete comes last.
-   Plugins that are there already stay. #}
-The CNI plugins are where pod networks expect them:
-  cmd.run:
-    - name: >-
-        mkdir -p /opt/cni/bin && cd /opt/cni/bin && rm -rf .new && cp -rL /usr/lib/cni .new && sync --file-system . &&
-        (cd .new && find . -type f ! -name loopback ! -exec test -e ../{} ';' -exec mv -t .. {} +) &&
-        mv .new/loopback . && rm -r .new
-    - shell: /bin/sh
-    - creates: /opt/cni/bin/loopback
-    - require:
-      - pkg: containerd and the CNI plugins are installed
 {% endif %}
 
-kube-proxy has nftables:
+kube-proxy, the gate and pod networks have their programs:
   pkg.installed:
-    - name: nftables
+    - pkgs: {{ (["nftables"] + needs.packages + (["containernetworking-plugins"] if needs.plugins else [])) | unique | list | json }}
     - install_recommends: False
+{% if needs.plugins %}
+
+The CNI plugins are where pod networks expect them:
+  k8s_cni.installed:
+    - require:
+      - pkg: kube-proxy, the gate and pod networks have their programs
+{% endif %}
 
 {# Many guides use the same file name, so it may list other modules. #}
 The kernel modules are loaded at boot:
@@ -75,14 +79,16 @@ The kernel modules are loaded:
   cmd.run:
     - name: modprobe --all overlay br_netfilter
     - unless: test -d /proc/sys/net/bridge && grep -qw overlay /proc/filesystems
+{% for name, value in needs.sysctls.items() %}
 
-The kernel forwards and filters the packets of pods:
+The kernel has {{ name }} as pods need it:
   sysctl.present:
-    - names: {{ ["net.ipv4.ip_forward", "net.bridge.bridge-nf-call-iptables"] + ipv6 }}
-    - value: 1
+    - name: {{ name }}
+    - value: {{ value }}
     - config: /etc/sysctl.d/90-kubernetes.conf
     - require:
       - cmd: The kernel modules are loaded
+{% endfor %}
 
 The changes of this machine are on disk:
   cmd.run:
@@ -91,5 +97,5 @@ The changes of this machine are on disk:
     - onchanges:
       - file: /etc/*
       - pkg: "*"
-      - sysctl: net.*
+      - sysctl: "*"
 {% endif %}

@@ -17,7 +17,8 @@ import salt.utils.data
 import salt.utils.yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model.config import clusters, consistency, predictions, resolve
+from k8s_core.model import upgrade
+from k8s_core.model.config import clusters, consistency, downloads, predictions, resolve, runtime, workers
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
@@ -26,6 +27,7 @@ from k8s_core.system import mirror, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 
 DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
+ENCRYPTED = ("-----BEGIN PGP MESSAGE", "NACL[")  # only the master can read these
 TOP = "top.sls"
 FILE_ROOTS = ("/srv/salt", "/srv/spm/salt")  # Salt's defaults
 SLS_PATH = re.compile(r"[\w-]+(/[\w-]+)*")  # without its suffix
@@ -189,6 +191,7 @@ def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str,
     findings = Findings(schedules.errors(cfg) + consistency.served(cfg, FILE_ROOTS), [*_absent_keys(cfg, pillar)])
     pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
+    _check_nodes(cfg, arch, pillar, findings)
     for minion, address in cfg["controllers"].items():
         node = {"id": minion, "arch": arch, "interfaces": {cfg["interface"]: [address]}}
         own = resolve.resolve(defaults, declared, node)
@@ -196,6 +199,35 @@ def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str,
         findings.errors += [*predictions.errors(own), *mirrors.values()]
         findings.notes += [*own["notes"], *predictions.notes(own)]
     return findings
+
+
+def _check_nodes(cfg: Config, arch: str, pillar: Mapping[str, Any], findings: Findings) -> None:
+    """Add what a rollout would refuse of the declared nodes."""
+    pools, release = workers.used_pools(cfg), cfg["worker"]["release"] or cfg["release"]
+    if pools and not cfg["pki"]["authorities"]["kubernetes"]["managed"]:
+        findings.errors.append(
+            f"{PILLAR}:pki:authorities:kubernetes: without this CA's key, the master can set up no declared node."
+        )
+    relation = upgrade.kubelet_skew(release, cfg["release"]) if "release" not in cfg["unsaid"] else ""
+    if pools and relation and "kubelet-skew" not in cfg["rollout"]["ignore"]:
+        findings.errors.append(f"{PILLAR}:worker:release: {release} is {relation}.")
+    elif pools and release != cfg["release"] and (reason := downloads.of_nodes(cfg, arch, release)[0]["unsupported"]):
+        findings.errors.append(reason.replace(f"{PILLAR}:release", f"{PILLAR}:worker:release"))
+    reported = {row["mirror_key"] for row in downloads.rows(cfg, arch, {}) if mirror.untrusted(row)}  # for the controllers
+    for pool in pools:
+        mirrors = {
+            row["mirror_key"]: error for row in downloads.of_nodes(cfg, arch, release, pool) if (error := mirror.untrusted(row))
+        }
+        findings.errors += [error for key, error in mirrors.items() if key not in reported]
+        settings = workers.settings(cfg, pool)
+        references = runtime.references(settings)
+        secrets = {key: salt.utils.data.traverse_dict_and_list(pillar, key) for key in references.values()}
+        for path, error in runtime.reference_errors(settings, secrets):
+            key, value = workers.key(cfg, pool, *path), secrets[references[path]]
+            if value is None:
+                findings.notes.append(f"{key}:pillar: these files have no such key. The master's own pillar needs it.")
+            elif not str(value).startswith(ENCRYPTED):
+                findings.errors.append(f"{key}: {error}")
 
 
 def _absent_keys(cfg: Config, pillar: Mapping[str, Any]) -> Iterator[str]:

@@ -29,6 +29,9 @@ ENTRIES = {
     "The `kubeconfig` of such an entry": (sections.KUBECONFIG, sections.Kubeconfig),
     "An entry of `pairs`": (sections.PAIR, sections.Pair),
     "An entry of `pki:certificates`": (sections.CERTIFICATE, sections.DeclaredCertificate),
+    "An entry of `workers`": (sections.WORKER, sections.DeclaredWorker),
+    "An entry of `pools`": (kinds.Entry(sections.POOL.keys), sections.Pool),
+    "An entry of `registries`": (sections.REGISTRY, sections.Registry),
 }
 HEADER = """\
 # Pillar keys
@@ -86,6 +89,8 @@ def documented(kind: Kind, hint: Any) -> Kind:
 
 def position(hint: Any, key: str, kind: Kind) -> int:
     """Sort the keys of a section for a reader. A TypedDict has those that it inherits first."""
+    if hint in (sections.Worker, sections.Pool):
+        return key in sections.NodeSettings.__annotations__
     if hint is sections.Rollout:
         return isinstance(kind, Section)
     return COMPONENT.index(key) if key in COMPONENT and "settings" in getattr(hint, "__annotations__", ()) else -1

@@ -19,6 +19,7 @@ from k8s_core.model.request import Reboot, Worker
 from k8s_core.model.result import Outcome
 
 DECLARED, MINION, BY_HAND, FOREIGN = ["w1", "w2", "w3"], "w4", "w5", "w6"
+POOLED = {"address": address("w2"), "node_name": "second", "pool": "gpu"}
 ROLL_STEPS = ["RecordBaseline", "Drain", "PassGate", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode"]
 INTERRUPTIONS = st.none() | st.builds(
     Interruption, st.sampled_from(["stop", "kill", "crash", "silence"]), st.sampled_from(ROLL_STEPS), st.just("w1")
@@ -46,6 +47,7 @@ class NodeOperator(Operator):
         assert self.run("adopt", finish=True, confirm=True).errors == []
         cluster.machines |= {name: Machine(is_minion=name != BY_HAND) for name in (*DECLARED, MINION, BY_HAND)}
         cluster.declare(workers={name: address(name) for name in (*DECLARED, "c1")}, worker={"batch_size": 2})
+        cluster.declare(workers={"w2": POOLED, "c1": {"address": address("c1"), "node_name": "first"}}, pools={"gpu": {}})
         for name in (MINION, BY_HAND):
             self._join_by_hand(name)
         assert self.run("deploy").errors == []
@@ -105,6 +107,22 @@ class NodeOperator(Operator):
         )
         self.run("deploy", interruption)
         self.cluster.machines["w1"].responds = True
+
+    @rule(release=st.sampled_from(["", "2.3.7"]), has_registry=st.booleans(), interruption=INTERRUPTIONS)
+    def change_the_runtime_of_a_pool(self, release, has_registry, interruption):
+        login = {"username": "nodes", "password": {"pillar": "site:password"}} if has_registry else None
+        self.cluster.declare(pools={"gpu": {"runtime": {"release": release}, "registries": {"registry.example.com": login}}})
+        assert "sesame" not in self.run("deploy", interruption).text
+        self.cluster.machines["w1"].responds = True
+
+    @rule(pause_s=st.sampled_from([0, MONTH_S]))
+    def mistype_a_field(self, pause_s):
+        if self._settle():
+            before = self._restarts()
+            self.cluster.declare(pools={"gpu": {"files": {"kubelet.yaml": {"maxPod": 200}}}})
+            self._retry("deploy", None, pause_s)
+            assert self._restarts() == before, "an unknown field has restarted a kubelet"
+            self.cluster.declare(pools={"gpu": {"files": {"kubelet.yaml": {"maxPod": None}}}})
 
     @rule(harm=st.sampled_from(HARMS), interruption=INTERRUPTIONS, pause_s=st.sampled_from([0, MONTH_S]))
     def bad_change(self, harm, interruption, pause_s):
@@ -183,7 +201,7 @@ class NodeOperator(Operator):
         self.run("deploy")
         cluster.machines["w1"].kubelet.fails = False
         cluster.declare(cluster.nodes[1:], workers={"c1": None})
-        assert "w1, w2, w3" in self.run("deploy").errors[0][0], "a removal trusts files that no worker runs"
+        assert "w1, second, w3" in self.run("deploy").errors[0][0], "a removal trusts files that no worker runs"
         assert self.run("evict", evict="c1", confirm=True).errors == []
         cluster.kubelets.delete(None, "c1")
         cluster.kubelets.join_foreign(FOREIGN)

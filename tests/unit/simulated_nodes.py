@@ -9,7 +9,7 @@ import functools
 import json
 from dataclasses import dataclass, field
 
-from k8s_core.model import drain, net, node_files, node_gate, nodes
+from k8s_core.model import drain, net, node_check, node_files, node_gate, nodes
 from k8s_core.model.config import workers
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import API
@@ -19,6 +19,13 @@ HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods")
 WORKLOAD, REPLICAS = "shop/ReplicaSet/web", 9
 BLANK = nodes.summarize({"metadata": {}})
 public_keys = functools.cache(pem.public_keys)
+ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
+
+
+def swapped(value, names):
+    if isinstance(value, dict):
+        return {swapped(key, names): swapped(item, names) for key, item in value.items()}
+    return [swapped(item, names) for item in value] if isinstance(value, (list, tuple)) else names.get(value, value)
 
 
 @dataclass
@@ -29,6 +36,7 @@ class Kubelet:
     good: dict = field(default_factory=dict)
     credentials: dict = field(default_factory=dict)  # fingerprints
     release: str = ""
+    name: str = ""  # of its Node, if that is not the minion ID
     server: str = ""  # "": there is no kubelet
     trusts: tuple = ()  # the keys of the CAs with which it started
     issuers: tuple = ()  # those that signed its certificates
@@ -74,6 +82,14 @@ class Nodes:
     def kubelet(self, name):
         return self.cluster.machines[name].kubelet
 
+    def call(self, function, minion, *arguments, **keywords):
+        """Call a function. Those below use minion IDs throughout, but a real controller knows only the names of Nodes."""
+        names = {name: machine.kubelet.name for name, machine in self.cluster.machines.items() if machine.kubelet.name}
+        if function in ON_NODES or not names:
+            return getattr(self, function)(minion, *arguments, **keywords)
+        names |= {node: name for name, node in names.items()}
+        return swapped(getattr(self, function)(minion, *swapped(arguments, names)), names)
+
     def _server(self, url):
         """Return the generation of an API server at this URL. An endpoint leads to any."""
         cluster, host = self.cluster, net.host(url)
@@ -101,6 +117,9 @@ class Nodes:
 
     def _restart(self, name, trusts=None):
         own = self.kubelet(name)
+        if own.name and own.live:
+            subject = pem.certificates(self._share(name)["kubelet.crt"])[0].subject.rfc4514_string()
+            assert f"CN=system:node:{own.name}," in subject
         own.restarts, own.started, own.is_crashing = own.restarts + 1, self.cluster.now() + 1, own.is_fragile
         if trusts:
             own.trusts, own.issuers = tuple(trusts), (self._signing_key("kubernetes"), self._signing_key("signer"))
@@ -114,6 +133,8 @@ class Nodes:
         own = self.kubelet(name)
         own.live, own.server = texts, nodes.server_of(texts["bootstrap.kubeconfig"])
         own.release = json.loads(texts[nodes.MANIFEST])["release"]
+        node = json.loads(texts[nodes.MANIFEST])["name"]
+        own.name = "" if node == name else node
         return self._restart(name, public_keys(self._share(name)["ca.crt"]))
 
     # -- the operator
@@ -160,6 +181,7 @@ class Nodes:
             **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [self.address(name)], "swap": []},
             **{"cgroup_v1": False, "server_error": "", "advertised": [], "downloads": [], "stopped": [], "tolerated": []},
             **{"foreign_settings": {}, "static_pods": [], "untrusted": "", "server": own.server},
+            **{"foreign_server": "", "foreign_options": {}, "overridden": {}},
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
@@ -195,12 +217,20 @@ class Nodes:
     def journals(self, name):
         return {"versions": {}, "journals": {"kubelet": "started\n"}, "missing": []}
 
-    def update(self, name, expected, timeout_s, ready, keep, trials):
+    def check(self, name, expected, previews):
+        texts = previews.get(name) or {file: self._share(name)[file] for file in expected[name]}
+        is_new = bool(self.kubelet(name).good) and "maxPod:" not in self.kubelet(name).good["kubelet.yaml"]
+        complaint = node_check.complaint("unknown", "kubelet.yaml", ["maxPod"]) | {"is_new": is_new}
+        return [complaint] if "maxPod:" in texts["kubelet.yaml"] else []
+
+    def update(self, name, expected, timeout_s, ready, keep, trials, pulls):
         own, share = self.kubelet(name), self._share(name)
         assert nodes.fingerprints({file: share[file] for file in expected[name]}, True) == expected[name]
         release = json.loads(share[nodes.MANIFEST])["release"]
         if own.server and minor(own.release) != minor(release):
             self._require_drained(name, "changed its minor release")
+        if own.live and len({nodes.runtime_line(texts.get(nodes.RUNTIME_UNIT, "")) for texts in (own.live, share)}) > 1:
+            self._require_drained(name, "changed its containerd")
         if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.nodes):
             self.cluster.violations.append(f"{name} is newer than an API server")
         own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}

@@ -214,7 +214,7 @@ class Cluster:
             formula=FORMULA,
             opts=self.opts,
             record_dir=lambda cluster: str(self.state),
-            stored={"kubernetes_controller": self.pillar},
+            stored={"kubernetes_controller": self.pillar, "site": {"password": "open-sesame"}},
             declared=lambda *_: self.pillar,
             unchecked=lambda *_: self.pillar,
         )
@@ -442,7 +442,7 @@ class Cluster:
             "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
         self.silent |= {node for node in nodes if node not in takers and node.startswith("w")}
-        handler = handlers.get(function) or getattr(self.kubelets, function.removeprefix("k8s_node."))
+        handler = handlers.get(function) or functools.partial(self.kubelets.call, function.removeprefix("k8s_node."))
         keywords = {key: value for key, value in keywords.items() if key not in ("give_up", "activity")}
         responses = {node: handler(node, *arguments, **keywords) for node in takers}
         return {node: response for node, response in responses.items() if node != victim}

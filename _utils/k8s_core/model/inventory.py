@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from typing import TypedDict, cast
 
 from k8s_core.model import node_gate, nodes
-from k8s_core.model.config import workers
-from k8s_core.model.config.types import Config
+from k8s_core.model.config import downloads, runtime, workers
+from k8s_core.model.config.sections import NodeSettings
+from k8s_core.model.config.types import Config, Download
 from k8s_core.model.node_gate import Baseline
 from k8s_core.model.nodes import Machine, NodeObject, Question
 
@@ -56,14 +57,31 @@ class Target:
     config: Config = field(repr=False)
     node: workers.Node
     release: str
+    secrets: runtime.Secrets = field(default_factory=dict, repr=False)
+
+    @property
+    def settings(self) -> NodeSettings:
+        return workers.settings(self.config, self.node.pool)
+
+    def key(self, *path: str) -> str:
+        """Return the key of the pillar that gives this node a setting."""
+        return workers.key(self.config, self.node.pool, *path)
+
+    def downloads(self, arch: str) -> list[Download]:
+        return downloads.of_nodes(self.config, arch, self.release, self.node.pool)
+
+    def runtime_version(self, machine: Machine) -> str:
+        """Return the release of containerd that a machine is to run; "" if it is not known."""
+        return (self.settings["runtime"]["release"] if machine["runtime"]["managed"] else "") or machine["runtime"]["version"]
 
     @functools.cached_property
     def texts(self) -> dict[str, str]:
-        return workers.generation(self.config, self.node, self.release)
+        return workers.generation(self.config, self.node, self.release, self.secrets)
 
     @property
     def question(self) -> Question:
-        return cast(Question, json.loads(self.texts[nodes.MANIFEST]))
+        manifest = json.loads(self.texts[nodes.MANIFEST])
+        return cast(Question, {key: manifest[key] for key in Question.__annotations__})
 
     @property
     def digest(self) -> str:
@@ -95,6 +113,15 @@ class Node:
     machine: Machine | None = None
     error: str = ""  # why it could not be surveyed
     is_unsynced: bool = False  # it lacks this version of the formula, which a test run does not send
+
+    @property
+    def id(self) -> str:
+        """The name under which the pillar and the master's files have it."""
+        return self.minion or self.name
+
+    @property
+    def pool(self) -> str:
+        return self.target.node.pool if self.target else ""
 
     @property
     def is_ready(self) -> bool:

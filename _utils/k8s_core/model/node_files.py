@@ -13,7 +13,7 @@ HIDDEN, NOT_SHOWN = "(not shown)", "changed (may be secret, not shown)"
 TOML_PAIR = re.compile(r' *"?([\w.-]+)"? += +(.*)')
 TOML_TABLE = re.compile(r' *\[["\']?[a-z_]+["\']?(\..*)?\]')
 PUBLIC_TOML_KEY = re.compile(
-    r"sandbox(_image)?|endpoint|snapshotter|root|state|level|BinaryName|\w*runtime\w*|\w+_(dirs?|path|file)"
+    r"sandbox(_image)?|server|ca|capabilities|endpoint|snapshotter|root|state|level|BinaryName|\w*runtime\w*|\w+_(dirs?|path|file)"
 )
 PRIVATE_UNIT_OPTION = re.compile(r"^ *(Environment|SetCredential\w*|Exec(?!Start *=)\w+) *=(?:.*\\\n)*.*", re.M)
 
@@ -30,11 +30,11 @@ def public(name: str, text: str) -> str:
             {key: HIDDEN if is_private(key) else value for key, value in document.items() if isinstance(key, str)},
             sort_keys=False,
         )
-    elif name == nodes.RUNTIME_CONFIG:
+    elif name == nodes.RUNTIME_CONFIG or name.endswith("@hosts.toml"):
         text = "\n".join(filter(None, map(_toml_line, text.splitlines())))
     elif name in (f"{nodes.KUBELET}.service", f"{nodes.PROXY}.service"):
         text = re.sub(r"(?m)^ *#.*\n|(?<=--manifest-url)(?:.*\\\n)*.*", "", PRIVATE_UNIT_OPTION.sub(rf"\1={HIDDEN}", text))
-    else:
+    elif name not in (nodes.RUNTIME_UNIT, nodes.RUNTIME_PROXY):  # a login in a URL is masked below
         text = "\n".join(f"server: {server}" for server in nodes.SERVER.findall(text))
     return str(masking.redact(text, ()))
 
@@ -61,7 +61,7 @@ def difference(name: str, live: str | None, declared: str | None) -> str:
 def secrets(texts: Mapping[str, str]) -> list[str]:
     """Return the words that must be masked in the logs of a node with these files."""
     shown = [public(name, text) for name, text in texts.items()]
-    keys = re.findall(r'^ *"?([\w-]+)"? =', texts.get(nodes.RUNTIME_CONFIG, ""), re.M)
+    keys = re.findall(r'^ *"?([\w-]+)"? =', "\n".join(texts[name] for name in texts if name.endswith(".toml")), re.M)
     settings = election.parsed(texts.get("kubelet.yaml"))
     private = {key: value for key, value in settings.items() if is_private(str(key))} if isinstance(settings, dict) else {}
     words = masking.secrets({"files": dict(texts), "settings": private}, {"public": [*shown, *keys, "containerd"]}, {})

@@ -11,7 +11,16 @@ from k8s_core.model.status import file_fingerprint
 KUBELET, PROXY = "kubelet", "kube-proxy"
 SHARE = "kubernetes_worker"  # the key of the pillar that has a node's files
 MANIFEST = "node.json"  # among a node's files. It has the release, and shows that rollouts manage this node
-RUNTIME_CONFIG = "containerd.toml"
+# The runtime's other files have an @ in their names, which no file of the pillar has. A registry's are HOST@NAME.
+RUNTIME_CONFIG, RUNTIME_UNIT, RUNTIME_PROXY = "containerd.toml", "containerd@unit.conf", "containerd@proxy.env"
+RUNTIME_PATHS = {
+    RUNTIME_CONFIG: "/etc/containerd/config.toml",
+    RUNTIME_UNIT: "/etc/systemd/system/containerd.service.d/10-kubernetes.conf",
+    RUNTIME_PROXY: "/etc/containerd/kubernetes.env",
+}
+REGISTRIES = "/etc/containerd/certs.d"
+RUNTIME_PROGRAMS = ("containerd", "runc")  # that the formula can download
+COMMAND = re.compile(r"^ExecStart=(?=\S)((?:.*\\\n)*.*)", re.M)  # in a unit
 AUTHORITIES = ("ca.crt", "client-ca.crt")
 CREDENTIALS = (*AUTHORITIES, "kubelet.key", "kubelet.crt")  # no part of a generation, so a rollback never brings back a CA
 CONTAINERD = "unix:///run/containerd/containerd.sock"
@@ -27,6 +36,7 @@ CONTAINER_SETTING = re.compile(
     r'^ *"?(cgroupDriver|cgroupRoot|cgroupsPerQOS|containerRuntimeEndpoint|SystemdCgroup|snapshotter|root|state)"? *[:=] *(\S+)',
     re.M,
 )
+CONTAINER_FLAG = re.compile(r"--(cgroup-driver|cgroup-root|cgroups-per-qos|container-runtime-endpoint|root-dir)[= ](\S+)")
 
 
 class Question(TypedDict):
@@ -35,11 +45,12 @@ class Question(TypedDict):
     server: str
     socket: str  # of the container runtime
     ipv6: bool  # pods have such addresses
+    adopts_runtime: bool  # the formula also manages a containerd that was there before
 
 
 class Runtime(TypedDict):
-    managed: bool  # the formula has installed it, or would
-    version: str  # of containerd; "" without one
+    managed: bool  # the formula has installed or adopted it, or would
+    version: str  # of the containerd that the formula has not downloaded; "" without one
     error: str  # why a kubelet cannot use one that is not managed
 
 
@@ -72,7 +83,10 @@ class Machine(TypedDict):
     untrusted: str  # an error if another account could replace what root runs
     foreign: str  # the unit of a kubelet that has none of the formula's files
     foreign_settings: dict[str, str]  # its flags, and what its configuration sets, as JSON
+    foreign_server: str  # where it reaches the API
+    foreign_options: dict[str, list[str]]  # by file, what its unit sets. Variables are named as $NAME, and no value is shown
     static_pods: list[str]  # the manifests that it runs
+    overridden: dict[str, str]  # the files that undo a kernel setting of the formula at the next boot, by setting
     unprepared: list[str]  # what ``runtime.sls`` would change
     downloads: list[str]  # programs that are to be fetched
     releases: list[str]  # of the live and the good generation
@@ -134,15 +148,33 @@ def generation(fingerprints: Mapping[str, str]) -> str:
     return hashlib.sha256(json.dumps(fingerprints, sort_keys=True).encode()).hexdigest()[:16]
 
 
+def is_runtime_file(name: str) -> bool:
+    return name == RUNTIME_CONFIG or "@" in name
+
+
+def runtime_path(name: str) -> str:
+    """Return where a file of the runtime is on a node."""
+    return RUNTIME_PATHS.get(name) or f"{REGISTRIES}/{name.replace('@', '/')}"
+
+
+def runtime_line(text: str) -> str:
+    """Return the minor release of the downloaded containerd that a path or a drop-in names; "" for any other."""
+    return next(iter(re.findall(r"/containerd/(\d+\.\d+)\.[^/]+/bin/containerd\b", text)), "")
+
+
 def fingerprints(texts: Mapping[str, str], has_own_runtime: bool) -> dict[str, str]:
     """Return those of the files that a node takes. A runtime that was there before keeps its configuration."""
-    return {name: file_fingerprint(text) for name, text in texts.items() if has_own_runtime or name != RUNTIME_CONFIG}
+    return {name: file_fingerprint(text) for name, text in texts.items() if has_own_runtime or not is_runtime_file(name)}
 
 
 def container_settings(texts: Mapping[str, str], has_own_runtime: bool) -> list[str]:
     """Return the settings in a node's files whose change needs a drain."""
     text = "\n".join([texts.get("kubelet.yaml", ""), texts.get(RUNTIME_CONFIG, "") if has_own_runtime else ""])
-    return sorted({f"{key}={value}" for key, value in CONTAINER_SETTING.findall(text)})
+    command = " ".join(COMMAND.findall(texts.get("kubelet.service", "")))
+    pairs = [*CONTAINER_SETTING.findall(text), *CONTAINER_FLAG.findall(command)]
+    if has_own_runtime and (line := runtime_line(texts.get(RUNTIME_UNIT, ""))):
+        pairs.append(("containerd", line))
+    return sorted({f"{key}={value}" for key, value in pairs})
 
 
 def tolerated(settings: object, unit: str = "") -> list[str]:

@@ -1,4 +1,4 @@
-"""Read protocol buffers without their definitions (https://protobuf.dev/programming-guides/encoding/)."""
+"""Read and write protocol buffers without their definitions (https://protobuf.dev/programming-guides/encoding/)."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -25,6 +25,15 @@ def fields(message: bytes) -> Iterator[tuple[int, Any]]:
             raise ValueError("not a protocol buffer of numbers and texts")
         else:
             yield tag >> 3, number
+
+
+def field(number: int, content: bytes) -> bytes:
+    """Return the field with a number below 16 that has a text or a message."""
+    length, size = bytearray(), len(content)
+    while size >= 0x80:
+        length.append(size & 0x7F | 0x80)
+        size >>= 7
+    return bytes([number << 3 | 2, *length, size]) + content
 
 
 def _number(message: bytes, at: int) -> tuple[int, int]:

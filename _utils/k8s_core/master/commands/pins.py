@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple
 
 from k8s_core.errors import FormulaError
+from k8s_core.model import nodes
 from k8s_core.model.config import downloads, workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config, Download
@@ -37,13 +38,16 @@ def collect(job: Job, cfg: Config, architectures: Iterable[str], cosign: str | N
     signature is not right, or if anybody on the way could have answered.
     """
     for arch in sorted(architectures):
-        of_nodes = downloads.of_nodes(cfg, arch, cfg["worker"]["release"] or cfg["release"]) if workers.declared(cfg) else []
+        release, pools = cfg["worker"]["release"] or cfg["release"], workers.used_pools(cfg)
+        of_nodes = {row["checksum_key"]: row for pool in pools for row in downloads.of_nodes(cfg, arch, release, pool)}.values()
         rows = [row for row in downloads.rows(cfg, arch, {}) if all(row["name"] != other["name"] for other in of_nodes)]
         for row in job.bind([*rows, *of_nodes]):
-            section: Literal["binaries", "etcd"] = "etcd" if row["members"] else "binaries"
+            section: Literal["binaries", "etcd"] = "etcd" if row["name"] == "etcd" else "binaries"
             is_declared = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_declared and not row["source"].startswith(mirror.MASTER):
-                yield Pin(section, os.path.basename(row["source"]), arch, *_learned({**row, "checksum": ""}, cosign, trust_http))
+                yield Pin(
+                    section, row["checksum_key"].rpartition(":")[2], arch, *_learned({**row, "checksum": ""}, cosign, trust_http)
+                )
 
 
 def text(pins: Iterable[Pin], title: str) -> str:
@@ -51,7 +55,7 @@ def text(pins: Iterable[Pin], title: str) -> str:
     lines, sections = [f"# {title}", f"{PILLAR}:"], dict[str, dict[str, list[str]]]()
     for pin in pins:
         entries = sections.setdefault(pin.section, {})
-        if pin.section == "etcd":  # the name of an archive has its architecture
+        if pin.arch in pin.file:
             entries[f"{pin.file}: {pin.digest} # {pin.proof}"] = []
         else:
             entries.setdefault(f"{pin.file}:", []).append(f"{pin.arch}: {pin.digest} # {pin.proof}")
@@ -63,7 +67,8 @@ def text(pins: Iterable[Pin], title: str) -> str:
 
 def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, str]:
     """Return the digest of a file, and what vouches for it."""
-    if cosign and not row["members"]:
+    is_signed = row["name"] not in ("etcd", *nodes.RUNTIME_PROGRAMS)
+    if cosign and is_signed:
         return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
     if mirror.untrusted(row) and not trust_http:
         raise FormulaError(
@@ -71,7 +76,7 @@ def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, 
             f"Use https. {UNVERIFIED}"
         )
     algorithm, digest = mirror.published(row)
-    why = "its releases have no signature" if row["members"] else "cosign was not used"
+    why = "its releases have no signature" if row["name"] == "etcd" else "cosign was not used"
     return f"{algorithm}:{digest}", f"not verified, as {why}: published by the mirror"
 
 

@@ -39,7 +39,10 @@ def due(inventory: Inventory) -> list[Change]:
 
 def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Change:
     if machine["foreign"] and node.api:
-        return Change(node, target, ["adopted"], node.api["release"], drains=minor(node.api["release"]) != minor(target.release))
+        drains = machine["runtime"]["managed"] and target.question["adopts_runtime"]
+        return Change(
+            node, target, ["adopted"], node.api["release"], drains=drains or minor(node.api["release"]) != minor(target.release)
+        )
     if not machine["installed"]:
         return Change(node, target, ["new node"], is_new=True)
     # The Node may still have the release of a kubelet that has just been replaced or rolled back.
@@ -52,6 +55,7 @@ def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Ch
         differing = [name for name in differing if name != nodes.MANIFEST]
     reasons = (differing if present else ["set up by hand"]) or _repairs(node, machine, is_listed)
     drains = any(minor(release) != minor(target.release) for release in releases)
+    drains |= target.question["adopts_runtime"] and nodes.RUNTIME_CONFIG in wanted.keys() - present.keys()
     if present and differing:
         drains |= machine["container_settings"] != nodes.container_settings(target.texts, machine["runtime"]["managed"])
     return Change(node, target, reasons, next(iter(releases), ""), drains=drains)

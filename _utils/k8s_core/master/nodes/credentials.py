@@ -35,17 +35,17 @@ class Renewal(Action):
 
     def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
         pki, members = run.config["pki"], [task.node for task in batch]
-        expected = {node.name: shares.credentials(pki, node.name) for node in members}
-        servers = {name: self.servers[name] for name in expected if name in self.servers}
+        expected = {node.id: shares.credentials(pki, node.id) for node in members}
+        servers = {node.id: self.servers[node.name] for node in members if node.name in self.servers}
         pillar.forget(run.transport.opts, expected)
         responses = jobs.call(
             run, members, jobs.change_s(run), "renew", expected, run.config["worker"]["ready_timeout_s"], servers
         )
         for node in (node for node in members if responses[node.name] is True):
-            inventory.confirm(run, node, servers.get(node.name, node.notes["server"]), expected[node.name])
+            inventory.confirm(run, node, servers.get(node.id, node.notes["server"]), expected[node.id])
             run.stranded.pop(node.name, None)
-            if node.name in servers and node.kind is Kind.MANUAL:
-                shares.set_server(pki, node.name, servers[node.name])
+            if node.id in servers and node.kind is Kind.MANUAL:
+                shares.set_server(pki, node.id, servers[node.id])
         errors = {name: "" if response is True else error_of(response) for name, response in responses.items()}
         run.stranded |= {name: error for name, error in errors.items() if name in run.stranded}
         return {name: outcome(error) for name, error in errors.items()}
@@ -86,8 +86,8 @@ class Reconnection(Restart):
 def outdated(run: Run, node: Node) -> set[str]:
     """Return the credentials that differ from those which a node last confirmed."""
     pki, confirmed = run.config["pki"], node.notes["credentials"]
-    planned = {name for name in nodes.CREDENTIALS if f"{shares.share(pki, node.name)}/{name}" in run.planned_paths}
-    return planned | {name for name, digest in shares.credentials(pki, node.name).items() if confirmed.get(name) != digest}
+    planned = {name for name in nodes.CREDENTIALS if f"{shares.share(pki, node.id)}/{name}" in run.planned_paths}
+    return planned | {name for name, digest in shares.credentials(pki, node.id).items() if confirmed.get(name) != digest}
 
 
 def installed(run: Run) -> list[Node]:

@@ -20,7 +20,7 @@ GUIDE = 'docs/workers.md, "Point workers to another address"'
 def _host(run: Run, node: Node) -> str | None:
     """Return where a node reaches the API. Its files on the master count only if it has never confirmed anything."""
     with suppress(ValueError):  # a worker is not trusted
-        return net.host(node.notes["server"] or shares.server(run.config["pki"], node.name))
+        return net.host(node.notes["server"] or shares.server(run.config["pki"], node.id))
     return None
 
 
@@ -51,7 +51,7 @@ def note_dependents(run: Run) -> None:
     """Add to each former controller the nodes that reach the API only there. Without an endpoint, foreign ones may."""
     former, declared = run.cluster.former, {*run.config["controllers"].values()}
     own = declared | {address for controller in former.values() for address in controller.addresses}
-    hosts = {node.name: _host(run, node) for node in run.nodes if node.has_files and node.name not in former}
+    hosts = {node.name: _host(run, node) for node in run.nodes if node.has_files and node.id not in former}
     foreign = [] if run.config["endpoint"]["host"] else [node for node in run.nodes.of(Kind.FOREIGN) if node.reports]
     unknown = [f"maybe {node.name}" for node in foreign if node.api and own.isdisjoint(node.api["addresses"])]
     for name, controller in former.items():

@@ -6,6 +6,7 @@ from typing import Any
 
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import credentials, preflight, unreached
+from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import foreign
 from k8s_core.model import node_gate, nodes, upgrade
 from k8s_core.model.causes import Cause, Finding
@@ -38,11 +39,23 @@ def of_nodes(run: Run, servers: Collection[str], sandboxes: Mapping[str, str], i
             own.append(Finding(Cause.SANDBOX, sandboxes[node.name]))
         if not is_running and node.api and not node.error:
             own += _of_trials(node)
-        findings += [(node.name, finding) for finding in own]
+        findings += [(node.id, finding) for finding in own]  # the next commands name minions
     if not any(node.is_ready for node in registered):
         explained = {name for name, _ in findings}
-        findings += [(node.name, Finding(Cause.NO_NODE_READY)) for node in registered if node.name not in explained]
+        findings += [(node.name, Finding(Cause.NO_NODE_READY)) for node in registered if node.id not in explained]
     return findings
+
+
+def unsupported_runtime(inventory: Inventory) -> str:
+    """Return a note if declared nodes run a containerd that gets no more fixes upstream; "" otherwise."""
+    names = [
+        node.name
+        for node in inventory
+        if node.target and node.machine and node.target.runtime_version(node.machine).startswith("1.")
+    ]
+    if not names:
+        return ""
+    return f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
 
 
 def _of_foreign(run: Run, node: Node) -> Iterator[Finding]:

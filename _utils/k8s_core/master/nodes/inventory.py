@@ -1,10 +1,13 @@
 """Build the inventory from the pillar and the master's files, and complete it with the API's Nodes and a survey."""
 
+import functools
 import itertools
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
+
+import salt.utils.data
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import plan as planning
@@ -17,8 +20,8 @@ from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model import node_gate, nodes
-from k8s_core.model.config import downloads, workers
-from k8s_core.model.config.schema import API, ARCHITECTURES
+from k8s_core.model.config import runtime, workers
+from k8s_core.model.config.schema import API, ARCHITECTURES, PILLAR
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.inventory import Inventory, Kind, Node, Target, Trial
 from k8s_core.model.nodes import Machine, NodeObject, Question
@@ -38,8 +41,28 @@ def release(run: Run) -> str:
     return run.config["worker"]["release"] or str(planning.target_releases(run.config, run.cluster)[API])
 
 
-def downloads_of(run: Run) -> dict[str, list[Download]]:
-    return {arch: downloads.of_nodes(run.config, arch, release(run)) for arch in ARCHITECTURES.values()}
+def _secrets(run: Run) -> dict[str, Any]:
+    """Return the values of the master's pillar that the nodes' settings refer to."""
+    keys = {key for own in (run.config["worker"], *run.config["pools"].values()) for key in runtime.references(own).values()}
+    return {key: salt.utils.data.traverse_dict_and_list(run.declaration.stored, key) for key in keys}
+
+
+def _issued_names(config: Config) -> dict[str, str]:
+    """Return the name of the Node for each minion that has files on the master."""
+    pki = config["pki"]
+    return {minion: shares.node_name(pki, minion) for minion in sorted({*shares.managed(pki), *shares.names(pki)})}
+
+
+def name_errors(config: Config) -> Iterator[str]:
+    """Yield an error for each declared name of a Node that the master's files contradict."""
+    issued = _issued_names(config)
+    owners = {name: minion for minion, name in issued.items()}
+    for minion, node in workers.declared(config).items():
+        key, advice = f"{PILLAR}:workers:{minion}:node_name", 'first (docs/workers.md, "Remove a worker").'
+        if issued.get(minion, node.name) != node.name:
+            yield f"{key}: its Node is {issued[minion]}, and cannot be renamed. Write that name, or remove this node {advice}"
+        elif owners.get(node.name, minion) != minion:
+            yield f"{key}: {node.name} is the Node of {owners[node.name]}. Remove that one {advice}"
 
 
 def read(run: Run) -> Inventory:
@@ -47,16 +70,24 @@ def read(run: Run) -> Inventory:
     config, pki, directory = run.config, run.config["pki"], run.declaration.record_dir(run.request.cluster)
     declared, managed, issued = workers.declared(config), {*shares.managed(pki)}, {*shares.names(pki)}
     accepted = {*minion_keys.known(run.transport.opts).get("minions", ())} if issued - managed else set()
-    inventory, wanted = Inventory(), release(run)
-    for name in dict.fromkeys([*declared, *sorted(managed | issued)]):
-        kind = Kind.DECLARED if name in declared else Kind.LEAVING if name in managed else Kind.MANUAL
-        minion = name if kind is not Kind.MANUAL or name in accepted else ""
-        node = inventory.nodes[name] = Node(name, kind, node_notes.load(directory, name), minion, name in issued)
-        if name in declared:
+    inventory, wanted, secrets, names = Inventory(), release(run), _secrets(run), _issued_names(config)
+    taken = {*names.values()}
+    for worker in dict.fromkeys([*declared, *names]):
+        # Where the pillar contradicts the files, these count. A deploy refuses that.
+        if (name := names.get(worker) or declared[worker].name) in taken and worker not in names:
+            continue
+        kind = Kind.DECLARED if worker in declared else Kind.LEAVING if worker in managed else Kind.MANUAL
+        minion = worker if kind is not Kind.MANUAL or worker in accepted else ""
+        node = inventory.nodes[name] = Node(name, kind, node_notes.load(directory, name), minion, worker in issued)
+        if worker in declared:
             earlier = run.nodes.nodes.get(name)  # whose files are rendered already
             is_current = earlier and earlier.target and earlier.target.config is config and earlier.target.release == wanted
-            node.target = earlier.target if earlier and is_current else Target(config, declared[name], wanted)
-        if digest := shares.updating(pki, name):
+            node.target = (
+                earlier.target
+                if earlier and is_current
+                else Target(config, declared[worker]._replace(name=name), wanted, secrets)
+            )
+        if digest := shares.updating(pki, worker):
             node.notes["trials"].setdefault(UPDATE, assumed_trial(digest, nodes.KUBELET))
     return inventory
 
@@ -72,7 +103,7 @@ def save(run: Run, node: Node) -> None:
     if not run.request.is_preview:
         node_notes.save(run.declaration.record_dir(run.request.cluster), node.name, node.notes)
         if node.has_files:
-            shares.forget_update(run.config["pki"], node.name)
+            shares.forget_update(run.config["pki"], node.id)
 
 
 def confirm(run: Run, node: Node, server: str, credentials: dict[str, str]) -> None:
@@ -87,7 +118,7 @@ def confirm(run: Run, node: Node, server: str, credentials: dict[str, str]) -> N
 
 def server(run: Run, node: Node) -> str:
     """Return the URL at which a node is to reach the API."""
-    return node.target.question["server"] if node.target else workers.server(run.config, node.name)
+    return node.target.question["server"] if node.target else workers.server(run.config, node.id)
 
 
 def add_objects(run: Run, inventory: Inventory, objects: Mapping[str, NodeObject]) -> None:
@@ -109,7 +140,7 @@ def list_objects(run: Run, inventory: Inventory) -> None:
 def find_controllers(run: Run) -> dict[str, Node]:
     """Return the nodes of the controllers by minion, whoever has installed their kubelets. Ignore Nodes that are left over."""
     active = [node for node in run.nodes if node.kind is Kind.DECLARED or node.reports or node.cordon == "formula" or node.trials]
-    result = {node.name: node for node in active if node.name in run.config["controllers"]}
+    result = {node.id: node for node in active if node.id in run.config["controllers"]}
     for (minion, address), node in itertools.product(run.config["controllers"].items(), active):
         if minion not in result and node.api and address in node.api["addresses"] and node.kind is not Kind.DECLARED:
             # Any kubelet can claim an address, but it does not know another machine's boot id.
@@ -123,16 +154,39 @@ def find_controllers(run: Run) -> dict[str, Node]:
 
 def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief: bool = False, **options: Any) -> dict[str, Any]:
     """Return the responses to a survey. A brief one tries no server, looks for no download, and waits for no change."""
-    first = next((node.target for node in inventory if node.target), None)
-    default: Question = {"server": workers.default_server(run.config), "socket": nodes.CONTAINERD, "ipv6": False}
-    question, code = first.question if first else default, run.declaration.formula.node_digests
-    if is_brief:
-        return run.transport.call(names, "k8s_node.survey", code, question | {"server": ""}, {}, {}, wait=False, **options)
-    servers = {name: url for name in names if (url := server(run, inventory[name])) != question["server"]}
-    rows = downloads_of(run) if first else {}
-    responses = run.transport.call(names, "k8s_node.survey", code, question, servers, rows, give_up=run.stop_requested, **options)
-    run.stop_if_requested()
+    groups: dict[object, list[Node]] = {}
+    asked, responses = {*names}, dict[str, Any]()
+    for node in (node for node in inventory if node.minion in asked):
+        own = node.target.settings if node.target else run.config["worker"]
+        socket = node.target.question["socket"] if node.target else nodes.CONTAINERD
+        groups.setdefault((socket, *own["runtime"].values(), *workers.programs(own)), []).append(node)
+
+    def ask(members: Sequence[Node], meanwhile: Callable[[], object]) -> None:
+        arguments = run.declaration.formula.node_digests, *_survey_arguments(run, members, is_brief)
+        minions = [node.minion for node in members]
+        responses.update(run.transport.call(minions, "k8s_node.survey", *arguments, **options, meanwhile=meanwhile))
+
+    options |= {"wait": False} if is_brief else {"give_up": run.stop_requested}
+    job = options.pop("meanwhile", lambda: None)
+    for members in groups.values():  # one within the other, so that all run at the same time
+        job = functools.partial(ask, members, job)
+    job()
+    if not is_brief:
+        run.stop_if_requested()
     return responses
+
+
+def _survey_arguments(
+    run: Run, members: Sequence[Node], is_brief: bool
+) -> tuple[Question, dict[str, str], dict[str, list[Download]]]:
+    """Return the question, the other servers and the downloads for nodes that run the same programs."""
+    first = next((node.target for node in members if node.target), None)
+    default = Question(server=workers.default_server(run.config), socket=nodes.CONTAINERD, ipv6=False, adopts_runtime=False)
+    question = first.question if first else default
+    if is_brief:
+        return question | {"server": ""}, {}, {}
+    servers = {node.minion: url for node in members if (url := server(run, node)) != question["server"]}
+    return question, servers, {arch: first.downloads(arch) for arch in ARCHITECTURES.values()} if first else {}
 
 
 def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]) -> None:

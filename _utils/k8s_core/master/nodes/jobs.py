@@ -39,7 +39,7 @@ def listed(run: Run, names: Sequence[str] | None = None) -> dict[str, NodeObject
 
 def change_s(run: Run) -> float:
     """Return how long a node may take for a change and its rollback."""
-    return 2 * run.config["worker"]["ready_timeout_s"] + 120
+    return 2 * run.config["worker"]["ready_timeout_s"] + 180
 
 
 def call(run: Run, members: Sequence[Node], limit_s: float, function: str, *arguments: Any, **keywords: Any) -> dict[str, Any]:

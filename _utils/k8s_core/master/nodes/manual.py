@@ -63,9 +63,10 @@ class WithdrawWorker(WorkerStep):
     name: str
 
     def execute(self, run: Run) -> Result:
+        node = workers.node_name(run.config["pki"], self.name)
         paths = workers.withdraw(run.config["pki"], self.name, dry_run=run.test)
         if not run.test:
-            node_notes.save(run.declaration.record_dir(run.request.cluster), self.name, node_notes.empty())
+            node_notes.save(run.declaration.record_dir(run.request.cluster), node, node_notes.empty())
         if not paths:
             return Result(f"The master has no files for a worker {self.name}.")
         message = f"The files of worker {self.name} {'would be' if run.test else 'were'} archived and removed."

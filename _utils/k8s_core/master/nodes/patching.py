@@ -22,7 +22,7 @@ def check_controllers(run: Run, names: list[str]) -> Iterator[Step]:
 
 def machines(run: Run, minions: Iterable[str]) -> dict[str, Node]:
     """Return the node of each minion. A controller without a kubelet gets one that has no Node."""
-    known = {node.name: node for node in run.nodes.of(Kind.DECLARED)} | inventory.find_controllers(run)
+    known = {node.minion: node for node in run.nodes.of(Kind.DECLARED)} | inventory.find_controllers(run)
     return {minion: known.get(minion) or Node(minion, Kind.FOREIGN, node_notes.empty(), minion) for minion in minions}
 
 

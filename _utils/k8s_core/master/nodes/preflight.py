@@ -1,58 +1,60 @@
 """What keeps a kubelet from working on a machine: pure functions."""
 
-import json
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
-from k8s_core.model import messages, nodes
-from k8s_core.model.config import election, workers
+from k8s_core.model import handover, messages, nodes
+from k8s_core.model.config import election, fields, runtime
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
-from k8s_core.model.config.types import Config
 from k8s_core.model.inventory import Target
-from k8s_core.model.nodes import Machine
+from k8s_core.model.nodes import Machine, NodeObject
 
 # By the first release of Kubernetes that needs it. 1.6 has brought the CRI's v1, and 2.0 reports its cgroup driver.
 OLDEST_CONTAINERD = {"1.26": "1.6", "1.38": "2.0"}
+GUIDE = "docs/runtime.md"
 SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
 
 
-def _foreign(config: Config, target: Target, machine: Machine, has_node: bool) -> Iterator[str]:
-    subject, declared = (
-        f"has a kubelet that the formula did not install ({machine['foreign']})",
-        election.parsed(target.texts["kubelet.yaml"]),
-    )
-    if not has_node:
-        yield f"{subject}, and no Node is named as this minion. Drain the node, and remove that kubelet."
-    elif not config["rollout"]["adopt"]:
-        others = {
-            key: value
-            for key, value in machine["foreign_settings"].items()
-            if json.dumps(declared.get(key), sort_keys=True) != value
-        }
-        listing = "; ".join(f"{key}: {value}" for key, value in others.items())
+def _foreign(target: Target, machine: Machine, objects: Mapping[str, NodeObject]) -> Iterator[str]:
+    subject = f"has a kubelet that the formula did not install ({machine['foreign']})"
+    if target.node.name not in objects:
+        if name := next((name for name, entry in objects.items() if target.node.address in entry["addresses"]), ""):
+            yield f"{subject}, whose Node is {name}. Declare that name:{handover.pasted(handover.entry(target, node_name=name))}"
+        else:
+            yield f"{subject}, and no Node has its name or address. Set its node_name, or drain it and remove that kubelet."
+    elif handover.loses_balancer(target, machine):
         yield (
-            f"{subject}. "
-            + f"These settings differ from {SETTINGS}, where you can keep them: {listing}. " * bool(others)
-            + f"To replace it while its pods keep running, add {messages.once({'adopt': True})}."
+            f"{subject}, which reaches the API at {machine['foreign_server']}. It would depend on one controller. Declare "
+            f"{PILLAR}:endpoint, or keep that way:{handover.pasted({'worker': {'server': machine['foreign_server']}})}"
         )
-    elif machine["static_pods"] and not declared.get("staticPodPath"):
-        yield f"its kubelet runs {', '.join(machine['static_pods'])}, which would stop. Set staticPodPath in {SETTINGS}."
+    elif not target.config["rollout"]["adopt"]:
+        report = handover.report(target, machine) or "It would keep all its settings."
+        yield f"{subject}. {report.rstrip()}\n\nTo replace it, add {messages.once({'adopt': True})}."
+    elif machine["static_pods"] and not re.search(
+        r"staticPodPath: *\S|--pod-manifest-path", target.texts["kubelet.yaml"] + target.texts["kubelet.service"]
+    ):
+        key = target.key("files", "kubelet.yaml")
+        yield f"its kubelet runs {', '.join(machine['static_pods'])}, which would stop. Set staticPodPath in {key}."
 
 
-def errors(config: Config, target: Target, machine: Machine, api_serves: bool = True, has_node: bool = False) -> Iterator[str]:
-    """Yield what keeps a kubelet from working on a machine."""
-    runtime = machine["runtime"]
+def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], api_serves: bool = True) -> Iterator[str]:
+    """Yield what keeps a kubelet from working on a machine. ``objects`` has its Node, or else those of other installers."""
     if machine["arch"] not in ARCHITECTURES.values():
         yield f"Kubernetes has no binaries for its architecture, {machine['arch'][:20]}."
     if machine["foreign"]:
-        yield from _foreign(config, target, machine, has_node)
-    if target.node.address not in machine["addresses"]:
+        yield from _foreign(target, machine, objects)
+    if absent := [address for address in target.node.addresses if address not in machine["addresses"]]:
         own = ", ".join(address for address in machine["addresses"] if not re.match(r"127\.|::1$|fe80:", address))
-        yield f"{PILLAR}:workers: {target.node.address} is not an address of this machine, which has {own or 'none'}."
+        yield f"{PILLAR}:workers: {absent[0]} is not an address of this machine, which has {own or 'none'}."
+    entry = objects.get(target.node.name) if target.node.name != target.node.minion and not machine["installed"] else None
+    if entry and entry["reports"] and {*entry["addresses"]}.isdisjoint(machine["addresses"]):
+        yield f"{PILLAR}:workers:{target.node.minion}:node_name: is the Node of another machine, {', '.join(entry['addresses'])}."
     if machine["untrusted"]:
         yield machine["untrusted"]
-    yield from restart_errors(machine, nodes.tolerated(workers.kubelet_settings(config)))
+    if machine["swap"] or machine["cgroup_v1"]:
+        tolerated = nodes.tolerated(election.parsed(target.texts["kubelet.yaml"]), target.texts["kubelet.service"])
+        yield from restart_errors(machine, tolerated)
     for interface in machine["advertised"]:
         yield (
             f"{interface} would lose its IPv6 default route, as pods need forwarding. Set the sysctl "
@@ -63,17 +65,41 @@ def errors(config: Config, target: Target, machine: Machine, api_serves: bool = 
             f"cannot reach the API at {target.question['server']}: {machine['server_error'].rstrip('.')}. Check its firewall "
             f"and DNS, and {PILLAR}:endpoint."
         )
+    yield from _runtime_errors(target, machine)
+
+
+def _runtime_errors(target: Target, machine: Machine) -> Iterator[str]:
+    own, version = machine["runtime"], target.runtime_version(machine)
     oldest = max(
-        (version for release, version in OLDEST_CONTAINERD.items() if minor(release) <= minor(target.release)),
+        (needed for release, needed in OLDEST_CONTAINERD.items() if minor(release) <= minor(target.release)),
         key=minor,
         default="",
     )
-    if runtime["version"] and minor(runtime["version"]) < minor(oldest):
-        yield f"containerd {runtime['version']} is too old for Kubernetes {target.release}. Upgrade it to {oldest} or newer."
-    if runtime["error"]:
-        yield f"its container runtime, which the formula leaves alone, is not usable: {runtime['error']}."
-    if runtime["managed"] and not runtime["version"] and not machine["is_debian"]:
+    if version and minor(version) < minor(oldest):
+        yield f"containerd {version} is too old for Kubernetes {target.release}. Upgrade it to {oldest} or newer: {GUIDE}."
+    if own["error"]:
+        yield f"its container runtime, which the formula leaves alone, is not usable: {own['error']}."
+    if not own["managed"]:
+        return
+    if not own["version"] and not machine["is_debian"]:
         yield "has no container runtime, and the formula installs one only on Debian and Ubuntu. Install containerd."
+    if version.startswith("1.") and re.search(r'^"?version"? *= *[3-9]', target.texts[nodes.RUNTIME_CONFIG], re.M):
+        yield f"{target.key('containerd', 'version')}: containerd {version} reads only version 2. Write that, or see {GUIDE}."
+    yield from (f"{target.key(*path)}: {error}" for path, error in runtime.reference_errors(target.settings, target.secrets))
+
+
+def warnings(target: Target, machine: Machine) -> Iterator[str]:
+    """Yield what does not keep a kubelet from working now, but is not as declared."""
+    for name, path in machine["overridden"].items():
+        yield f"{path} undoes {name}, which pods need, at the next boot. Remove it there."
+    paths = [("registries",), ("sandbox_image",), ("proxy", "url"), ("runtime", "release")]
+    if not machine["runtime"]["managed"] and (
+        keys := [target.key(*path) for path in paths if fields.value_at(target.settings, *path)]
+    ):
+        yield (
+            f"{', '.join(keys)}: has no effect, as its container runtime was there before. Configure that yourself, or let the "
+            f"formula manage a containerd with {PILLAR}:worker:runtime:adopt."
+        )
 
 
 def restart_errors(machine: Machine, tolerated: Collection[str]) -> Iterator[str]:

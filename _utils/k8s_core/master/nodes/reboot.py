@@ -217,7 +217,7 @@ class Finish(Step):
 
     def execute(self, run: Run) -> Result:
         progress, groups = self.progress, dict[str, list[str]]()
-        unreached = {node.name for node in run.nodes if node.error}
+        unreached = {node.minion for node in run.nodes if node.error}
         for node in progress.nodes:
             if node not in progress.boot_ids and node in unreached:
                 groups.setdefault("Did not reach", []).append(node)

@@ -25,14 +25,19 @@ def is_unmarked(run: Run, node: Node) -> bool:
     if not (node.target and node.api and node.machine) or node.is_uninitialized:
         return False
     marks = node.target.node.marks
-    return not nodes.has_marks(node.api, marks) or shares.marks(run.config["pki"], node.name) != marks
+    return not nodes.has_marks(node.api, marks) or shares.marks(run.config["pki"], node.id) != marks
 
 
 def _mark(run: Run, members: Sequence[Node], obstacles: Mapping[str, str]) -> None:
     pki, marks = run.config["pki"], {node.name: node.target.node.marks for node in members if node.target}
-    jobs.ask(run, "mark", {name: (declared, shares.marks(pki, name)) for name, declared in marks.items()}, dict(obstacles))
+    jobs.ask(
+        run,
+        "mark",
+        {name: (declared, shares.marks(pki, run.nodes[name].id)) for name, declared in marks.items()},
+        dict(obstacles),
+    )
     for name, declared in marks.items():
-        shares.note_marks(pki, name, declared)
+        shares.note_marks(pki, run.nodes[name].id, declared)
         if entry := run.nodes[name].api:
             taints = {*entry["taints"], *declared["taints"], nodes.STARTUP_TAINT}
             entry["taints"] = sorted(taints if name in obstacles else taints - {nodes.STARTUP_TAINT})

@@ -22,7 +22,7 @@ TITLE = "Remove the nodes that are no longer declared"
 
 
 def _undeclared(run: Run) -> list[str]:
-    return [node.name for node in run.nodes.of(Kind.LEAVING)]
+    return [node.id for node in run.nodes.of(Kind.LEAVING)]
 
 
 def confirmed(run: Run) -> list[Node]:
@@ -30,15 +30,17 @@ def confirmed(run: Run) -> list[Node]:
     request = run.request
     if request.scheduled or not (request.remove or request.confirm):
         return []
-    return [node for node in run.nodes.of(Kind.LEAVING) if not request.remove or node.name in request.remove]
+    return [node for node in run.nodes.of(Kind.LEAVING) if not request.remove or node.id in request.remove]
 
 
 def argument_errors(run: Run) -> Iterator[str]:
     """Yield why the operator's confirmation does not fit the pillar."""
-    config, leaving, declared = run.config, [node.name for node in confirmed(run)], workers.declared(run.config)
+    config, leaving, declared = run.config, [node.id for node in confirmed(run)], workers.declared(run.config)
     for name in run.request.remove:
         if name in declared:
             yield f"remove: {name} is still declared. Take it out of the pillar first."
+        elif name in run.nodes.nodes and run.nodes[name].id != name:
+            yield f"remove: {name} is the name of a Node. Name its minion, {run.nodes[name].id}."
         elif name not in leaving and not shares.was_removed(config["pki"], name):  # the command must be safe to repeat
             yield f"remove: {name} is not a node that rollouts manage{messages.nearest(name, _undeclared(run))}."
     controllers = {*config["controllers"], *run.cluster.state.get("nodes", ())}
@@ -71,7 +73,8 @@ def rename_errors(run: Run) -> Errors:
     return [
         (
             node.name,
-            f"is the machine of the Node {name}, which has to be drained and removed first.\n  Next: {_command(run, [name])}",
+            f"is the machine of the Node {name}, which has to be drained and removed first.\n"
+            f"  Next: {_command(run, [run.nodes[name].id])}",
         )
         for name, node in renamed(run).items()
         if name not in leaving
@@ -120,8 +123,8 @@ class RemoveNode(Step):
         jobs.ask(run, "delete", name)
         node.notes = node_notes.empty()
         inventory.save(run, node)
-        shares.withdraw(run.config["pki"], name)
-        pillar.forget(run.transport.opts, [name])
+        shares.withdraw(run.config["pki"], node.id)
+        pillar.forget(run.transport.opts, [node.id])
         del run.nodes.nodes[name]
         advice = "Reboot it to clear the mounts and network of its pods."
         if self.successor:
@@ -136,7 +139,7 @@ class RemoveNode(Step):
 def steps(run: Run) -> Iterator[Step]:
     """Remove the confirmed nodes, and name the others."""
     members = confirmed(run)
-    leaving = [node.name for node in members]
+    leaving = [node.id for node in members]
     yield from roll(run, members).steps(run)
     if staying := [name for name in _undeclared(run) if name not in leaving]:
         message = f"{some(staying)}: no longer declared.\n  To drain and remove: {_command(run, staying)}"

@@ -1,8 +1,8 @@
 """
 The one way in which nodes are disturbed, whether by a change, new credentials, a patch, a reboot or their removal.
 
-All nodes pass a preflight. Then the first one goes alone, and the others in batches: baseline, drain, action, gate, and a wait
-for the evicted workloads. The first node that loses something stops the roll, also in later runs.
+All nodes pass a preflight. Then one of each pool goes alone, and the others in batches: baseline, drain, action, gate, and a
+wait for the evicted workloads. The first node that loses something stops the roll, also in later runs.
 """
 
 import collections
@@ -17,6 +17,7 @@ from k8s_core.master.nodes import drain, gate, jobs
 from k8s_core.master.nodes.action import Action, Batch, Task
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model import node_gate
+from k8s_core.model.config import workers
 from k8s_core.model.config.workers import CONTROL_PLANE_TAINT
 from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.nodes import Update
@@ -41,7 +42,8 @@ class Roll:
     is_required: bool = True  # False: the command has another purpose, so what cannot be rolled is left out with a warning
     at_once: bool = False  # only for nodes that run no pod yet, or whose keys were stolen
     batch_size: int = 0  # instead of ``worker:batch_size``
-    canaries: int = MAX_CANARIES  # how many more nodes go alone
+    # By pool, how many more nodes go alone.
+    canaries: dict[str, int] = field(default_factory=lambda: collections.defaultdict(lambda: MAX_CANARIES))
     unchecked: Errors = field(default_factory=list)
     suspects: list[Node] = field(default_factory=list)  # as the roll has found them
     cordoned: list[Node] = field(default_factory=list)  # by an earlier gate, and not checked again yet
@@ -61,7 +63,9 @@ class Roll:
         refused, due = {name for name, _ in errors}, {task.name for task in self.tasks}
         if unverified := [node for node in self.suspects if node.name not in due and node.api and node.minion and not node.error]:
             yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run), self.is_required)
-        queue = collections.deque(sorted((task for task in self.tasks if task.name not in refused), key=self._position))
+        tasks = sorted((task for task in self.tasks if task.name not in refused), key=self._position)
+        firsts = {task.node.pool: task for task in reversed(tasks)}
+        queue = collections.deque(sorted(tasks, key=lambda task: self._position(task, firsts[task.node.pool] is task)))
         yield from self._remaining(queue)
 
     def errors(self, run: Run) -> Errors:
@@ -113,7 +117,7 @@ class Roll:
     def _leaving(self) -> set[str]:
         return {task.name for task in self.tasks} if self.action.removes else set()
 
-    def _position(self, task: Task) -> tuple[bool, ...]:
+    def _position(self, task: Task, is_first_of_pool: bool = False) -> tuple[bool, ...]:
         """Sort the node at which an earlier run has stopped first, and one that does not work, and so proves nothing, last."""
         node = task.node
         if self.action.is_sequential:
@@ -126,6 +130,7 @@ class Roll:
             node.cordon != "formula",
             not (node.works and task.is_in_service),
             is_controller,
+            not is_first_of_pool,
             bool(node.machine and node.machine["problems"]),
         )
 
@@ -137,9 +142,12 @@ class Roll:
 
     def _take(self, run: Run, queue: collections.deque[Task]) -> list[Task]:
         """Take the next batch. It has no second node beside a controller, and leaves a node for the pods that it evicts."""
-        size = 1 if self.canaries or self.action.is_sequential else self.batch_size or run.config["worker"]["batch_size"]
+        goes_alone = self.canaries[queue[0].node.pool] or self.action.is_sequential
+        size = 1 if goes_alone else self.batch_size or workers.batch_size(run.config)
         batch = [queue.popleft()]
         while queue and len(batch) < (jobs.CHUNK if self.at_once else size):
+            if self.canaries[queue[0].node.pool] and not self.at_once:
+                break
             larger = [*batch, queue[0]]
             names = {task.name for task in larger}
             if any(task.is_in_service and task.node.minion in run.config["controllers"] for task in larger):
@@ -304,8 +312,9 @@ class PassGate(Step):
 
     def execute(self, run: Run) -> Result:
         roll, action, began = self.roll, self.roll.action, time.monotonic()
+        pool = self.batch[0].node.pool
         if run.test:
-            roll.canaries = 0
+            roll.canaries[pool] = 0
             return action.report(run, self.batch, {})
         outcomes = action.apply(run, self.batch)
         applied = [task.node for task in self.batch if not outcomes[task.name]["error"] and task.is_in_service]
@@ -315,13 +324,13 @@ class PassGate(Step):
                 drain.uncordon(names).execute(run)
         changed = time.monotonic()
         verdicts = gate.wait(run, action.name, applied, action.timeout_s(run), may_stop=not action.can_roll_back)
-        if roll.canaries:
+        if roll.canaries[pool]:
             gate.watch(run, action.name, verdicts, changed, action.timeout_s(run))
         outcomes |= action.conclude(run, {name: verdict.error for name, verdict in verdicts.items()})
         gate.forget_killed(run, action.name, verdicts)
         errors = self._recover(run, outcomes, verdicts)
         is_proven = not roll.needs_test_pod or any(verdict.has_started_pod for verdict in verdicts.values())
-        roll.canaries = 0 if is_proven and not errors else max(roll.canaries - 1, 0)
+        roll.canaries[pool] = 0 if is_proven and not errors else max(roll.canaries[pool] - 1, 0)
         result = action.report(
             run, self.batch, {name: own | {"seconds": time.monotonic() - began} for name, own in outcomes.items()}
         )

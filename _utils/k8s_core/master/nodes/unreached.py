@@ -30,6 +30,7 @@ def foreign_nodes(run: Run, evicted: Collection[str] = ()) -> list[Node]:
         if node.api and node.api["release"] and (not node.has_files or (node.machine and node.machine["foreign"]))
     ]
     excluded = {*evicted, *minion_keys.known(run.transport.opts).get("minions_rejected", ())} if members else set()
+    excluded |= {name for minion in excluded for name in shares.former_names(run.config["pki"], minion)}
     return [node for node in members if node.api and excluded.isdisjoint([node.name, *node.api["addresses"]])]
 
 

@@ -7,7 +7,7 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Plan, Run, Step, error_of
-from k8s_core.master.nodes import inventory, jobs, preflight, registration
+from k8s_core.master.nodes import gate, inventory, jobs, preflight, registration
 from k8s_core.master.nodes.action import Action, Batch, Task, outcome
 from k8s_core.master.nodes.changes import Change
 from k8s_core.master.nodes.wording import by_reason, some
@@ -16,8 +16,9 @@ from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model import displacement, node_files, node_gate, nodes
 from k8s_core.model.config import downloads
+from k8s_core.model.config.types import Download
 from k8s_core.model.displacement import Limits
-from k8s_core.model.inventory import Node, Rollback
+from k8s_core.model.inventory import Kind, Node, Rollback
 from k8s_core.model.nodes import Update
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import mirror, pillar
@@ -51,8 +52,9 @@ class KubeletUpdate(Action):
         if not (target and machine):
             return
         api_serves = self.servers is None or target.question["server"] in self.servers
-        yield from preflight.errors(run.config, target, machine, api_serves, bool(node.api))
-        for row in downloads.of_nodes(run.config, machine["arch"], target.release) if machine["downloads"] else ():
+        members = [node] if node.api or not machine["foreign"] else run.nodes.of(Kind.FOREIGN)
+        yield from preflight.errors(target, machine, {other.name: other.api for other in members if other.api}, api_serves)
+        for row in target.downloads(machine["arch"]) if machine["downloads"] else ():
             if row["name"] in machine["downloads"] and (error := row["unsupported"] or mirror.untrusted(row)):
                 yield error
 
@@ -68,16 +70,17 @@ class KubeletUpdate(Action):
     def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
         members = [task.node for task in batch]
         expected = {
-            node.name: node.target.fingerprints(node.machine) | shares.credentials(run.config["pki"], node.name)
+            node.minion: node.target.fingerprints(node.machine) | shares.credentials(run.config["pki"], node.minion)
             for node in members
             if node.target and node.machine
         }
-        trials = [task.name for task in batch if task.is_in_service and self.name in task.node.trials]
+        trials = [task.node.minion for task in batch if task.is_in_service and self.name in task.node.trials]
         pillar.forget(run.transport.opts, expected)
-        return _call(run, members, "update", expected, trials=trials)
+        return _call(run, members, "update", expected, trials=trials, pulls=not gate.is_ignored(run))
 
     def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
-        outcomes = _call(run, [run.nodes[name] for name in errors], "conclude", dict(errors))
+        members = [run.nodes[name] for name in errors]
+        outcomes = _call(run, members, "conclude", {node.minion: errors[node.name] for node in members})
         # A worker is not trusted to overrule the gate.
         return outcomes | {name: outcome(error) for name, error in errors.items() if error and not outcomes[name]["error"]}
 
@@ -93,7 +96,7 @@ class KubeletUpdate(Action):
                 run.stranded.pop(change.name, None)
                 change.node.notes["rollback"] = node_notes.empty()["rollback"]
                 inventory.confirm(
-                    run, change.node, change.target.question["server"], shares.credentials(run.config["pki"], change.name)
+                    run, change.node, change.target.question["server"], shares.credentials(run.config["pki"], change.node.id)
                 )
         rows = [
             _row(change) | {"result": outcomes[change.name]["result"], "seconds": outcomes[change.name]["seconds"]}
@@ -129,7 +132,9 @@ class Installation(KubeletUpdate):
 def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[str, Any], **keywords: Any) -> dict[str, Update]:
     """Call ``update`` or ``conclude``. Nodes that were Ready have to be so again; the others may lack a pod network."""
     config, name = run.config, KubeletUpdate.name
-    ready = [node.name for node in members if name in node.trials and node_gate.READY in node.trials[name]["baseline"]["checks"]]
+    ready = [
+        node.minion for node in members if name in node.trials and node_gate.READY in node.trials[name]["baseline"]["checks"]
+    ]
     keep = {"generations": config["rollout"]["keep_generations"], "releases": config["rollout"]["keep_releases"]}
     responses = jobs.call(
         run, members, jobs.change_s(run), function, argument, config["worker"]["ready_timeout_s"], ready, keep, **keywords
@@ -148,7 +153,7 @@ def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
     limits = {}
     for change in (change for change in changes if change.node.reports and not (change.drains or change.is_new)):
         if not change.node.is_broken:  # or it could neither be drained nor repaired
-            previous = shares.marks(run.config["pki"], change.name)["labels"]
+            previous = shares.marks(run.config["pki"], change.node.id)["labels"]
             limits[change.name] = Limits(labels={**dict.fromkeys(previous), **change.target.node.marks["labels"]})
             if relevant & {*change.reasons}:
                 limits[change.name]["settings"] = displacement.settings(change.target.texts)
@@ -186,7 +191,7 @@ class RollBackUnverified(Step):
     part, activity, changes_nodes = "nodes", "roll back", True
 
     def execute(self, run: Run) -> Result:
-        outcomes = _call(run, self.members, "conclude", {node.name: "its change was interrupted" for node in self.members})
+        outcomes = _call(run, self.members, "conclude", {node.minion: "its change was interrupted" for node in self.members})
         errors = {name: own["error"] for name, own in outcomes.items() if own["result"] != "old serving"}
         return Result("Rolled back.", changes=dict.fromkeys(outcomes, "rolled back"), warnings=by_reason(errors))
 
@@ -205,9 +210,9 @@ class IssueNodeFiles(PkiStep):
             assert node.target
             # The manifest comes first: with it, the SLS `worker` leaves a node alone.
             texts |= {
-                f"{shares.share(pki, node.name)}/{name}": node.target.texts[name] for name in (nodes.MANIFEST, *node.target.texts)
+                f"{shares.share(pki, node.id)}/{name}": node.target.texts[name] for name in (nodes.MANIFEST, *node.target.texts)
             }
-            addresses[node.name], node.has_files = node.target.node.address, True
+            addresses[node.id], node.has_files = node.target.node.addresses, True
         changes = material.for_nodes(pki, addresses, texts)
         pillar.forget(run.transport.opts, addresses if changes else ())
         return Result(changes={"files": len(changes)} if changes else {})
@@ -219,9 +224,16 @@ class FetchBinaries(Step):
     part, activity, changes_nodes = "nodes", "download", True
 
     def execute(self, run: Run) -> Result:
-        rows = inventory.downloads_of(run)
-        responses = jobs.call(run, self.members, run.config["worker"]["install_timeout_s"], "fetch", rows)
+        groups: dict[object, list[Node]] = {}
+        for node in self.members:
+            groups.setdefault(node.machine and (node.pool, node.machine["arch"], *node.machine["downloads"]), []).append(node)
+        responses, used = dict[str, Any](), list[Download]()
+        for members in groups.values():
+            target, machine = members[0].target, members[0].machine
+            assert target and machine
+            rows = [row for row in target.downloads(machine["arch"]) if row["name"] in machine["downloads"]]
+            responses |= jobs.call(run, members, run.config["worker"]["install_timeout_s"], "fetch", {machine["arch"]: rows})
+            used += rows
         if errors := {name: error_of(response) for name, response in responses.items() if response is not True}:
             raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
-        used = [row for arch in {node.machine["arch"] for node in self.members if node.machine} for row in rows[arch]]
         return Result("Their checksums are right.", warnings=downloads.unverified(used, run.config["release"]))

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from k8s_core.master.pki import rotation, workers
 from k8s_core.model import messages
 from k8s_core.model.bootstrap import Mark
-from k8s_core.model.config import certificates
+from k8s_core.model.config import certificates, runtime
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.pki import pem
 from k8s_core.system import files
@@ -100,7 +100,10 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
             "(kubernetes_controller:encryption) after this, then `salt-run k8s_rollout.rotate_encryption`."
         )
     if any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
-        items.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {minion}` invalidates the tokens.")
+        name = next(iter(workers.former_names(pki, minion)), minion)
+        items.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {name}` invalidates the tokens.")
+    if any(runtime.references(settings) for settings in (cfg["worker"], *cfg["pools"].values())):
+        items.append("the passwords of registries and of the proxy. Change them there and in the pillar, and roll out.")
     return [*items, LOGINS]
 
 

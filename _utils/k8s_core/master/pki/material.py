@@ -12,7 +12,7 @@ import functools
 import glob
 import os
 import secrets
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from cryptography import x509
@@ -95,19 +95,26 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
     texts = workers.texts(cfg, worker, address, server)
     if not os.path.exists(workers.authorities(cfg["pki"], worker)[0]["sources"][0]):
         raise FormulaError(f"There is no cluster yet for {worker} to join.\n  Next: salt-run k8s_rollout.deploy")
-    return for_nodes(cfg["pki"], {worker: address}, texts, dry_run)
+    return for_nodes(cfg["pki"], {worker: [address]}, texts, dry_run)
 
 
-def for_nodes(pki: Pki, addresses: Mapping[str, str], texts: Mapping[str, str], dry_run: bool = False) -> dict[str, Change]:
+def for_nodes(
+    pki: Pki, addresses: Mapping[str, Sequence[str]], texts: Mapping[str, str], dry_run: bool = False
+) -> dict[str, Change]:
     """Make the shares of the nodes with these ``addresses``, and return the changes. ``texts`` is by path."""
 
     def steps(pki: Pki) -> Iterator[Step]:
         yield from _directories(pki, {workers.share(pki, worker) for worker in addresses})
         for path, text in texts.items():
-            if files.text(path) != text:
+            if not os.path.exists(path) or files.text(path) != text:
                 yield Step(path, "not as declared", functools.partial(files.write, path, text))
-        for worker, address in addresses.items():
-            yield from _leaf(pki, workers.certificate(pki, worker, [f"DNS:{worker}", f"IP:{address}"]), False)
+        for worker, own in addresses.items():
+            for path in sorted(
+                {*glob.glob(f"{glob.escape(workers.share(pki, worker))}/*@*")} - texts.keys()
+            ):  # may have a password
+                yield Step(path, "no longer declared", functools.partial(files.remove, path))
+            sans = [f"DNS:{workers.node_name(pki, worker)}", *(f"IP:{address}" for address in own)]
+            yield from _leaf(pki, workers.certificate(pki, worker, sans), False)
             for delivery in workers.authorities(pki, worker):
                 yield from _delivery(pki, delivery)
 

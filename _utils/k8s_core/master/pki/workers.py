@@ -7,14 +7,13 @@ Its certificate is both what the kubelet joins with, and what it serves with.
 import glob
 import json
 import os
-import re
 import shlex
 from collections.abc import Collection
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, links, rotation
 from k8s_core.model import net, nodes
-from k8s_core.model.config import values
+from k8s_core.model.config import node_errors
 from k8s_core.model.config import workers as declaration
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.pki import pem
@@ -76,16 +75,22 @@ def addresses(pki: Pki) -> dict[str, str]:
 
 def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]:
     """Return a worker's declared files by their paths on the master. ``server`` defaults to the pillar's."""
-    if not re.fullmatch(values.NODE_NAME, worker):
-        raise FormulaError(f"{worker!r} cannot be the name of a node: lower-case letters, digits, hyphens and dots.")
+    if error := node_errors.name_error(worker):
+        raise FormulaError(f"{worker!r} {error}")
     if not net.is_ip(address):
         raise FormulaError(f"{worker}: {address!r} is not an IP address.")
-    if worker in declaration.declared(cfg) or worker in managed(cfg["pki"]):
+    taken = {name for node in declaration.declared(cfg).values() for name in (node.minion, node.name)}
+    if worker in taken or any(worker in (minion, node_name(cfg["pki"], minion)) for minion in managed(cfg["pki"])):
         raise FormulaError(
             f"Rollouts manage the node {worker} (kubernetes_controller:workers).\n  Next: salt-run k8s_rollout.plan"
         )
     declared = declaration.texts(cfg, worker, address, server or declaration.default_server(cfg))
     return {f"{share(cfg['pki'], worker)}/{name}": text for name, text in declared.items()}
+
+
+def node_name(pki: Pki, worker: str) -> str:
+    """Return the name of the Node that a minion's files are for."""
+    return str(files.load(f"{share(pki, worker)}/{nodes.MANIFEST}").get("name", worker))
 
 
 def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
@@ -95,7 +100,7 @@ def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
         "minion": worker,
         "authority": "kubernetes",
         "usage": ["clientAuth", "serverAuth"],
-        "common_name": f"system:node:{worker}",
+        "common_name": f"system:node:{node_name(pki, worker)}",
         "organization": "system:nodes",
         "sans": sans,
         "days_valid": pki["days_valid"],
@@ -117,6 +122,13 @@ def managed(pki: Pki) -> list[str]:
 def was_removed(pki: Pki, worker: str) -> bool:
     """Tell whether the archive has the files of a node that rollouts managed."""
     return bool(archive.listed(pki["directory"], f"{tree.HOSTS}/{worker}/{KEY}/{nodes.MANIFEST}"))
+
+
+def former_names(pki: Pki, worker: str) -> list[str]:
+    """Return the names of the Nodes that a minion has or had files for."""
+    pattern = f"{glob.escape(pki['directory'])}/kept/*/{tree.HOSTS}/{glob.escape(worker)}/{KEY}/{nodes.MANIFEST}"
+    paths = [f"{share(pki, worker)}/{nodes.MANIFEST}", *sorted(glob.glob(pattern), reverse=True)]
+    return [name for path in paths if (name := files.load(path).get("name"))]
 
 
 def unmanaged(pki: Pki) -> list[str]:

@@ -9,7 +9,20 @@ from k8s_core.master.backup.steps import RefreshBackupKeys, controllers_keep_key
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
-from k8s_core.master.nodes import changes, credentials, drain, endpoint, inventory, jobs, registration, removal, roll, update
+from k8s_core.master.nodes import (
+    changes,
+    credentials,
+    drain,
+    endpoint,
+    inventory,
+    jobs,
+    preflight,
+    registration,
+    removal,
+    roll,
+    update,
+    validation,
+)
 from k8s_core.master.nodes.action import Task
 from k8s_core.master.nodes.changes import Change
 from k8s_core.master.nodes.inventory import SurveyNodes
@@ -20,7 +33,7 @@ from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import upgrade
+from k8s_core.model import handover, upgrade
 from k8s_core.model.config import workers
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.inventory import Kind, Node
@@ -33,7 +46,7 @@ def check_declaration(run: Run) -> Iterator[Step]:
     links.refuse_foreign(run.config["pki"], workers.declared(run.config))
     if run.request.remove or run.request.confirm:
         run.nodes = inventory.read(run)
-    if errors := [*filter(None, [_declaration_error(run), *removal.argument_errors(run)])]:
+    if errors := [*filter(None, [_declaration_error(run), *inventory.name_errors(run.config), *removal.argument_errors(run)])]:
         yield refusal("Check the nodes", "\n".join(errors))
 
 
@@ -70,11 +83,11 @@ def check_first(run: Run) -> Iterator[Step]:
 
     def judge(run: Run) -> Iterator[Step]:
         if not run.nodes.listing_error:  # the rollout may be what lets the API list them again
-            errors = [*_plan(run, is_early=True).errors, *_departure(run, plan.membership.leaving).errors(run)]
-            if errors:
-                yield roll.refuse(
-                    [*dict.fromkeys(errors)], f"Nothing was changed, not even the control plane. {override(run, 'nodes')}"
-                )
+            work, ending = _plan(run, is_early=True), "Nothing was changed, not even the control plane."
+            if errors := [*work.errors, *_departure(run, plan.membership.leaving).errors(run)]:
+                yield roll.refuse([*dict.fromkeys(errors)], f"{ending} {override(run, 'nodes')}")
+            elif not run.test:
+                yield from validation.steps([*work.updates.tasks, *work.installation.tasks], True, ending)
 
     if inventory.has_nodes(config):
         yield from (SurveyNodes(), Plan(roll.PREFLIGHT, judge))
@@ -95,7 +108,7 @@ def remove_from_controllers(leaving: Sequence[str]) -> Step:
 
 
 def _departure(run: Run, leaving: Collection[str]) -> Roll:
-    return removal.roll(run, [node for node in run.nodes.of(Kind.LEAVING) if node.name in leaving and not node.error])
+    return removal.roll(run, [node for node in run.nodes.of(Kind.LEAVING) if node.id in leaving and not node.error])
 
 
 def rollout(run: Run, is_deploy: bool) -> Iterator[Step]:
@@ -245,8 +258,8 @@ def _deploy(run: Run) -> Iterator[Step]:
     work = _plan(run)
     if not run.test:
         # A run that is refused takes on no node, so the pillar of before is still right.
-        managed = {*shares.managed(run.config["pki"])} if work.errors else run.nodes.nodes
-        yield update.IssueNodeFiles(members=[node for node in work.machines if node.name in managed])
+        managed = {*shares.managed(run.config["pki"])} if work.errors else ()
+        yield update.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
     yield Plan("Renew the nodes' certificates", functools.partial(_connect, work))
 
 
@@ -288,7 +301,8 @@ def _prepare_machines(run: Run, members: Sequence[Node]) -> Iterator[Step]:
     if names := [node.name for node in members if node.machine and node.machine["unprepared"]]:
         yield jobs.ApplyOnNodes("Install the container runtime and the kernel settings", names, ["runtime"])
     if lacking := [node for node in members if node.machine and node.machine["downloads"]]:
-        yield update.FetchBinaries(f"Download {' and '.join(workers.programs(run.config))} {inventory.release(run)}", lacking)
+        programs = dict.fromkeys(name for node in lacking if node.machine for name in node.machine["downloads"])
+        yield update.FetchBinaries(f"Download {some(programs)}", lacking)
     if names or lacking:
         yield SurveyNodes()
 
@@ -297,6 +311,8 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
     if work.errors:
         yield roll.refuse(work.errors)
         return
+    yield from validation.steps([*work.updates.tasks, *work.installation.tasks], run.test)
+    yield from _name_lost_settings(work)
     held = {*work.postponed, *(task.name for task in work.tainting.tasks)}
     registering = {task.name for own in (work.installation, work.updates) for task in own.tasks if not task.is_in_service}
     # Before the next drain, whose pods need the room.
@@ -326,6 +342,18 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
     yield Plan("Check that all nodes were reached", functools.partial(_gaps, registering))
 
 
+def _name_lost_settings(work: _Work) -> Iterator[Step]:
+    """Warn of what the kubelets of other installers lose. With ``rollout:adopt`` from the start, no refusal has listed that."""
+    members = [task.node for task in work.updates.tasks]
+    reports = {
+        node.name: handover.report(node.target, node.machine)
+        for node in members
+        if node.target and node.machine and node.machine["foreign"]
+    }
+    if lines := by_reason({name: f"its kubelet is replaced. {text.rstrip()}" for name, text in reports.items() if text}):
+        yield warning("Name the settings that are not kept", *lines)
+
+
 def _recheck(run: Run) -> Iterator[Step]:
     if any(node.trials and not node.minion for node in run.nodes):
         inventory.find_controllers(run)
@@ -348,6 +376,13 @@ def _gaps(registering: Collection[str], run: Run) -> Iterator[Step]:
         for error in node.machine["problems"].values()
     ]:
         yield warning(title, *by_reason(problems))
+    if remarks := [
+        (node.name, text)
+        for node in declared
+        if node.target and node.machine
+        for text in preflight.warnings(node.target, node.machine)
+    ]:
+        yield warning(roll.PREFLIGHT, *by_reason(remarks))
     if run.test:
         unsynced = [node.name for node in declared if node.is_unsynced and node.name not in registering]
         unknown |= dict.fromkeys(unsynced, "no modules of this version of the formula. A real run sends them.")

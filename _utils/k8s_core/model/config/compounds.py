@@ -131,18 +131,6 @@ class Rule(Entry):
         return Section(self.keys).parse(value, place)
 
 
-class Addressed(Entry):
-    """An address may stand for the whole entry."""
-
-    def parse(self, value: Any, place: Place) -> Any:
-        if isinstance(value, Mapping):
-            return super().parse(value, place)
-        return {"address": values.address.parse(value, place)}
-
-    def json(self) -> Json:
-        return {"anyOf": [super().json(), values.address.json()]}
-
-
 class SchedulerConfig(Table):
     """A quoted number or boolean is read as the scheduler needs it."""
 

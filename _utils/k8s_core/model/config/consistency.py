@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model import messages, net, paths
-from k8s_core.model.config import downloads, flags, sections, values, workers
+from k8s_core.model.config import downloads, flags, node_errors, sections, values
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Components, Config, Settings
@@ -55,7 +55,7 @@ def of_keys(cfg: Declared) -> list[str]:
         The merged configuration, in which each value has at least the right type.
     """
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    return [fault for check in (*checks, _nested, _destination, _objects, workers.errors) for fault in check(cfg)]
+    return [fault for check in (*checks, _nested, _destination, _objects, node_errors.errors) for fault in check(cfg)]
 
 
 def _destination(cfg: Declared) -> Iterator[str]:
@@ -262,7 +262,7 @@ def _pins(cfg: Declared) -> Iterator[str]:
         ("etcd", downloads.etcd_archives(cfg), cfg["etcd"]["checksums"]),
     ):
         for name in pins:
-            if name not in names:
+            if name not in names and not (section == "binaries" and downloads.RUNTIME_FILE.fullmatch(name)):
                 yield f"{PILLAR}:{section}:checksums:{name}: no download has this name{messages.nearest(name, names)}."
 
 

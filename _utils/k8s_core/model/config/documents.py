@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import masking, messages
-from k8s_core.model.config import compounds, consistency, election
+from k8s_core.model.config import compounds, consistency, election, fields, node_advice
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import Declared
 
@@ -16,7 +16,9 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
     yield from _additions("scheduler:config", pillar.get("scheduler", {}).get("config"), cfg["scheduler"]["config"])
     for name, document in pillar.get("worker", {}).get("files", {}).items():
         yield from _additions(f"worker:files:{name}", document, cfg["worker"]["files"].get(name))
-        yield from _quoted(f"worker:files:{name}", document)
+        if name not in fields.TABLES:
+            yield from _quoted(f"worker:files:{name}", document)
+    yield from node_advice.notes(cfg)
     for key in CONTROL_PLANE:
         declared, files = pillar.get(key, {}), cfg[key]["files"]
         known = consistency.generation_files(files)

@@ -1,16 +1,19 @@
 """The files that a node fetches (source, checksum, and the links that lead to them), and the releases that it keeps."""
 
+import re
 from collections.abc import Callable
 from typing import Literal
 
 from k8s_core.model import messages
-from k8s_core.model.config import sections, workers
+from k8s_core.model.config import runtime, sections, workers
 from k8s_core.model.config.releases import unsupported
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Component, Components, Download, NodeConfig, Releases
 
 ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
+CONTAINERD_TOOLS = ("containerd", "containerd-shim-runc-v2", "ctr")
+RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|runc-\d[\w.+-]+\.[a-z]\w+")  # as pins name them
 
 
 def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
@@ -26,11 +29,28 @@ def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
     return [*downloads, _row(cfg, arch, components.get("etcd"), "etcd", "etcd", source, f"{base}/SHA256SUMS")]
 
 
-def of_nodes(cfg: Shared, arch: str, release: str) -> list[Download]:
-    """Return the rows of kubelet and kube-proxy. Nothing links to them, and they are apart from the control plane's releases."""
+def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "") -> list[Download]:
+    """Return the rows of a pool's programs. Nothing links to them, and they are apart from the control plane's releases."""
     own: Shared = {**cfg, "release": release, "release_dir": cfg["worker"]["release_dir"]}
-    key = f"{PILLAR}:worker:release_dir"
-    return [{**_binary(own, arch, None, name), "directory_key": key, "homes": [], "links": {}} for name in workers.programs(cfg)]
+    settings, key = workers.settings(cfg, pool), f"{PILLAR}:worker:release_dir"
+    result = [_binary(own, arch, None, name) for name in workers.programs(settings)]
+    result += [_runtime(own, arch, pool, name) for name in runtime.releases(settings)]
+    return [{**row, "directory_key": key, "homes": [], "links": {}} for row in result]
+
+
+def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
+    """Return the row of containerd or runc. The name of its pin has the release, as pools may have different ones."""
+    settings, is_runc = workers.settings(cfg, pool), name == "runc"
+    release, key = runtime.releases(settings)[name], "runc_mirror" if is_runc else "mirror"
+    base = f"{settings['runtime'].get(key)}/v{release}"
+    file = f"runc-{release}.{arch}" if is_runc else f"containerd-{release}-linux-{arch}.tar.gz"
+    return {
+        **_row(cfg, arch, None, "binaries", name, file, f"{base}/{name if is_runc else file}.sha256sum"),
+        "source": f"{base}/runc.{arch}" if is_runc else f"{base}/{file}",
+        "directory": runtime.directories(cfg, settings)[name],
+        "mirror_key": workers.key(cfg, pool, "runtime", key),
+        "members": {} if is_runc else {tool: f"bin/{tool}" for tool in CONTAINERD_TOOLS},
+    }
 
 
 def releases(cfg: Shared) -> list[Releases]:

@@ -8,7 +8,7 @@ from k8s_core.model import messages
 from k8s_core.model.config import compounds, kinds, placeholders
 from k8s_core.model.config.kinds import Entry, Error, Kind, Path, Place, Table
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS
-from k8s_core.model.config.sections import TABLE, Declared
+from k8s_core.model.config.sections import TABLE, Declared, NodeSettings
 
 SECRET = {"remotes", "stringData", "data", "Environment"}  # below these, a stray key may be the end of a secret
 
@@ -16,7 +16,11 @@ SECRET = {"remotes", "stringData", "data", "Environment"}  # below these, a stra
 def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, list[Error]]:
     """Return the configuration, and the errors of entries that are not complete in it. These are left out."""
     known, place = copy.deepcopy({key: value for key, value in TABLE.completed(defaults).items() if key != "version"}), Place()
-    return cast(Declared, _laid(known, pillar, TABLE, place)), place.errors
+    cfg = _laid(known, {key: value for key, value in pillar.items() if key != "pools"}, TABLE, place)
+    common = {key: cfg["worker"][key] for key in NodeSettings.__annotations__} | {"labels": {}, "taints": []}
+    pools = pillar.get("pools", {})
+    cfg["pools"] = _laid({name: copy.deepcopy(common) for name in pools}, pools, TABLE.child("pools"), place / "pools")
+    return cast(Declared, cfg), place.errors
 
 
 def _laid(default: Any, given: Any, kind: Kind, place: Place) -> Any:
@@ -58,6 +62,9 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
             **known[key],
             "unit": {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in SECTIONS},
         }
+    if pillar.get("pools"):  # each is merged over ``worker``
+        common = _laid(defaults["worker"], pillar.get("worker", {}), TABLE.child("worker"), Place())
+        known["pools"] = dict.fromkeys(pillar["pools"], common)
     return _idle(known, {key: value for key, value in pillar.items() if key not in ("controllers", "workers")}, (PILLAR,))
 
 

@@ -9,7 +9,7 @@ plain dictionaries, because they travel through Jinja and JSON.
 
 from typing import Annotated, Any, Literal, TypedDict, get_args
 
-from k8s_core.model.config import compounds, kinds, values
+from k8s_core.model.config import compounds, kinds, node_values, values
 from k8s_core.model.config.flags import Flags
 from k8s_core.model.config.kinds import Entry, Many, Section, Table
 from k8s_core.model.config.recipients import recipients
@@ -34,6 +34,7 @@ Override = Literal[
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
     "unmanaged-pods", "drain", "nodes", "node-gate", "last-worker", "displaced-pods", "foreign-nodes", "workloads", "connections",
+    "unknown-fields",
 ]  # fmt: skip
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}
@@ -359,33 +360,92 @@ class DeclaredAdmin(TypedDict):
     server: Annotated[str, optional(values.https_url("https://10.8.0.101:6443")), ""]
 
 
-class Worker(TypedDict):
+class Runtime(TypedDict):
+    #: Of containerd, 2.2 or newer, which the formula downloads with runc. Empty: the distribution's package. Another minor
+    #: release drains the node.
+    release: Annotated[str, optional(values.release), ""]
+    runc_release: Annotated[str, values.release, "1.5.3"]  #: Of the runc that comes with `release`.
+    #: Has `/vRELEASE/containerd-RELEASE-linux-ARCH.tar.gz`.
+    mirror: Annotated[str, values.mirror, "https://github.com/containerd/containerd/releases/download"]
+    #: Has `/vRELEASE/runc.ARCH`.
+    runc_mirror: Annotated[str, values.mirror, "https://github.com/opencontainers/runc/releases/download"]
+    #: `true`: also manage a containerd that was there before, and replace its configuration. That drains the node.
+    adopt: Annotated[bool, False]
+
+
+class Registry(TypedDict, total=False):
+    #: Where its images are pulled from, in this order. A mirror's CA and login are in the entry of its own host.
+    mirrors: Annotated[list[str], node_values.mirrors]
+    fallback: bool  #: `false`: do not try the registry itself after its mirrors.
+    ca: Annotated[str | dict[str, str], node_values.authority]  #: Trusted for this host, beside the system's CAs.
+    skip_verify: bool  #: `true`: accept any certificate of this host.
+    username: Annotated[str, node_values.username]  #: The login for this host, which all pods on the node can use for pulls.
+    password: Annotated[dict[str, str], node_values.secret]  #: Of that login.
+
+
+class Proxy(TypedDict):
+    url: Annotated[str, optional(node_values.proxy_url), ""]  #: Of the HTTP proxy. Empty: none.
+    #: What is reached directly, beside the loopback, the API, and the cluster's ranges and domain.
+    no_proxy: Annotated[list[str], node_values.no_proxy, []]
+    username: Annotated[str, optional(node_values.username), ""]  #: The proxy's login.
+    password: Annotated[str | dict[str, str], optional(node_values.secret), ""]  #: Of that login, as `{pillar: KEY}`.
+
+
+REGISTRY = section(Registry, node_values.ShortEntry)
+
+
+class NodeSettings(TypedDict):
+    """What ``worker`` sets for all nodes, and a pool for its own."""
+
+    #: They go to `/etc/kubernetes`. `{id}` and `{address}` are the Node's; `{server}` is the API. A change restarts kubelets.
+    files: Annotated[dict[str, str | dict[str, Any]], Table(compounds.content, values.worker_file)]
+    flags: Annotated[dict[str, Any], Flags(), {}]  #: More flags of the kubelet, written as a component's `settings`.
+    runtime: Runtime  #: Which containerd runs.
+    #: `/etc/containerd/config.toml`, as YAML or text, where the formula manages containerd. A change restarts it, but no pod.
+    containerd: Annotated[str | dict[str, Any], compounds.content]
+    sandbox_image: Annotated[str, optional(node_values.image), ""]  #: The pause image of all pods. Empty: containerd's default.
+    #: Mirrors, CAs and logins, by the registry's host. The mirrors of `"*"` serve all that have none of their own.
+    registries: Annotated[dict[str, Registry], Table(REGISTRY, node_values.registry), {}]
+    proxy: Annotated[Proxy, section(Proxy, node_values.Short)]  #: The proxy through which containerd pulls. A URL is enough.
+
+
+class Pool(NodeSettings):
+    labels: Annotated[dict[str, str], node_values.labels]  #: Of its Nodes.
+    taints: Annotated[list[str], node_values.taints]  #: Of its Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+
+
+POOL = section(Pool, advice="A node joins a pool by `pool: NAME` in `workers`")
+
+
+class Worker(NodeSettings):
     #: `true`: each controller gets a kubelet and kube-proxy, so that API servers reach Services. Its Node is tainted.
     on_controllers: Annotated[bool, False]
     release: Annotated[str, optional(values.release), ""]  #: Of kubelet and kube-proxy. Empty: that of the API servers.
     release_dir: Annotated[str, directory, "/opt/kubernetes-node"]  #: Has `RELEASE/bin/`.
     #: Where workers reach the API. Empty: `admin:server`.
     server: Annotated[str, optional(values.https_url("https://10.8.0.100:6443")), ""]
-    batch_size: Annotated[int, number("nodes", 1), 1]  #: How many workers change at once, after the first has passed.
+    #: How many workers change at once, after the first of each pool has passed; or a share of the workers, such as `25%`.
+    batch_size: Annotated[int | str, node_values.batch_size, 1]
     #: How long to wait for pods and volumes to leave a node, and then for the replacements to be ready, before the run stops.
     drain_timeout_s: Annotated[float, timeout, 600]
     #: How long to wait for a changed node to be `Ready`, and then to work as before, before it is rolled back.
     ready_timeout_s: Annotated[float, timeout, 120]
     #: How long a worker may take to install packages, to download binaries, or to apply the SLS of `reboot`.
     install_timeout_s: Annotated[float, timeout, 3600]
-    #: `/etc/containerd/config.toml`, as YAML or text, where the formula installs containerd. A change restarts it, but no pod.
-    containerd: Annotated[str | dict[str, Any], compounds.content]
-    #: They go to `/etc/kubernetes`. `{id}` and `{address}` are the node's; `{server}` is the API. A change restarts kubelets.
-    files: Annotated[dict[str, str | dict[str, Any]], Table(compounds.content, values.worker_file)]
 
 
 class DeclaredWorker(TypedDict, total=False):
-    address: Annotated[str, values.address]  #: Where API servers reach its kubelet.
-    labels: Annotated[dict[str, str], Table(values.label_value, values.label_key)]  #: Of its Node. Those of others stay.
-    taints: Annotated[list[str], Many(values.taint, distinct=True)]  #: Likewise, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    #: Where API servers reach its kubelet. For dual stack, a list that also has its address of the other IP family.
+    address: Annotated[str, node_values.addresses]
+    pool: Annotated[str, node_values.pool]  #: Its entry in `pools`.
+    node_name: Annotated[str, node_values.node_name]  #: The name of its Node. Default: the minion ID.
+    labels: Annotated[dict[str, str], node_values.labels]  #: Of its Node, beside those of its pool. Those of others stay.
+    taints: Annotated[list[str], node_values.taints]  #: Likewise, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
 
 
-WORKER = section(DeclaredWorker, compounds.Addressed, required=("address",))
+WORKER = section(
+    DeclaredWorker, node_values.ShortEntry, required=("address",), advice="Settings for some nodes belong into `pools`"
+)
 
 
 class Shared(TypedDict):
@@ -422,6 +482,9 @@ class Shared(TypedDict):
     #: The machines that run pods: `minion ID: IP address`, or an entry with labels and taints, in the order of a rollout.
     workers: Annotated[dict[str, DeclaredWorker], Table(WORKER), {}]
     worker: Worker  #: What all nodes with a kubelet have in common.
+    #: Groups of nodes, each with labels, taints, and settings that are merged over `worker`. The Nodes of
+    #: `worker:on_controllers` are in the pool `controllers`.
+    pools: Annotated[dict[str, Pool], Table(POOL, node_values.pool), {}]
     #: Objects that the formula keeps in the cluster by server-side apply. It leaves other fields alone, but a list must have as
     #: many items as here. `null` stops that, and deletes nothing.
     objects: Annotated[dict[str, dict[str, Any]], Table(compounds.kubernetes_object)]

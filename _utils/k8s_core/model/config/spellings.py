@@ -17,10 +17,21 @@ READINGS = {"int": "a number", "float": "a number", "bool": "true or false", "nu
 # Where values are names, as paths of keys that end with a colon.
 NAMES = re.compile(
     rf"(?:evict|{CLUSTER}|{PILLAR}_(?:worker:name|reboot:(?:nodes|sls)|restore:source:\w+)"
-    rf"|{PILLAR}:(?:rollout:replace|backups:remotes:[^:]+:\w+)):"
+    rf"|{PILLAR}:(?:rollout:replace|backups:remotes:[^:]+:\w+|workers:[^:]+:(?:pool|node_name))):"
 )
 # Where keys are names. Below other keys, the table of the pillar refuses a boolean by itself.
-NAMED = re.compile(rf"(?:{CLUSTERS}|{PILLAR}:(?:controllers|backups:remotes|objects|pki:certificates)):")
+NAMED = re.compile(rf"(?:{CLUSTERS}|{PILLAR}:(?:controllers|workers|pools|backups:remotes|objects|pki:certificates)):")
+# Where values are texts for Kubernetes or a registry. There, `true` and `false` keep their spelling.
+TEXTS = re.compile(
+    rf"{PILLAR}:(?:worker|(?:workers|pools):[^:]+):(?:(?:flags:node-)?labels:[^:]+|.*[tT]aints:value|.*:username):"
+)
+# Where a key without a value is more likely unfinished than meant to remove something, with what it needs.
+ENTRIES = {
+    re.compile(rf"{PILLAR}:workers:[^:]+:"): "its address",
+    re.compile(rf"{PILLAR}:(?:workers|pools):[^:]+:labels:[^:]+:"): '"" for an empty label',
+    re.compile(rf"{PILLAR}:pools:[^:]+:"): "{} for a pool without settings",
+    re.compile(rf"{PILLAR}:(?:worker|pools:[^:]+):(?:files|containerd):.+"): "its content",
+}
 CLUSTER_PREFIX = re.compile(rf"^{CLUSTERS}:[^:]+:")
 
 
@@ -46,6 +57,13 @@ def losses(text: str, prefix: str = "") -> list[Loss]:
             if (NAMED if is_key else NAMES).fullmatch(place):
                 if reading := _reading(event.value, is_key, ":remotes:" in place):
                     results.append(Loss(line, True, f"{path} YAML reads a name here as {reading}, not as written. Quote it."))
+            elif not is_key and not event.value:
+                for advice in (advice for pattern, advice in ENTRIES.items() if pattern.fullmatch(place)):
+                    message = f"{path} has no value, so it is removed. Write {advice}, or null if you mean that."
+                    results.append(Loss(line, False, message))
+            elif not is_key and TEXTS.fullmatch(place):
+                if event.value not in ("true", "false") and (reading := _reading(event.value, False, False)):
+                    results.append(Loss(line, False, f"{path} YAML reads this as {reading}, not as written. Quote it."))
             elif not is_key and place.startswith(f"{PILLAR}:") and re.fullmatch(r"0[0-7]*[1-7][0-7]+", event.value):
                 message = f"{path} Salt drops a leading zero and reads a decimal number. Quote it, or write it in decimal."
                 results.append(Loss(line, False, message))

@@ -30,6 +30,8 @@ NODE_NAME = r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
 LABEL_VALUE = r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?"
 DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 LABEL_KEY = rf"({DNS_LABEL}(\.{DNS_LABEL}){{0,9}}/)?{LABEL_VALUE}"
+EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+TAINT = f"{LABEL_KEY}(=({LABEL_VALUE})?)?:({'|'.join(EFFECTS)})"
 STRING: Json = {"type": "string"}
 ABSOLUTE: Json = {"type": "string", "pattern": "^/"}
 
@@ -250,15 +252,19 @@ def _name(value: Any) -> str:
 
 def _label_value(value: Any) -> str:
     """YAML reads `true` as a boolean, but Kubernetes' labels are texts."""
+    if isinstance(value, float):
+        raise Invalid(f"YAML reads this as the number {value}, which may not be its spelling. Quote it")
     return str(value).lower() if isinstance(value, bool) else _name(value)
 
 
 def _taint(value: Any) -> str:
-    """A dictionary is the form that a Node has."""
-    if not isinstance(value, Mapping) or not {"key", "effect"} <= {*value} <= {"key", "value", "effect"}:
-        return _word(value)
-    text = _label_value(value.get("value", ""))
-    return f"{value['key']}{'=' * bool(text)}{text}:{value['effect']}"
+    """Return a taint as kubectl takes it. A dictionary is the form that a Node has, and kubespray writes an empty value."""
+    if isinstance(value, Mapping) and {"key", "effect"} <= {*value} <= {"key", "value", "effect"}:
+        value = f"{value['key']}={_label_value('' if value.get('value') is None else value['value'])}:{value['effect']}"
+    text = _word(value).replace("=:", ":")
+    if not re.fullmatch(TAINT, text) and re.fullmatch(r"[\w./= -]{1,320}(:[\w -]{0,30})?", text):
+        raise Invalid(f"{text!r} is not a taint. Write KEY=VALUE:EFFECT or KEY:EFFECT, with one of {', '.join(EFFECTS)}")
+    return text
 
 
 def _subject_name(value: Any) -> str:
@@ -299,7 +305,12 @@ destination = Scalar(
 )
 calendar = Scalar(oncalendar.EXPECTED, oncalendar.check, STRING, IS_NOT)
 file_name = matching("the name of a file", FILE_NAME, EXPECTED)
-worker_file = matching("the name of a file", FILE_NAME, EXPECTED, _text)
+worker_file = matching(
+    "the name of a file in /etc/kubernetes, without a directory. For containerd, see `registries` and `proxy`",
+    FILE_NAME,
+    "not {words}",
+    _text,
+)
 option_name = matching("the name of an option of systemd", r"[A-Za-z][\w.-]*", "not {words}", _text)
 generation_file = matching("a file name that a generation can have", rf"(?!start$|unit$){FILE_NAME}", "not {words}", _text)
 material = matching("the name of certificate material", r"[\w{][\w.{}-]*", EXPECTED)
@@ -315,10 +326,6 @@ lease = matching("a lease: NAME, NAMESPACE/NAME, or empty for none", r"(\{lease\
 label_key = matching("the key of a label, such as example.com/zone", LABEL_KEY, "not {words}", _text)
 label_value = matching("the value of a label: up to 63 letters, digits, _, . and -", f"({LABEL_VALUE})?", clean=_label_value)
 label_value = replace(label_value, forms={**label_value.forms, "type": ["string", "integer", "boolean"]})
-taint = matching(
-    "a taint, such as dedicated=gpu:NoSchedule",
-    f"{LABEL_KEY}(={LABEL_VALUE})?:(NoSchedule|PreferNoSchedule|NoExecute)",
-    clean=_taint,
-)
+taint = matching("a taint, such as dedicated=gpu:NoSchedule", TAINT, clean=_taint)
 taint = replace(taint, forms={**taint.forms, "type": ["string", "object"]})
 remote_name = matching("the name of a remote: letters, digits, _ and -", r"\w[\w-]*", clean=_text)

@@ -2,56 +2,101 @@
 
 import functools
 import json
+import math
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from k8s_core.model import net, nodes, paths
-from k8s_core.model.config import election, placeholders, sections, values
+from k8s_core.model import encoding, net, nodes
+from k8s_core.model.config import election, fields, flags, placeholders, runtime
 from k8s_core.model.config.schema import PILLAR, listed
-from k8s_core.model.config.sections import Shared
+from k8s_core.model.config.sections import NodeSettings, Shared
 from k8s_core.model.config.types import Config
-from k8s_core.model.formats import go_yaml, toml
+from k8s_core.model.formats import go_yaml, systemd
 from k8s_core.model.nodes import KUBELET, PROXY, Marks
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 CONTROL_PLANE_TAINT = f"{CONTROL_PLANE}:NoSchedule"
 NO_LOAD_BALANCER = "node.kubernetes.io/exclude-from-external-load-balancers"
-KUBELET_DIRECTORIES = ("/etc/kubernetes", "/var/lib/kubelet")
+CONTROLLERS = "controllers"  # the pool of the controllers that take no ordinary pods. It needs no entry in ``pools``
+RESERVED = {"cpu": "500m", "memory": "1Gi"}  # for the control plane, whose units no pod's request stands for
 
 
 class Node(NamedTuple):
-    name: str
-    address: str
+    minion: str
+    name: str  # of its Node
+    addresses: list[str]  # API servers use the first
+    pool: str  # "" unless ``pools`` has it
     marks: Marks
     is_controller: bool
 
+    @property
+    def address(self) -> str:
+        return self.addresses[0]
+
 
 def declared(cfg: Shared) -> dict[str, Node]:
-    """Return the workers in their order, then the controllers. One that is listed as a worker has only the taints listed."""
+    """Return the workers in their order, then the controllers, by minion ID."""
     workers, controllers = cfg["workers"], cfg["controllers"]
-    names = [name for name in workers if name not in controllers]
-    names += [name for name in controllers if name in workers or cfg["worker"]["on_controllers"]]
-    return {name: _node(cfg, name) for name in names}
+    minions = [minion for minion in workers if minion not in controllers]
+    minions += [minion for minion in controllers if minion in workers or cfg["worker"]["on_controllers"]]
+    return {minion: _node(cfg, minion) for minion in minions}
 
 
-def _node(cfg: Shared, name: str) -> Node:
-    if not (entry := cfg["workers"].get(name)):
-        marks = Marks(labels={CONTROL_PLANE: "", NO_LOAD_BALANCER: ""}, taints=[CONTROL_PLANE_TAINT])
-        return Node(name, cfg["controllers"][name], marks, True)
-    is_controller = name in cfg["controllers"]
-    labels = ({CONTROL_PLANE: ""} if is_controller else {}) | entry.get("labels", {})
-    return Node(name, entry["address"], Marks(labels=labels, taints=entry.get("taints", [])), is_controller)
+def _node(cfg: Shared, minion: str) -> Node:
+    entry = cfg["workers"].get(minion) or {"address": cfg["controllers"][minion], "pool": CONTROLLERS}
+    pool, is_controller = entry.get("pool", ""), minion in cfg["controllers"]
+    layers: list[Mapping[str, Any]] = [
+        {"labels": {CONTROL_PLANE: ""}} if is_controller else {},
+        {"labels": {NO_LOAD_BALANCER: ""}, "taints": [CONTROL_PLANE_TAINT]} if pool == CONTROLLERS else {},
+        cfg["pools"].get(pool, {}),
+        entry,
+    ]
+    marks = Marks(
+        labels={key: value for layer in layers for key, value in layer.get("labels", {}).items()},
+        taints=[*{taint_identity(taint): taint for layer in layers for taint in layer.get("taints", ())}.values()],
+    )
+    name = entry.get("node_name", minion)
+    return Node(minion, name, entry["address"].split(","), pool if pool in cfg["pools"] else "", marks, is_controller)
 
 
-def programs(cfg: Shared) -> list[str]:
-    return [name for name in (KUBELET, PROXY) if f"{name}.service" in cfg["worker"]["files"]]
+def taint_identity(taint: str) -> str:
+    """Return key and effect of a taint, which a Node can have only once."""
+    return re.sub("=[^:]*", "", taint)
 
 
-def kubelet_settings(cfg: Shared) -> Mapping[str, Any]:
-    settings = election.parsed(cfg["worker"]["files"].get("kubelet.yaml"))
-    return settings if isinstance(settings, Mapping) else {}
+def settings(cfg: Shared, pool: str = "") -> NodeSettings:
+    return cfg["pools"][pool] if pool else cfg["worker"]
+
+
+def used_pools(cfg: Shared) -> list[str]:
+    """Return the pools that have nodes, with "" for the nodes that are in none."""
+    return [*dict.fromkeys(node.pool for node in declared(cfg).values())]
+
+
+def key(cfg: Shared, pool: str, *path: str) -> str:
+    """Return the key of the pillar that gives a pool's nodes the setting at this path."""
+    for length in range(len(path), 0, -1):
+        own, common = (fields.value_at(settings(cfg, name), *path[:length]) for name in (pool, ""))
+        if own is not None or common is not None:
+            return ":".join([PILLAR, "worker" if own == common else f"pools:{pool}", *path])
+    return f"{PILLAR}:pools:{pool}" if pool else f"{PILLAR}:worker"
+
+
+def batch_size(cfg: Shared) -> int:
+    size, count = cfg["worker"]["batch_size"], len(cfg["workers"].keys() - cfg["controllers"].keys())
+    return size if isinstance(size, int) else max(math.floor(count * int(size.rstrip("%")) / 100), 1)
+
+
+def programs(own: NodeSettings) -> list[str]:
+    return [name for name in (KUBELET, PROXY) if f"{name}.service" in own["files"]]
+
+
+def socket(own: NodeSettings, kubelet: object) -> str:
+    """Return the runtime's endpoint in one spelling. ``kubelet`` is the content of kubelet.yaml."""
+    endpoint = own["flags"].get("container-runtime-endpoint") or fields.value_at(kubelet, "containerRuntimeEndpoint")
+    return re.sub(r"^(unix://)?(/var)?/run/", "unix:///run/", str(endpoint or nodes.CONTAINERD))
 
 
 def server(cfg: Config, name: str) -> str:
@@ -66,96 +111,76 @@ def default_server(cfg: Config) -> str:
     return cfg["worker"]["server"] or cfg["admin"]["server"]
 
 
-def texts(cfg: Shared, name: str, address: str, url: str, files: Mapping[str, Any] | None = None) -> dict[str, str]:
-    """Return ``worker:files`` as a node gets them, by name. ``url`` is that of the API."""
-    words = {**placeholders.values(cfg, None), "id": name, "address": address, "server": url}
-    return {
-        file: content if isinstance(content, str) else _render(_Document(repr(content), content))
-        for file, content in placeholders.fill(dict(files or cfg["worker"]["files"]), words).items()
+def filled(cfg: Shared, value: Any, name: str, address: str, url: str) -> Any:
+    """Return a value with a node's placeholders filled in. ``url`` is that of the API."""
+    return placeholders.fill(value, {**placeholders.values(cfg, None), "id": name, "address": address, "server": url})
+
+
+def texts(cfg: Shared, name: str, address: str, url: str) -> dict[str, str]:
+    """Return the files of a worker that is set up by hand, by name."""
+    return _rendered(*filled(cfg, [cfg["worker"]["files"], cfg["worker"]["flags"]], name, address, url))
+
+
+def _rendered(files: Mapping[str, Any], arguments: Mapping[str, Any]) -> dict[str, str]:
+    """Return the texts of files, with more flags for the kubelet. They have the line breaks with which they are compared."""
+    result = {
+        name: encoding.plain(content) if isinstance(content, str) else _render(_Document(name, repr(content), content))
+        for name, content in files.items()
     }
+    if arguments and "kubelet.service" in result:  # of two flags with one name, the kubelet takes the last
+        lines = "".join(f" \\\n  {systemd.command([_flag(name, value)])}" for name, value in sorted(arguments.items()))
+        result["kubelet.service"] = nodes.COMMAND.sub(lambda match: match[0].rstrip() + lines, result["kubelet.service"])
+    return result
+
+
+def _flag(name: str, value: Any) -> str:
+    text = flags.as_text(value)
+    return f"--{name}={text.replace('=', '<') if name in ('eviction-hard', 'eviction-soft') else text}"
 
 
 @dataclass(frozen=True)
 class _Document:
+    file: str
     key: str
     content: object = field(compare=False)
 
 
 @functools.lru_cache(maxsize=64)  # most files are the same on all nodes, and PyYAML is slow
 def _render(document: _Document) -> str:
-    return go_yaml.dump(document.content, sort_keys=False, compact=True)
+    return go_yaml.dump(fields.converted(document.content, fields.schema(document.file)), sort_keys=False, compact=True)
 
 
-def generation(cfg: Config, node: Node, release: str) -> dict[str, str]:
+def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) -> dict[str, str]:
     """Return the files of a declared node. Its units name the binaries of the release, so a rollback of files covers those."""
-    files = {name: content for name, content in cfg["worker"]["files"].items() if name not in nodes.CREDENTIALS}
-    if settings := kubelet_settings(cfg):  # the kubelet reports a file that is not YAML
-        taints = [nodes.taint_object(nodes.STARTUP_TAINT), *listed(settings.get("registerWithTaints") or [])]
-        files["kubelet.yaml"] = {**settings, "registerWithTaints": taints}
-    result = texts(cfg, node.name, node.address, server(cfg, node.name), files)
-    directory = f"{cfg['worker']['release_dir']}/{release}/bin"
-    for program in programs(cfg):
-        result[f"{program}.service"] = _command(program).sub(f"ExecStart={directory}/{program}", result[f"{program}.service"])
-    runtime = cfg["worker"]["containerd"]
+    own, url, directory = settings(cfg, node.pool), server(cfg, node.minion), f"{cfg['worker']['release_dir']}/{release}/bin"
+    files, arguments = filled(cfg, [own["files"], own["flags"]], node.name, node.address, url)
+    files = {name: content for name, content in files.items() if name not in nodes.CREDENTIALS}
+    if isinstance(kubelet := election.parsed(files["kubelet.yaml"]), Mapping):  # the kubelet reports any other file
+        taints = [nodes.taint_object(nodes.STARTUP_TAINT), *listed(kubelet.get("registerWithTaints") or [])]
+        files["kubelet.yaml"] = {**kubelet, "registerWithTaints": taints}
+        if node.is_controller and not kubelet.keys() & {"systemReserved", "kubeReserved", "reservedMemory"}:
+            files["kubelet.yaml"]["systemReserved"] = RESERVED
+    result = _rendered(files, arguments | ({"node-ip": node.addresses} if node.addresses[1:] else {}))
+    for program in programs(own):
+        # The kubelet's unit asks containerd for its cgroup driver.
+        path = f"Environment=PATH={runtime.search_path(cfg, own)}\n" if program == KUBELET and runtime.releases(own) else ""
+        result[f"{program}.service"] = command(program).sub(
+            f"{path}ExecStart={directory}/{program}", result[f"{program}.service"]
+        )
+    url = nodes.server_of(result["bootstrap.kubeconfig"]) or url
     manifest = {
         "release": release,
         "directory": directory,
-        "server": next(iter(nodes.SERVER.findall(result["bootstrap.kubeconfig"])), server(cfg, node.name)),
-        "socket": str(settings.get("containerRuntimeEndpoint") or nodes.CONTAINERD),
+        "server": url,
+        "socket": socket(own, kubelet),
         "ipv6": ":" in cfg["cluster"]["pod_cidr"],
+        "name": node.name,
+        "runtime": runtime.directories(cfg, own),
+        "adopts_runtime": own["runtime"]["adopt"],
     }
-    return {
-        **result,
-        nodes.RUNTIME_CONFIG: runtime if isinstance(runtime, str) else toml.dump(runtime),
-        nodes.MANIFEST: json.dumps(manifest) + "\n",
-    }
+    return {**result, **runtime.texts(cfg, own, secrets, url), nodes.MANIFEST: json.dumps(manifest) + "\n"}
 
 
-def _command(program: str) -> re.Pattern[str]:
+def command(program: str) -> re.Pattern[str]:
+    """Return the pattern of the start of a program's command in its unit."""
     return re.compile(rf"^ExecStart=(\S*/)?{program}(?=\s)", re.M)
-
-
-def errors(cfg: Shared) -> Iterator[str]:
-    """Yield what is wrong with the declared nodes."""
-    if not (members := declared(cfg)):
-        return
-    owners = {address: name for name, address in cfg["controllers"].items()} | {cfg["endpoint"]["address"]: "the endpoint"}
-    for name, node in members.items():
-        key = f"{PILLAR}:{'workers' if name in cfg['workers'] else 'controllers'}:{name}"
-        if not re.fullmatch(values.NODE_NAME, name):
-            yield f"{key}: cannot be the name of a Node. Give the minion an ID of lower-case letters, digits, hyphens and dots."
-        if node.is_controller and node.address != cfg["controllers"][name]:
-            yield f"{key}: {node.address} is not the address of this controller. Write {cfg['controllers'][name]}."
-        elif owners.setdefault(node.address, name) != name:
-            yield f"{key}: {node.address} belongs to {owners[node.address]} already."
-        elif (ip := net.parse_ip(node.address)) and (ip.is_loopback or ip.is_unspecified or ip.is_link_local):
-            yield f"{key}: {node.address} is not reachable from other machines. Write its own address."
-        taints = [f"{taint['key']}:{taint['effect']}" for taint in map(nodes.taint_object, node.marks["taints"])]
-        if repeated := next((taint for taint in taints if taints.count(taint) > 1), ""):
-            yield f"{key}:taints: has {repeated} twice, with different values. Keep one."
-    yield from _file_errors(cfg)
-    if any(node.is_controller for node in members.values()):
-        yield from _collisions(cfg)
-
-
-def _file_errors(cfg: Shared) -> Iterator[str]:
-    files, key = cfg["worker"]["files"], f"{PILLAR}:worker:files"
-    for name in ("kubelet.service", "kubelet.yaml", "bootstrap.kubeconfig"):
-        if name not in files:
-            yield f"{key}:{name}: declared nodes need this file. Remove the null."
-    for name in (name for name in (nodes.MANIFEST, nodes.RUNTIME_CONFIG) if name in files):
-        yield f"{key}:{name}: the formula writes this file. containerd's configuration is {PILLAR}:worker:containerd."
-    for program in programs(cfg):
-        if not _command(program).search(str(files[f"{program}.service"])):
-            yield f"{key}:{program}.service: needs a line that begins with `ExecStart={program}`, where the release's path goes."
-
-
-def _collisions(cfg: Shared) -> Iterator[str]:
-    """`clean` and the pruning of releases must not touch a kubelet's files, nor these a control plane's."""
-    for key, directory in (("release_dir", cfg["release_dir"]), ("etcd:release_dir", cfg["etcd"]["release_dir"])):
-        if directory == cfg["worker"]["release_dir"]:
-            yield f"{PILLAR}:worker:release_dir: {directory} is {PILLAR}:{key} already; each needs its own."
-    for component, home in sections.homes(cfg).items():
-        if any(paths.holds(home, directory) or paths.holds(f"{directory}/node", home) for directory in KUBELET_DIRECTORIES):
-            key = "conf_dir" if component == "apiserver" else f"{component}:conf_dir"
-            yield f"{PILLAR}:{key}: a kubelet has its files in {home}. Name another directory, or run no kubelet on controllers."

@@ -49,9 +49,9 @@ def _quoted(text: str) -> str:
     return f'"{text.translate(ESCAPES)}"'
 
 
-def needrestart(patterns: list[str]) -> str:
+def needrestart(patterns: list[str], machines: str = "controllers") -> str:
     """Return a configuration with which needrestart restarts no service that matches."""
     return (
-        "# Written by the formula kubernetes_controller. These units must not restart on several controllers at once.\n"
+        f"# Written by the formula kubernetes_controller. These units must not restart on several {machines} at once.\n"
         f"$nrconf{{override_rc}}{{qr/^({'|'.join(patterns)})\\.service$/}} = 0;\n"
     )

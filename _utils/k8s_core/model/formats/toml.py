@@ -1,8 +1,35 @@
-"""TOML for containerd. Salt's package has no writer for it."""
+"""TOML for containerd. Salt's package has no writer for it, and before Python 3.11 no reader."""
 
 import json
+import re
+import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
+
+if sys.version_info >= (3, 11):
+    import tomllib
+
+PART = r"""(?:"[^"]*"|'[^']*'|[\w-]+)"""
+LINE = re.compile(rf"^[ \t]*(?:\[+ *({PART}(?: *\. *{PART})*) *\]+[ \t]*(?:#.*)?$|({PART}(?: *\. *{PART})*) *=)", re.M)
+
+
+def load(text: str) -> dict[str, Any] | None:
+    """Parse a text; None if this Python cannot. Raises ValueError."""
+    if sys.version_info >= (3, 11):
+        return tomllib.loads(text)
+    return None
+
+
+def keys(text: str) -> list[tuple[str, ...]]:
+    """Return the path of each key that has a value in a valid text. An inline table counts as one value."""
+    paths, table = [], tuple[str, ...]()
+    for header, key in LINE.findall(text):
+        parts = tuple(part.strip("\"'") for part in re.findall(PART, header or key))
+        if header:
+            table = parts
+        else:
+            paths.append(table + parts)
+    return paths
 
 
 def dump(document: Mapping[str, Any]) -> str:

@@ -8,17 +8,20 @@ import fcntl
 import glob
 import json
 import os
+import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import masking, node_files, nodes
+from k8s_core.model.pki import pem
 from k8s_core.model.status import file_fingerprint
 from k8s_core.node.generation import disk, store
 from k8s_core.system import files
 
 CONFIG, UNITS, STATE = "/etc/kubernetes", "/etc/systemd/system", "/var/lib/kubelet"
-RUNTIME_CONFIG = "/etc/containerd/config.toml"
+RUNTIME_CONFIG = nodes.runtime_path(nodes.RUNTIME_CONFIG)
 HOME = f"{CONFIG}/node"
 OWN_RUNTIME = f"{HOME}/runtime"  # runtime.sls creates it before it installs containerd
 TRUST = f"{HOME}/trust"  # the fingerprint of the CAs that the kubelet has started with
@@ -36,7 +39,9 @@ def locked() -> Iterator[None]:
 
 
 def place(name: str) -> str:
-    return RUNTIME_CONFIG if name == nodes.RUNTIME_CONFIG else f"{UNITS if name.endswith('.service') else CONFIG}/{name}"
+    if nodes.is_runtime_file(name):
+        return RUNTIME_CONFIG if name == nodes.RUNTIME_CONFIG else nodes.runtime_path(name)
+    return f"{UNITS if name.endswith('.service') else CONFIG}/{name}"
 
 
 def in_place(names: Iterable[str]) -> dict[str, str]:
@@ -51,13 +56,28 @@ def has_kubelet_files() -> bool:
 
 def read(link: disk.Link) -> dict[str, str]:
     """Return the texts of a generation; {} if there is none."""
-    directory = f"{HOME}/{link}"
+    return _texts(f"{HOME}/{link}")
+
+
+def stored(name: str) -> dict[str, str]:
+    return _texts(f"{HOME}/generations/{name}")
+
+
+def _texts(directory: str) -> dict[str, str]:
     return {name: files.text(f"{directory}/{name}") for name in sorted(os.listdir(directory))} if os.path.isdir(directory) else {}
 
 
 def manifest(texts: Mapping[str, str]) -> dict[str, Any]:
     """Parse node.json. The result is empty for a kubelet that was installed by hand."""
     return dict(json.loads(texts.get(nodes.MANIFEST) or "{}"))
+
+
+def node_name(minion: str) -> str:
+    """Return the name of this machine's Node. The certificate has it, also after a rollback to another installer's files."""
+    with suppress(FormulaError):
+        subject = pem.certificates(files.text(place("kubelet.crt")))[0].subject.rfc4514_string()
+        return next(iter(re.findall(r"CN=system:node:([^,]+)", subject)), minion)
+    return minion
 
 
 def units(names: Iterable[str]) -> list[str]:
@@ -78,7 +98,8 @@ def keep(texts: Mapping[str, str]) -> str:
 
 def put(texts: Mapping[str, str]) -> list[str]:
     """Copy files to their places, for root alone because any may have a password. Returns those whose content differed."""
-    changed = [name for name, text in texts.items() if files.text(place(name)) != text or os.path.islink(place(name))]
+    present = in_place(texts)
+    changed = [name for name, text in texts.items() if present.get(name) != text or os.path.islink(place(name))]
     for name in texts:
         if name in changed or is_exposed(place(name)):
             os.makedirs(os.path.dirname(place(name)), exist_ok=True)

@@ -15,7 +15,7 @@ from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, SHARE, Update
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import binaries, disk, store
-from k8s_core.node.kubelet import layout, registration
+from k8s_core.node.kubelet import containerd, layout, pulls, registration
 from k8s_core.node.kubelet.layout import HOME, KUBECONFIG
 from k8s_core.system import files, mirror, pillar, processes, run
 
@@ -38,31 +38,47 @@ def fetch(downloads: Sequence[Download]) -> None:
 
 
 def update(
-    job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: float, keep: Mapping[str, int], on_trial: bool = False
+    job: Job,
+    expected: Mapping[str, str],
+    was_ready: bool,
+    timeout_s: float,
+    keep: Mapping[str, int],
+    on_trial: bool = False,
+    checks_pulls: bool = False,
 ) -> Update:
     """
     Run the files of this node's pillar, which must have the ``expected`` fingerprints. Roll back if the gate fails.
 
     ``keep`` has the numbers of ``generations`` and ``releases`` that stay. A change ``on_trial`` waits for ``conclude``.
+    With ``checks_pulls``, the gate fails if containerd loses a registry.
     """
-    began, share = time.monotonic(), _share(job, expected)
+    began, share = time.monotonic(), delivered(job, expected)
     texts = {name: text for name, text in share.items() if name not in nodes.CREDENTIALS}
     if not layout.read("live"):
         for name, text in share.items():
-            if not layout.has_kubelet_files() and files.text(layout.place(name)) != text:
+            if not (layout.has_kubelet_files() or nodes.is_runtime_file(name)) and files.text(layout.place(name)) != text:
                 _keep_copy(layout.place(name))
         _flatten_unit()
-    if not layout.read("live") and layout.units(present := layout.in_place(texts)):  # a worker that was set up by hand
+    present = layout.in_place(name for name in texts if not nodes.is_runtime_file(name))
+    if not layout.read("live") and layout.units(present):  # a worker that was set up by hand
         name = layout.keep(present)
         store.promote(HOME, name, "good")
         store.promote(HOME, name)
     name = layout.keep(texts)
     layout.put_credentials(share)
-    error = _run(job, name, "ready" if was_ready else "registered", timeout_s)
+    socket, good = layout.manifest(texts)["socket"], layout.read("good")
+    checks_pulls = checks_pulls and on_trial and _of_runtime(texts) != _of_runtime(good)
+    if checks_pulls and layout.read("live") == good and not os.path.exists(layout.ACTIVATING):  # or the record of before counts
+        pulls.record(socket)
+    error = _run(job, name, "ready" if was_ready else "registered", timeout_s) or (pulls.loss(socket) if checks_pulls else "")
     result: Update = {"result": "new serving", "error": "", "seconds": 0}
     if error or not on_trial:
         result = conclude(job, error, was_ready, timeout_s, keep)
     return result | {"seconds": time.monotonic() - began}
+
+
+def _of_runtime(texts: Mapping[str, str]) -> dict[str, str]:
+    return {name: text for name, text in texts.items() if nodes.is_runtime_file(name)}
 
 
 def conclude(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
@@ -70,7 +86,7 @@ def conclude(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mapp
     began, name, good = time.monotonic(), disk.target(HOME, "live"), disk.target(HOME, "good")
     if name and not error:
         store.promote(HOME, name, "good")
-        _tidy(layout.manifest(layout.read("live")), keep)
+        _tidy(layout.read("live"), keep)
         return {"result": "new serving", "error": "", "seconds": 0}
     if not name or not good or good == name:
         return {"result": "not serving", "error": error, "seconds": 0}
@@ -87,14 +103,14 @@ def renew(job: Job, expected: Mapping[str, str], timeout_s: float, server: str =
 
     A kubelet reloads its certificate. It is restarted for other CAs, and to register with a ``server``.
     """
-    layout.put_credentials(_share(job, expected))
+    layout.put_credentials(delivered(job, expected))
     if server:
         files.write(layout.TRUST, "")  # if this is interrupted, the next run restarts the kubelet
         _set_server(server)
     if layout.has_new_authorities():
         units = layout.units(layout.read("live") or layout.in_place(STANDARD_UNITS))
         _restart(units)
-        if error := registration.wait(job.minion, units, "", "connected", timeout_s):
+        if error := registration.wait(layout.node_name(job.minion), units, "", "connected", timeout_s):
             files.write(layout.TRUST, "")  # the next run tries again
             raise FormulaError(error)
 
@@ -116,24 +132,25 @@ def _set_server(server: str) -> None:
 
 def remove() -> None:
     """
-    Stop the kubelet and its containers, and delete its credentials and programs. The runtime and the pods' volumes stay, and so
-    does another installer's kubelet that the formula has never replaced.
+    Stop the kubelet and its containers, and delete its credentials and programs. The distribution's containerd and the pods'
+    volumes stay, and so does another installer's kubelet that the formula has never replaced.
     """
     if not layout.read("live") and not layout.has_kubelet_files() and processes.of_unit(KUBELET).unit:
         return
     texts = layout.read("good") | layout.read("live") or layout.in_place(STANDARD_UNITS)
-    if texts.pop(nodes.RUNTIME_CONFIG, None) and layout.is_exposed(layout.RUNTIME_CONFIG):  # as release 1.1.0 wrote it
+    if nodes.RUNTIME_CONFIG in texts and layout.is_exposed(layout.RUNTIME_CONFIG):  # as release 1.1.0 wrote it
         os.chmod(layout.RUNTIME_CONFIG, 0o600)
     _withdraw(texts, [*texts])
-    if texts and shutil.which("ctr"):  # those of DaemonSets
-        tasks = ["ctr", "--namespace=k8s.io", "tasks"]
-        for task in run.program([*tasks, "list", "--quiet"]).stdout.split():
-            run.program([*tasks, "delete", "--force", task])
+    if texts:
+        containerd.stop_containers()  # those of DaemonSets
+    if nodes.RUNTIME_UNIT in texts:
+        with suppress(FormulaError):  # a broken runtime must not prevent the removal
+            containerd.restart({})
     for path in (*map(layout.place, nodes.CREDENTIALS), *glob.glob(f"{layout.STATE}/pki/kubelet[.-]*"), KUBECONFIG, layout.TRUST):
         files.remove(path)
     files.remove_empty(f"{layout.STATE}/pki")
     if manifest := layout.manifest(texts):
-        binaries.remove(_stale_releases(manifest, "", 0))
+        binaries.remove(_stale_releases(manifest, {}, 0))
     for name in ("good", "live", store.FAILED):
         files.remove(f"{HOME}/{name}")
     shutil.rmtree(f"{HOME}/generations", ignore_errors=True)
@@ -169,7 +186,8 @@ def _keep_copy(path: str) -> None:
         files.write(copy, text)
 
 
-def _share(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
+def delivered(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
+    """Return the files of this node's pillar, which must have the ``expected`` fingerprints. Raises FormulaError."""
     share = pillar.present_pillar(job).get(SHARE)
     texts = {name: str(share[name]) for name in expected if name in share} if isinstance(share, Mapping) else {}
     if nodes.fingerprints(texts, True) != expected:
@@ -183,26 +201,30 @@ def _run(job: Job, name: str, expected: registration.Expectation, timeout_s: flo
         texts = _activate(name)
     except (FormulaError, OSError) as exc:
         return describe(exc)
-    return registration.wait(job.minion, layout.units(texts), layout.manifest(texts).get("release", ""), expected, timeout_s)
+    release = layout.manifest(texts).get("release", "")
+    return registration.wait(layout.node_name(job.minion), layout.units(texts), release, expected, timeout_s)
 
 
 def _activate(name: str) -> dict[str, str]:
     """What an interrupted change left may be of the live or of the good generation, so both count as previous."""
     previous = [texts for texts in (layout.read("good"), layout.read("live")) if texts]
     was_interrupted = os.path.exists(layout.ACTIVATING)
+    texts, known = layout.stored(name), {file for former in previous for file in former}
+    containerd.save_originals(_of_runtime(texts).keys() - known)
     files.write(layout.ACTIVATING, "")
+    for former in previous:  # before the switch, after which nothing would name these files
+        _withdraw(former, [file for file in former if file not in texts])
     store.promote(HOME, name)
-    texts = layout.read("live")
-    for former in previous:
-        _withdraw(former, [file for file in former if file not in texts and file != nodes.RUNTIME_CONFIG])
-    changed = {*layout.put(texts), *(file for former in previous for file in texts if former.get(file) != texts[file])}
+    changed = {
+        *layout.put(texts),
+        *(file for former in previous for file in {*former, *texts} if former.get(file) != texts.get(file)),
+    }
     processes.systemctl("daemon-reload")
-    may_be_stale = was_interrupted or not disk.target(HOME, "good") or processes.of_unit("containerd").state != "active"
-    if nodes.RUNTIME_CONFIG in changed or nodes.RUNTIME_CONFIG in texts and may_be_stale:  # containers outlive containerd
-        processes.systemctl("enable", "containerd.service")
-        processes.systemctl("reset-failed", "containerd.service", check=False)
-        if run.program(["systemctl", "restart", "containerd.service"]).returncode:
-            raise FormulaError(f"containerd does not start. Its log: {layout.redact(' '.join(_runtime_log()))}")
+    unit, directory = processes.of_unit(containerd.UNIT), containerd.downloaded(texts).get(containerd.UNIT)
+    is_replaced = directory and unit.binary != os.path.realpath(containerd.program(texts))
+    may_be_stale = was_interrupted or not disk.target(HOME, "good") or unit.state != "active" or is_replaced
+    if any(map(nodes.is_runtime_file, changed)) or nodes.RUNTIME_CONFIG in texts and may_be_stale:
+        containerd.restart(texts)
     # A kubelet keeps the server that it once took from there.
     if "bootstrap.kubeconfig" in changed or nodes.server_of(files.text(KUBECONFIG)) != layout.server():
         files.remove(KUBECONFIG)
@@ -211,10 +233,6 @@ def _activate(name: str) -> dict[str, str]:
     files.remove(layout.ACTIVATING)
     files.flush([layout.UNITS])
     return texts
-
-
-def _runtime_log() -> list[str]:
-    return [line for line in processes.journal("containerd") if line.startswith("containerd: ")][-1:]
 
 
 def _restart(units: Sequence[str]) -> None:
@@ -240,18 +258,28 @@ def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:
         if unit == PROXY:  # its rules would shadow those of whatever replaces it
             with suppress(FormulaError):
                 run.program([os.path.join(layout.manifest(texts).get("directory", ""), PROXY), "--cleanup"], account=run.ROOT)
+    # The formula's own containerd keeps its configuration, unless that may have the passwords of registries.
+    is_kept = not layout.manifest(texts).get("adopts_runtime") and not any(name.endswith("@hosts.toml") for name in texts)
     for name in names:
-        files.remove(layout.place(name))
+        if not nodes.is_runtime_file(name):
+            files.remove(layout.place(name))
+        elif name != nodes.RUNTIME_CONFIG or not is_kept:
+            containerd.restore_originals([name])
     if f"{KUBELET}.service" in names:
         processes.systemctl("daemon-reload")
 
 
-def _tidy(manifest: Mapping[str, str], keep: Mapping[str, int]) -> None:
+def _tidy(texts: Mapping[str, str], keep: Mapping[str, int]) -> None:
     store.forget_failures(HOME)
+    pulls.forget()
     store.prune(HOME, keep["generations"])
-    binaries.remove(_stale_releases(manifest, manifest["release"], keep["releases"]))
+    binaries.remove(_stale_releases(layout.manifest(texts), texts, keep["releases"]))
 
 
-def _stale_releases(manifest: Mapping[str, str], declared: str, keep: int) -> list[str]:
-    directory = manifest["directory"].removesuffix(f"/{manifest['release']}/bin")
-    return binaries.stale({"directory": directory, "declared": declared, "homes": [], "keep": keep})
+def _stale_releases(manifest: Mapping[str, str], live: Mapping[str, str], keep: int) -> list[str]:
+    directory, declared = (
+        manifest["directory"].removesuffix(f"/{manifest['release']}/bin"),
+        layout.manifest(live).get("release", ""),
+    )
+    kubelets = binaries.stale({"directory": directory, "declared": declared, "homes": [], "keep": keep})
+    return [*kubelets, *containerd.stale_releases(directory, live, keep)]

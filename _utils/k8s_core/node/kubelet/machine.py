@@ -1,43 +1,51 @@
 """What a node reports of itself. The master decides what speaks against a change."""
 
 import glob
-import json
 import os
 import re
 import shutil
 from collections.abc import Mapping
-from typing import cast
+from typing import TypedDict
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import net, node_files, nodes
+from k8s_core.model import net, nodes
 from k8s_core.model.config import election
 from k8s_core.model.config.types import Download
+from k8s_core.model.formats import systemd
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
-from k8s_core.node.kubelet import layout, vitals
+from k8s_core.node.kubelet import containerd, foreign, kernel, layout, plugins, vitals
 from k8s_core.node.probe import installer
 from k8s_core.system import files, https, observations, pillar, processes, run
 
 CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
-# What runtime.sls sets up.
-HOST_FILES = ("/etc/modules-load.d/kubernetes.conf", "/etc/sysctl.d/90-kubernetes.conf")
-SYSCTLS = ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables")
-IPV6_SYSCTLS = ("net/ipv6/conf/all/forwarding", "net/bridge/bridge-nf-call-ip6tables")
-PLUGIN = "/opt/cni/bin/loopback"
-OWN_FLAGS = ("bootstrap-kubeconfig", "config", "kubeconfig", "hostname-override", "node-ip", "pod-infra-container-image")
+EXEMPTION = "/etc/needrestart/conf.d/kubernetes_node.conf"
+NEEDRESTART = systemd.needrestart([KUBELET, PROXY, containerd.UNIT], "nodes")
 RTF_ADDRCONF = 0x40000
+
+
+class Needs(TypedDict):
+    containerd: bool  # the distribution's package
+    plugins: bool
+    packages: list[str]  # others, which it lacks
+    sysctls: dict[str, int]
+    needrestart: str  # the text that exempts the units; "" without needrestart
+    exposed: list[str]  # files that may have a password, and that others than root can read
+    error: str  # why root must not run its CNI plugins
 
 
 @observations.once()
 def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]) -> Machine:
     """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
-    live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"])
-    arch = pillar.architecture(job)
+    live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"], question["adopts_runtime"])
+    arch, lacking = pillar.architecture(job), needs(job, question)
+    rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in nodes.RUNTIME_PROGRAMS]
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
     units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
-    foreign = "" if installed else processes.of_unit(KUBELET).unit
+    directories = dict.fromkeys((KUBELET, PROXY), manifests[0].get("directory")) | containerd.downloaded(live)
+    other = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     server, texts = nodes.server_of(files.text(layout.KUBECONFIG)) or layout.server(), layout.in_place(live)
     return {
@@ -55,19 +63,20 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "problems": {check: error for check, error in vitals.checks().items() if error} if installed else {},
         "container_settings": nodes.container_settings(live, True),
         "tolerated": _tolerated(),
-        "untrusted": _untrusted(own, downloads.get(arch, [])),
-        "foreign": foreign,
-        "foreign_settings": _foreign_settings() if foreign else {},
-        "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if foreign else [],
-        "unprepared": _unprepared(own, question["ipv6"]),
-        "downloads": [row["name"] for row in downloads.get(arch, []) if _needs_fetch(row)],
+        "untrusted": next(filter(None, [files.untrusted(layout.HOME), *map(binaries.untrusted, rows), lacking["error"]]), ""),
+        "foreign": other,
+        "foreign_settings": foreign.settings() if other else {},
+        "foreign_server": foreign.server() if other else "",
+        "foreign_options": foreign.options() if other else {},
+        "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
+        "overridden": kernel.overridden(question["ipv6"]),
+        "unprepared": _unprepared(own, lacking, question["ipv6"]),
+        "downloads": [row["name"] for row in rows if _needs_fetch(row)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,
         "unfinished": links["live"] != links["good"],
         "files": nodes.fingerprints(texts, True),
-        "stopped": [
-            unit for unit in units if os.path.exists(layout.ACTIVATING) or not _runs(unit, manifests[0].get("directory"))
-        ],
+        "stopped": [unit for unit in units if os.path.exists(layout.ACTIVATING) or not _runs(unit, directories.get(unit))],
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
@@ -83,39 +92,21 @@ def _tolerated() -> list[str]:
     ]
 
 
-def _untrusted(own: Runtime, downloads: list[Download]) -> str:
-    """Return an error if another account could replace the units, programs or CNI plugins that root runs."""
-    errors = [files.untrusted(layout.HOME), *map(binaries.untrusted, downloads), untrusted_plugins() if own["managed"] else ""]
-    return next(filter(None, errors), "")
-
-
 def _needs_fetch(download: Download) -> bool:
     """Tell whether ``lifecycle.fetch`` would download, correct or refuse anything."""
     return bool(binaries.missing(download, False) or binaries.wrong_permissions(download) or binaries.untrusted(download))
 
 
-def _foreign_settings() -> dict[str, str]:
-    """kubeadm writes every field, most of them with a zero value."""
-
-    def without_zeros(value: object) -> object:
-        if not isinstance(value, dict):
-            return value
-        parts = {key: without_zeros(part) for key, part in value.items()}
-        return {key: part for key, part in parts.items() if part is False or part not in (None, 0, "", "0", "0s", {}, [])}
-
-    flags = {f"--{flag}": value for flag, value in installer.kubelet_flags().items() if flag not in OWN_FLAGS}
-    settings = {key: without_zeros(value) for key, value in installer.kubelet_settings().items()}
-    return {
-        key: node_files.HIDDEN if node_files.is_private(key) else json.dumps(value, sort_keys=True, default=str)
-        for key, value in cast(dict[str, object], without_zeros(flags | settings)).items()
-    }
+def installs_runtime(socket: str) -> bool:
+    """Tell whether the formula has installed containerd here, or this machine has no runtime for ``socket``."""
+    is_present = shutil.which("containerd") or shutil.which("crio") or os.path.exists(socket.removeprefix("unix://"))
+    return os.path.exists(layout.OWN_RUNTIME) or (socket == nodes.CONTAINERD and not is_present)
 
 
-def runtime(socket: str) -> Runtime:
+def runtime(socket: str, adopts: bool = False) -> Runtime:
     program, is_default = shutil.which("containerd"), socket == nodes.CONTAINERD
     is_listening = os.path.exists(socket.removeprefix("unix://"))
-    is_present = bool(program or shutil.which("crio") or is_listening or not is_default)
-    managed, version, error = os.path.exists(layout.OWN_RUNTIME) or not is_present, "", ""
+    managed, version, error = installs_runtime(socket) or bool(adopts and program and is_default), "", ""
     if program and is_default:
         with suppress(FormulaError):
             version = "".join(re.findall(r" v?(\d+\.\d+\.\d+)", run.program([program, "--version"]).stdout)[:1])
@@ -128,20 +119,30 @@ def runtime(socket: str) -> Runtime:
     return {"managed": managed, "version": version, "error": error}
 
 
-def untrusted_plugins() -> str:
-    """Return an error if another account could replace the CNI plugins, which containerd runs as root."""
-    return files.untrusted(os.path.dirname(PLUGIN))
+def needs(job: Job, question: Question) -> Needs:
+    """Return what runtime.sls has to ensure on this machine."""
+    is_debian, is_own = job.grains.get("os_family") == "Debian", installs_runtime(question["socket"])
+    has_plugins = is_debian and (is_own or plugins.is_due())
+    tools = {"nftables": "nft"} | ({"curl": "curl"} if is_own or question["adopts_runtime"] else {})  # by package
+    return {
+        "containerd": is_own,
+        "plugins": has_plugins,
+        "packages": [package for package, tool in tools.items() if not shutil.which(tool)],
+        "sysctls": kernel.wanted(question["ipv6"]),
+        "needrestart": NEEDRESTART if os.path.isdir(os.path.dirname(os.path.dirname(EXEMPTION))) else "",
+        "exposed": layout.exposed(),
+        "error": plugins.untrusted() if has_plugins else "",
+    }
 
 
-def _unprepared(own: Runtime, ipv6: bool) -> list[str]:
-    sysctls = [*SYSCTLS, *(IPV6_SYSCTLS if ipv6 else ())]
+def _unprepared(own: Runtime, lacking: Needs, ipv6: bool) -> list[str]:
     checks = {
-        "containerd": not own["managed"] or bool(own["version"]),
-        "CNI plugins": not own["managed"] or (os.path.exists(PLUGIN) and not untrusted_plugins()),
-        "files that only root can read": not layout.exposed(),
-        "nftables": bool(shutil.which("nft")),
-        "kernel settings": all(map(os.path.exists, HOST_FILES))
-        and all(files.text(f"/proc/sys/{name}").strip() == "1" for name in sysctls),
+        "containerd": not lacking["containerd"] or bool(own["version"]),
+        "CNI plugins": not lacking["plugins"] or not (plugins.is_due() or lacking["error"]),
+        "files that only root can read": not lacking["exposed"],
+        **dict.fromkeys(lacking["packages"], False),
+        "kernel settings": kernel.is_prepared(ipv6),
+        "an exemption from needrestart": not lacking["needrestart"] or files.text(EXEMPTION) == lacking["needrestart"],
     }
     return [name for name, is_done in checks.items() if not is_done]
 
@@ -156,7 +157,7 @@ def _advertised() -> list[str]:
 def _runs(unit: str, directory: str | None) -> bool:
     """A binary that was replaced under the same name shows as deleted."""
     process = processes.of_unit(unit)
-    is_current = unit not in (KUBELET, PROXY) or not directory or process.binary == os.path.realpath(f"{directory}/{unit}")
+    is_current = not directory or process.binary == os.path.realpath(f"{directory}/{unit}")
     return process.state == "active" and process.enabled and is_current
 
 

@@ -10,7 +10,7 @@ from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.model import nodes
 from k8s_core.model.node_gate import RUNTIME
 from k8s_core.model.nodes import KUBELET, PROXY, Vitals
-from k8s_core.node.kubelet import bridge, layout, proxy, registration
+from k8s_core.node.kubelet import bridge, containerd, layout, proxy, registration
 from k8s_core.node.probe import installer
 from k8s_core.system import files, processes, run
 
@@ -63,8 +63,9 @@ def _runtime_error() -> str:
 
 def _sandbox_image() -> str:
     endpoint = _endpoint()
-    for command in (["containerd", "config", "dump"], ["crio", "config"]):
-        if command[0] in endpoint and shutil.which(command[0]):
+    commands = {"containerd": [containerd.program(layout.read("live")), "config", "dump"], "crio": ["crio", "config"]}
+    for name, command in commands.items():
+        if name in endpoint and shutil.which(command[0]):
             with suppress(FormulaError):
                 return next(iter(SANDBOX_IMAGE.findall(run.program(command).stdout)), "")
     return ""

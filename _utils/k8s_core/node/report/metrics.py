@@ -101,7 +101,7 @@ def _collected(job: Job) -> Iterable[Metric]:
 def _of_nodes(cfg: NodeConfig) -> Iterable[Metric]:
     api = cfg["components"][API]
     objects = nodes.listed(api, probe=True)
-    for name in dict.fromkeys([*workers.declared(cfg), *objects]):
+    for name in dict.fromkeys([*(entry.name for entry in workers.declared(cfg).values()), *objects]):
         node = objects.get(name)
         yield Metric("node_ready", {"node": name}, bool(node and node["ready"] and STARTUP_TAINT not in node["taints"]))
     failing = workloads.without_sandbox(api) if objects else {}
@@ -113,7 +113,7 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
     """Yield what a node knows of itself. The expiry is a timestamp, so its alert also fires after the minion has stopped."""
     if not layout.has_kubelet_files() and not processes.of_unit(KUBELET).unit:
         return
-    labels, links = {"node": job.minion}, disk.links(layout.HOME)
+    labels, links = {"node": layout.node_name(job.minion)}, disk.links(layout.HOME)
     for check, error in vitals.checks().items():
         yield Metric("node_healthy", {**labels, "check": check}, not error)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])

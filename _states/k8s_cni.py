@@ -1,0 +1,31 @@
+"""
+The standard CNI plugins of a node.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.node.kubelet import plugins
+from k8s_core.system.loader import JOB, Outcome, state
+
+
+@state()
+def installed(name: str) -> Outcome:
+    """
+    Ensure that ``/opt/cni/bin`` has current copies of the distribution's CNI plugins. Plugins from other sources stay.
+
+    name
+        Any name.
+
+    .. code-block:: yaml
+
+        The CNI plugins are where pod networks expect them:
+          k8s_cni.installed: []
+    """
+    names = (plugins.outdated() or plugins.missing()) if JOB.test else plugins.install()
+    if not names:
+        return {"comment": f"The plugins in {plugins.DIRECTORY} are current."}
+    return {
+        "changes": {"copied": names},
+        "comment": f"Plugins {'would be' if JOB.test else 'were'} copied to {plugins.DIRECTORY}.",
+    }

@@ -1,0 +1,101 @@
+"""Ask the real kubelet, kube-proxy and containerd about their new files, before any of them restarts."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes.action import Task
+from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.model import masking, node_check, node_files, nodes
+from k8s_core.model.config import election, fields, workers
+from k8s_core.model.formats import go_yaml
+from k8s_core.model.inventory import Node, Target
+from k8s_core.model.node_check import Complaint
+from k8s_core.model.nodes import Machine
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar
+
+TITLE = "Check the files of the nodes"
+LIMIT_S = 300
+
+
+def steps(tasks: Iterable[Task], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
+    """
+    Yield the check for one node of each kind that gets new files.
+
+    In a preview, the master has not handed the files out. It sends those without a secret, to the nodes that have the programs.
+    """
+    members: dict[object, Node] = {}
+    for node in sorted((task.node for task in tasks if not task.is_optional), key=lambda node: not node.works):
+        target, machine = node.target, node.machine
+        if target and machine and not target.is_reached(machine) and not machine["downloads"]:
+            kind = node.pool, machine["runtime"]["managed"], target.runtime_version(machine), machine["cgroup_v1"]
+            members.setdefault(kind, node)
+    if members:
+        yield CheckFiles(TITLE, [*members.values()], is_preview, ending)
+
+
+def _preview(target: Target) -> dict[str, str]:
+    """Return the files of kubelet and kube-proxy as a plan may show them. The arguments of a job reach the event bus."""
+    texts: dict[str, str] = {}
+    for program in workers.programs(target.settings):
+        unit, name = f"{program}.service", f"{program}.yaml"
+        if isinstance(document := election.parsed(target.texts.get(name)), dict):
+            text = go_yaml.dump(
+                {key: value for key, value in document.items() if not node_files.is_private(str(key))}, sort_keys=False
+            )
+            command = "".join(f"ExecStart={line}\n" for line in nodes.COMMAND.findall(target.texts[unit]))
+            if node_files.public(unit, command) == command and str(masking.redact(text, ())) == text:
+                texts |= {unit: command, name: text}
+    return texts
+
+
+@dataclass(frozen=True)
+class CheckFiles(Step):
+    """A field that a program ignores is refused if a change adds it. One that a node already runs with is a warning."""
+
+    members: Sequence[Node]
+    is_preview: bool
+    ending: str
+    part, activity = "nodes", "check its files"
+
+    def execute(self, run: Run) -> Result:
+        targets = {node: (node.target, node.machine) for node in self.members if node.target and node.machine}
+        previews = {node.minion: _preview(target) for node, (target, _) in targets.items() if self.is_preview}
+        expected = {
+            node.minion: {} if self.is_preview else target.fingerprints(machine) for node, (target, machine) in targets.items()
+        }
+        pillar.forget(run.transport.opts, () if self.is_preview else expected)
+        responses = jobs.call(run, self.members, LIMIT_S, "check", expected, previews)
+        errors, warnings = list[tuple[str, str]](), list[tuple[str, str]]()
+        is_lenient, can_override = "unknown-fields" in run.config["rollout"]["ignore"], True
+        for node, (target, machine) in targets.items():
+            if not nodes.has_type(response := responses[node.name], list[Complaint]):
+                warnings.append((node.name, f"not checked: its files: {error_of(response)}"))
+                continue
+            for complaint in response:
+                is_fatal = complaint["verdict"] == "invalid" or (complaint["is_new"] and not is_lenient)
+                (errors if is_fatal else warnings).append((node.name, _describe(target, machine, complaint)))
+                can_override &= complaint["verdict"] != "invalid"
+        if errors:
+            advice = f" {override(run, 'unknown-fields')}" if can_override else ""
+            return Result("\n".join([*by_reason(errors), f"{self.ending}{advice}"]), Outcome.FAILED)
+        is_final = run.test or not self.is_preview
+        return Result(f"Asked on {some(responses)}.", warnings=by_reason(warnings) if is_final else [])
+
+
+def _describe(target: Target, machine: Machine, complaint: Complaint) -> str:
+    file, path, text = complaint["file"], complaint["path"], complaint["text"].rstrip(".")
+    if file == nodes.RUNTIME_CONFIG:
+        program, key = f"containerd {target.runtime_version(machine)}", target.key("containerd", *path)
+    elif file == node_check.FLAGS:
+        units = [name for name in workers.programs(target.settings) if f"--{''.join(path)}" in target.texts[f"{name}.service"]]
+        name = next(iter(units), nodes.KUBELET)
+        is_declared = "".join(path) in target.settings["flags"]
+        program, key = f"{name} {target.release}", target.key(*([file, *path] if is_declared else ["files", f"{name}.service"]))
+    else:
+        program, key = f"{file.removesuffix('.yaml')} {target.release}", target.key("files", file, *path)
+    if complaint["verdict"] == "unknown" and path:
+        return f"{key}: {fields.unknown(file, tuple(path), program)}"
+    return f"{key}: {program} rejects this: {text}." if complaint["verdict"] == "invalid" else f"not checked: {key}: {text}."

@@ -1,0 +1,120 @@
+"""Compare the configuration of kubelet, kube-proxy or containerd with the fields that the program reads."""
+
+import functools
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from k8s_core.model import messages, nodes
+from k8s_core.model.config import node_fields
+from k8s_core.model.config.kinds import Path
+from k8s_core.model.config.schema import listed
+
+TABLES = {"kubelet.yaml": node_fields.KUBELET, "kube-proxy.yaml": node_fields.PROXY, nodes.RUNTIME_CONFIG: node_fields.CONTAINERD}
+DURATION = re.compile(r"0|[-+]?((\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h))+")
+TYPES = {"boolean": (bool,), "integer": (int,), "number": (int, float), "text": (str,), "duration": (str,)}
+EXPECTED = {
+    "boolean": "true or false",
+    "integer": "a whole number",
+    "number": "a number",
+    "text": "a text",
+    "duration": "a duration in hours, minutes or seconds, such as 30s",
+}
+SOURCES = ("yaml", "text", "pillar")  # of a component's file
+SOURCE_ADVICE = "Unlike a component's file, a node's file has its content directly below its name."
+
+
+@functools.cache
+def schema(file: str) -> Any:
+    return json.loads(TABLES.get(file, '"any"'))
+
+
+def converted(value: Any, expected: Any) -> Any:
+    """Return a document in which each value has its field's type, where that leaves no doubt: "200" is 200, and 1 is "1"."""
+    if value is None or expected in (None, "any"):
+        return value
+    if isinstance(expected, dict) and "[]" in expected:
+        is_joined = isinstance(value, str) and re.search(r"[,\s]|^$", value)
+        return value if is_joined or value == {} else [converted(item, expected["[]"]) for item in listed(value)]
+    if isinstance(expected, dict):
+        if not isinstance(value, Mapping):
+            return value
+        return {key: converted(item, expected.get(key, expected.get("*"))) for key, item in value.items()}
+    return _scalar(value, expected)
+
+
+def _scalar(value: Any, expected: str) -> Any:
+    if expected == "text" and isinstance(value, (int, float)):
+        return json.dumps(value)
+    if expected == "duration" and type(value) is int and not value:
+        return "0s"
+    if expected == "boolean" and isinstance(value, str) and value.lower() in ("true", "false"):
+        return value.lower() == "true"
+    if expected in ("integer", "number") and isinstance(value, str) and re.fullmatch(r"-?(0|[1-9][0-9]{0,17})(\.[0-9]+)?", value):
+        return json.loads(value)
+    return value
+
+
+def problems(file: str, document: Any) -> Iterator[tuple[Path, str]]:
+    """Yield each field that the program would ignore or reject. No value is shown, as it may be a secret."""
+    return _problems(file, document, schema(file), ())
+
+
+def _problems(file: str, value: Any, expected: Any, path: Path) -> Iterator[tuple[Path, str]]:
+    program = file.partition(".")[0]
+    if value is None or expected == "any":
+        return
+    if isinstance(expected, str):
+        is_whole = expected == "integer" and isinstance(value, float) and value.is_integer()
+        if not (is_whole or type(value) in TYPES[expected]) or (expected == "duration" and not DURATION.fullmatch(value)):
+            yield path, f"{program} expects {EXPECTED[expected]} here, and would not start."
+    elif not isinstance(value, list if "[]" in expected else Mapping):
+        yield path, f"{program} expects a {'list' if '[]' in expected else 'dictionary'} here, and would not start."
+    elif isinstance(value, list):
+        yield from (problem for item in value for problem in _problems(file, item, expected["[]"], path))
+    else:
+        for key, item in value.items():
+            name = str(key).lower() if file == nodes.RUNTIME_CONFIG else key  # containerd ignores the case
+            if child := expected.get(name, expected.get("*")):
+                yield from _problems(file, item, child, (*path, str(key)))
+            else:
+                yield (*path, str(key)), unknown(file, (*path, str(key)), program)
+
+
+def unknown(file: str, path: Path, program: str) -> str:
+    """Describe a field that a program does not know, with the field that may be meant."""
+    text = f"{program} has no such field, and ignores it"
+    if len(path) == 1 and path[0] in SOURCES:
+        return f"{text}. {SOURCE_ADVICE}"
+    known = [other for other in _paths(schema(file), ()) if not _matches(other, path)]
+    siblings = [other[-1] for other in known if _matches(other[:-1], path[:-1])]
+    if spelling := next((name for name in siblings if _letters(name) == _letters(path[-1])), ""):
+        return f"{text} (nearest: {spelling})."
+    if places := [":".join(other) for other in known if _letters(other[-1]) == _letters(path[-1])]:
+        return f"{text} (nearest: {' or '.join(places[-2:])})."
+    return f"{text}{messages.hint(path[-1], siblings)}."
+
+
+def _paths(expected: Any, path: Path) -> Iterator[Path]:
+    for key, child in expected.items() if isinstance(expected, dict) else ():
+        if key not in ("[]", "*"):
+            yield (*path, key)
+        yield from _paths(child, path if key == "[]" else (*path, key))
+
+
+def _matches(pattern: Path, path: Path) -> bool:
+    return len(pattern) == len(path) and all(part in ("*", key) for part, key in zip(pattern, path, strict=True))
+
+
+def _letters(name: str) -> str:
+    return re.sub(r"[_-]", "", name).lower()
+
+
+def value_at(document: Any, *path: str) -> Any:
+    """Return the value below these keys; None if there is none. A list on the way counts as the value."""
+    for key in path:
+        if not isinstance(document, Mapping):
+            return document if isinstance(document, list) else None
+        document = document.get(key)
+    return document

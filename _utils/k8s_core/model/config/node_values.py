@@ -1,0 +1,125 @@
+"""The kinds of the pillar's values for nodes: addresses, labels, registries, the proxy, and references to secrets."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from k8s_core.model import masking
+from k8s_core.model.config import values
+from k8s_core.model.config.kinds import IS_NOT, Entry, Invalid, Json, Many, Place, Scalar, Section, Table
+
+HOST = r"(?:[a-z0-9](?:[a-z0-9.-]{0,200}[a-z0-9])?|\[[0-9a-f:]{2,39}\])(?::[0-9]{1,5})?"
+PERCENTAGE = r"(100|[1-9][0-9]?)%"
+REFERENCE: Json = {
+    "type": "object",
+    "properties": {"pillar": values.STRING},
+    "required": ["pillar"],
+    "additionalProperties": False,
+}
+HIDDEN = "expected {words}"  # the value may be a secret
+COUNT = values.number("nodes", 1)
+
+
+class Short(Section):
+    """The value of its first key may stand for the whole dictionary."""
+
+    def parse(self, value: Any, place: Place) -> Any:
+        key, kind = next(iter(self.keys.items()))
+        return super().parse(value, place) if isinstance(value, Mapping) else {key: kind.parse(value, place)}
+
+    def json(self) -> Json:
+        schema = super().json()
+        forms = [{"type": schema.pop("type")}, next(iter(self.keys.values())).json()]
+        return schema | {"anyOf": forms}
+
+
+class ShortEntry(Short, Entry):
+    """An entry of a table that has such a short form."""
+
+
+class Labels(Table):
+    """A dictionary, or ``KEY=VALUE`` as kubectl takes it, alone or in a list."""
+
+    def items(self, value: Any) -> Iterator[tuple[Any, Any]]:
+        entries = value.split(",") if isinstance(value, str) else value
+        if isinstance(entries, list) and all(isinstance(entry, str) and "=" in entry for entry in entries):
+            return (entry.strip().partition("=")[::2] for entry in entries)
+        return super().items(value)
+
+    def json(self) -> Json:
+        return super().json() | {"items": {"type": ["object", "string"]}}
+
+
+def _addresses(value: Any) -> str:
+    entries = value.split(",") if isinstance(value, str) else value if isinstance(value, list) and value else [value]
+    parsed = [*map(values.address.function, entries)]
+    if len({":" in address for address in parsed}) < len(parsed):
+        raise Invalid("has several addresses of one IP family. A Node takes one of IPv4 and one of IPv6")
+    return ",".join(parsed)
+
+
+def _batch_size(value: Any) -> Any:
+    is_percentage = isinstance(value, str) and re.fullmatch(PERCENTAGE, value.replace(" ", ""))
+    return value.replace(" ", "") if is_percentage else COUNT.function(value)
+
+
+def _reference(value: Any) -> dict[str, str]:
+    if not isinstance(value, Mapping) or [*value] != ["pillar"] or not (key := values.word(value["pillar"])):
+        raise ValueError
+    return {"pillar": key}
+
+
+def _authority(value: Any) -> Any:
+    if not isinstance(value, str):
+        return _reference(value)
+    if masking.has_private_key(value):
+        raise Invalid("contains a private key. Write only the CA's certificate")
+    return value if "-----BEGIN CERTIFICATE-----" in value else values.path(value)
+
+
+def _url(value: Any, scheme: str) -> str:
+    word = values.word(value).rstrip("/")
+    if "@" in word:
+        raise Invalid("contains a login, which would appear in logs. Write it as `username` and `password`")
+    match = re.fullmatch(rf"(?:(https?)://)?({HOST})(/[\w./~-]+)?", word, re.I | re.A)
+    if not match or values.url_fault(url := f"{match[1] or scheme}://{match[2]}".lower()):
+        raise ValueError
+    return url + (match[3] or "")
+
+
+addresses = Scalar(
+    "an IP address",
+    _addresses,
+    {"type": ["string", "array"], "pattern": r"^[\[\]0-9A-Fa-f.:/, ]+$", "items": values.address.forms},
+    IS_NOT,
+)
+labels = Labels(values.label_value, values.label_key)
+taints = Many(values.taint, distinct=True)
+node_name = values.matching(
+    "the name of a Node: lower-case letters, digits, hyphens and dots", values.NODE_NAME, clean=values.minion.function
+)
+pool = values.matching("the name of a pool: letters, digits, _ and -", r"\w[\w-]{0,62}", clean=values.minion.function)
+batch_size = Scalar(COUNT.words, _batch_size, COUNT.forms | {"pattern": f"{COUNT.forms['pattern']}|^{PERCENTAGE}$"})
+secret = Scalar("a reference to a key of the master's pillar, such as {pillar: 'site:password'}", _reference, REFERENCE, HIDDEN)
+username = values.matching("a user name without a colon", r"[^:\s]+", HIDDEN, values.minion.function)
+authority = Scalar(
+    "a certificate in PEM, a path on the nodes, or a reference such as {pillar: 'site:ca'}",
+    _authority,
+    {"anyOf": [values.STRING, REFERENCE]},
+    HIDDEN,
+)
+registry = values.matching(
+    'a registry as images name it, such as docker.io or registry.example.com:5000, or "*" for all',
+    rf"\*|{HOST}",
+    "not {words}",
+    values.text.function,
+)
+mirrors = Many(
+    Scalar("a URL such as https://registry.example.com", lambda value: _url(value, "https"), values.STRING, IS_NOT), distinct=True
+)
+proxy_url = Scalar("a URL such as http://proxy.example.com:3128", lambda value: _url(value, "http"), values.STRING, IS_NOT)
+no_proxy = Many(values.matching("a host, domain, address or range", r"[\w.*:/\[\]-]+"), optional=True)
+image = values.matching(
+    "an image with a tag or digest, such as registry.example.com/pause:3.10",
+    rf"({HOST}/)?[a-z0-9][a-z0-9._/-]*(:\w[\w.-]*|(:\w[\w.-]*)?@sha256:[0-9a-f]{{64}})",
+)

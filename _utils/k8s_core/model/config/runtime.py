@@ -1,0 +1,223 @@
+"""The files of a node's containerd: its configuration, its registries, its proxy, and a drop-in for its unit."""
+
+import base64
+import copy
+import re
+import urllib.parse
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import encoding, masking, net, nodes
+from k8s_core.model.config import fields
+from k8s_core.model.config.kinds import Path
+from k8s_core.model.config.releases import minor
+from k8s_core.model.config.sections import NodeSettings, Registry, Shared
+from k8s_core.model.formats import systemd, toml
+from k8s_core.model.pki import pem
+
+CRI, IMAGES = "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images"
+OLDEST_RELEASE = "2.2"
+ALL, DOCKER, DOCKER_HOST = "*", "docker.io", "registry-1.docker.io"
+SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+OPEN_FILES = 1048576  # Debian's unit has no limit, which gives each container a billion on Debian 13
+Secrets = Mapping[str, Any]  # the values of the referenced keys of the pillar
+
+
+def releases(settings: NodeSettings) -> dict[str, str]:
+    """Return the releases of the programs that the formula downloads; none for the distribution's containerd."""
+    runtime = settings["runtime"]
+    return {"containerd": runtime["release"], "runc": runtime["runc_release"]} if runtime["release"] else {}
+
+
+def directories(cfg: Shared, settings: NodeSettings) -> dict[str, str]:
+    return {name: f"{cfg['worker']['release_dir']}/{name}/{release}/bin" for name, release in releases(settings).items()}
+
+
+def search_path(cfg: Shared, settings: NodeSettings) -> str:
+    return ":".join([*directories(cfg, settings).values(), SYSTEM_PATH])
+
+
+def texts(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) -> dict[str, str]:
+    """Return the files by their names in a generation. ``server`` is the API's URL."""
+    result = {nodes.RUNTIME_CONFIG: _configuration(settings, secrets)}
+    options: list[tuple[str, object]] = [("LimitNOFILE", OPEN_FILES)]
+    if directory := directories(cfg, settings).get("containerd"):
+        options += [
+            ("ExecStart", ""),
+            ("ExecStart", f"{directory}/containerd"),
+            ("Environment", f"PATH={search_path(cfg, settings)}"),
+        ]
+    if settings["proxy"]["url"]:  # in a file, because every account can read the variables of a unit
+        options.append(("EnvironmentFile", nodes.runtime_path(nodes.RUNTIME_PROXY)))
+        result[nodes.RUNTIME_PROXY] = _proxy(cfg, settings, secrets, server)
+    result[nodes.RUNTIME_UNIT] = systemd.unit("Written by the formula kubernetes_controller.", {"Service": options})
+    for host, registry in settings["registries"].items():
+        result[_file(host, "hosts.toml")] = toml.dump(_hosts(settings["registries"], host, secrets))
+        if "ca" in registry and not _is_path(registry["ca"]):
+            result[_file(host, "ca.pem")] = f"{_text(registry['ca'], secrets)}\n"
+    return result
+
+
+def _file(host: str, name: str) -> str:
+    return f"{'_default' if host == ALL else host}@{name}"
+
+
+def _is_path(authority: object) -> bool:
+    return isinstance(authority, str) and authority.startswith("/")
+
+
+def _text(value: str | Mapping[str, str], secrets: Secrets) -> str:
+    content = value if isinstance(value, str) else secrets.get(value["pillar"])
+    return encoding.plain(content).strip("\n") if isinstance(content, (str, bytes)) else ""
+
+
+def _image_plugin(document: Any) -> str:
+    return CRI if str(fields.value_at(document, "version")) == "2" else IMAGES
+
+
+def _configuration(settings: NodeSettings, secrets: Secrets) -> str:
+    if isinstance(settings["containerd"], str):
+        return settings["containerd"]
+    document = copy.deepcopy(fields.converted(settings["containerd"], fields.schema(nodes.RUNTIME_CONFIG)))
+    plugin = _image_plugin(document)
+
+    def put(value: object, *path: str) -> None:
+        table = document
+        for key in ("plugins", plugin, *path[:-1]):
+            table[key] = table[key] if isinstance(table.get(key), dict) else {}
+            table = table[key]
+        table[path[-1]] = value
+
+    if settings["sandbox_image"]:
+        put(settings["sandbox_image"], *(["sandbox_image"] if plugin == CRI else ["pinned_images", "sandbox"]))
+    if settings["registries"]:
+        put(nodes.REGISTRIES, "registry", "config_path")
+    # containerd 1 does not send the headers of hosts.toml to a token service. Release 2 does, and deprecates this table.
+    for host, registry in settings["registries"].items() if not releases(settings) else ():
+        if "password" in registry:
+            login = {"username": registry["username"], "password": _text(registry["password"], secrets)}
+            put(login, "registry", "configs", DOCKER_HOST if host == DOCKER else host, "auth")
+    return toml.dump(document)
+
+
+def _entry_of(registries: Mapping[str, Registry], url: str) -> str:
+    """Return the key of the entry that has the CA and login for a URL; "" if there is none."""
+    host = urllib.parse.urlsplit(url).netloc
+    names = (host, host.removesuffix(":443"), f"{host}:443", DOCKER if host == DOCKER_HOST else host)
+    return next((name for name in names if name in registries), "")
+
+
+def _hosts(registries: Mapping[str, Registry], host: str, secrets: Secrets) -> dict[str, Any]:
+    """Return a registry's hosts.toml. containerd tries each ``host`` in it, and then the ``server``."""
+    mirroring = {_entry_of(registries, url) for registry in registries.values() for url in registry.get("mirrors", ())}
+    source = registries[host] if "mirrors" in registries[host] or host in mirroring else registries.get(ALL, {})
+    urls = [*source.get("mirrors", ())]
+    if urls and not source.get("fallback", True):
+        server = urls.pop()
+    else:
+        server = "" if host == ALL else f"https://{DOCKER_HOST if host == DOCKER else host}"
+    document = {"server": server, **_connection(registries, server, secrets)} if server else {}
+    # containerd 1.6 ignores a file without this table.
+    return document | {"host": {url: _connection(registries, url, secrets) for url in urls}}
+
+
+def _connection(registries: Mapping[str, Registry], url: str, secrets: Secrets) -> dict[str, Any]:
+    host = _entry_of(registries, url)
+    registry, options = registries.get(host, {}), dict[str, Any](capabilities=["pull", "resolve"])
+    if "/v2/" in url:  # as Harbor's projects are, where containerd would append another /v2
+        options["override_path"] = True
+    if "ca" in registry:
+        options["ca"] = registry["ca"] if _is_path(registry["ca"]) else nodes.runtime_path(_file(host, "ca.pem"))
+    if registry.get("skip_verify"):
+        options["skip_verify"] = True
+    if "password" in registry:  # containerd 2 pulls the sandbox image with no other login
+        login = f"{registry['username']}:{_text(registry['password'], secrets)}"
+        options["header"] = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
+    return options
+
+
+def _proxy(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) -> str:
+    """Return the proxy's variables. CNI plugins inherit them, and must reach the API directly."""
+    proxy, cluster = settings["proxy"], cfg["cluster"]
+    url = proxy["url"]
+    if proxy["username"]:
+        login = ":".join(urllib.parse.quote(part, safe="") for part in (proxy["username"], _text(proxy["password"], secrets)))
+        url = url.replace("://", f"://{login}@")
+    direct = ["localhost", str(net.host(server)), cluster["service_cidr"], cluster["pod_cidr"], ".svc", f".{cluster['domain']}"]
+    return systemd.environment_file({"HTTP_PROXY": url, "HTTPS_PROXY": url, "NO_PROXY": ",".join([*direct, *proxy["no_proxy"]])})
+
+
+def _logins(settings: NodeSettings) -> dict[Path, Mapping[str, Any]]:
+    return {("proxy",): settings["proxy"], **{("registries", host): entry for host, entry in settings["registries"].items()}}
+
+
+def references(settings: NodeSettings) -> dict[Path, str]:
+    """Return the keys of the master's pillar that the settings refer to, by the place that names them."""
+    return {
+        (*path, key): entry[key]["pillar"]
+        for path, entry in _logins(settings).items()
+        for key in ("password", "ca")
+        if isinstance(entry.get(key), dict)
+    }
+
+
+def reference_errors(settings: NodeSettings, secrets: Secrets) -> Iterator[tuple[Path, str]]:
+    """Yield what is wrong with the referenced values. The key is not repeated, as somebody may have put the secret there."""
+    for path, key in references(settings).items():
+        text = _text({"pillar": key}, secrets)
+        if secrets.get(key) is None:
+            yield path, "refers to a key that the master's pillar lacks. Give its file to the master's own ID in top.sls."
+        elif not text:
+            yield path, "refers to a value that is empty, or not a text. Write it in quotes."
+        elif path[-1] == "ca":
+            yield from _authority_errors(path, text)
+        elif "\n" in text and not text.startswith("{"):  # Google's registries take a key in JSON
+            yield path, "refers to a text of several lines. If it is encrypted, check that the master can decrypt it."
+
+
+def _authority_errors(path: Path, text: str) -> Iterator[tuple[Path, str]]:
+    try:
+        pem.certificates(text)
+    except FormulaError as exc:
+        yield path, f"{exc}."
+        return
+    if masking.has_private_key(text):
+        yield path, "contains a private key. Write only the CA's certificate."
+    elif not re.search(r"^-----BEGIN CERTIFICATE----- *$", text, re.M):
+        yield path, "has lost its line breaks, or is indented. Write it as a block after |."
+
+
+def errors(settings: NodeSettings) -> Iterator[tuple[Path, str]]:
+    """Yield what is wrong with the runtime's settings, each with its path below them."""
+    release, document, registries = settings["runtime"]["release"], settings["containerd"], settings["registries"]
+    if release and minor(release) < minor(OLDEST_RELEASE):
+        yield ("runtime", "release"), f"{release} is too old. Name a release of containerd {OLDEST_RELEASE} or newer."
+    for path, entry in _logins(settings).items():
+        if bool(entry.get("username")) != bool(entry.get("password")):
+            yield path, "a login needs both `username` and `password`."
+    for host in registries:
+        yield from _registry_errors(registries, host)
+    if isinstance(document, str):
+        for key in (key for key in ("sandbox_image", "registries") if settings.get(key)):
+            yield (key,), "cannot be merged into `containerd`, which is a text. Write that as YAML."
+    elif registries:
+        path = ("plugins", _image_plugin(document), "registry")
+        for key, allowed in (("mirrors", (None, {})), ("config_path", (None, "", nodes.REGISTRIES))):
+            if fields.value_at(document, *path, key) not in allowed:
+                yield ("containerd", *path, key), "cannot be combined with `registries`. Move the mirrors there."
+
+
+def _registry_errors(registries: Mapping[str, Registry], host: str) -> Iterator[tuple[Path, str]]:
+    registry, path = registries[host], ("registries", host)
+    if host.endswith(f".{DOCKER}") or host == "hub.docker.com":
+        yield path, f"images name Docker Hub as {DOCKER}. Write that."
+    if host == ALL and (keys := sorted(registry.keys() - {"mirrors", "fallback"})):
+        yield (*path, keys[0]), "would apply to every registry. Write it into an entry with the mirror's host."
+    if registry.get("fallback") is False and not registry.get("mirrors"):
+        yield (*path, "fallback"), "has no effect without `mirrors`."
+    if isinstance(authority := registry.get("ca"), str) and not _is_path(authority):
+        yield from _authority_errors((*path, "ca"), _text(authority, {}))
+    for url in registry.get("mirrors", ()):
+        if url.startswith("http://") and "password" in registries.get(_entry_of(registries, url), {}):
+            yield (*path, "mirrors"), f"{url} would get its password unencrypted. Use https."

@@ -1,0 +1,166 @@
+"""
+What a kubelet would lose when the formula replaces that of another installer.
+
+Each of its settings, flags and unit options is declared alike, known to be harmless, or named.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import yaml
+
+from k8s_core.errors import suppress
+from k8s_core.model import net, node_check
+from k8s_core.model.config import election, fields, workers
+from k8s_core.model.config.kinds import Path
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.inventory import Target
+from k8s_core.model.nodes import CONTAINERD, Machine
+
+# The formula has its own credentials and paths. Registration is over, and the runtime chooses the sandbox image.
+REPLACED = {
+    *("apiVersion", "kind", "authentication:x509:clientCAFile", "tlsCertFile", "tlsPrivateKeyFile", "rotateCertificates"),
+    *("registerWithTaints", "--bootstrap-kubeconfig", "--config", "--kubeconfig", "--hostname-override", "--node-ip"),
+    *("--client-ca-file", "--tls-cert-file", "--tls-private-key-file", "--rotate-certificates", "--register-with-taints"),
+    *("--pod-infra-container-image", "--pod-manifest-path"),
+}
+# What a declared kubelet has if its files do not say: its own defaults that installers spell out, and what its unit detects.
+IMPLIED: dict[str, tuple[object, ...]] = {
+    "address": tuple(net.WILDCARDS),
+    "authentication:anonymous:enabled": (False,),
+    "authentication:webhook:enabled": (True,),
+    "authorization:mode": ("Webhook",),
+    "cgroupDriver": ("systemd",),
+    "containerLogMaxFiles": (5,),
+    "containerLogMaxSize": ("10Mi",),
+    "containerRuntimeEndpoint": (CONTAINERD, "unix:///var/run/containerd/containerd.sock"),
+    "--container-runtime-endpoint": (CONTAINERD, "unix:///var/run/containerd/containerd.sock"),
+    "eventRecordQPS": (50,),
+    "failSwapOn": (True,),
+    "healthzBindAddress": ("127.0.0.1",),
+    "healthzPort": (10248,),
+    "imageGCHighThresholdPercent": (85,),
+    "imageGCLowThresholdPercent": (80,),
+    "logging:options:json:infoBufferSize": ("0",),
+    "logging:options:text:infoBufferSize": ("0",),
+    "makeIPTablesUtilChains": (True,),
+    "maxPods": (110,),
+    "nodeStatusUpdateFrequency": ("10s",),
+    "podPidsLimit": (-1,),
+    "port": (10250,),
+    "resolvConf": ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"),
+}
+# Elsewhere, a zero value stands for the default. kubeadm writes many.
+MEANINGFUL_ZERO = {
+    *("enforceNodeAllocatable", "eventRecordQPS", "evictionHard", "healthzPort", "imageGCHighThresholdPercent"),
+    *("imageGCLowThresholdPercent", "kubeAPIQPS", "nodeStatusMaxImages", "oomScoreAdj", "registryPullQPS", "resolvConf"),
+}
+HARMLESS_OPTION = re.compile(
+    r"Description|Documentation|ExecStart|Restart(Sec)?|StartLimit\w+|WantedBy|(CPU|Memory)Accounting|\$PATH"
+    r"|(After|Wants|Requires)=(network(-online)?\.target|containerd\.service)"
+)
+
+
+def _running(machine: Machine) -> dict[str, Any]:
+    settings = {}
+    for key, text in machine["foreign_settings"].items():
+        with suppress(ValueError, RecursionError):  # a worker is not trusted
+            settings[key] = json.loads(text)
+    return settings
+
+
+def _leaves(value: Any, schema: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
+    """Yield each field. A dictionary with free keys, such as the feature gates, counts as one."""
+    if isinstance(value, dict) and isinstance(schema, dict) and "*" not in schema:
+        for key, item in value.items():
+            yield from _leaves(item, schema.get(key), (*path, key))
+    else:
+        yield path, value
+
+
+def _is_unset(name: str, value: object) -> bool:
+    is_zero = value is not False and value in (0, "", "0s", {}, [])
+    return value is None or (is_zero and name not in MEANINGFUL_ZERO and not name.startswith("--"))
+
+
+def differences(target: Target, machine: Machine) -> Iterator[tuple[Path, Any, Any]]:
+    """Yield path, running value and declared value of each setting that would change. A flag's path is ``--NAME``."""
+    document = election.parsed(target.texts["kubelet.yaml"])
+    declared = dict(document) if isinstance(document, Mapping) else {}
+    with suppress(ValueError):
+        declared |= {
+            word.partition("=")[0]: word.partition("=")[2] for word in node_check.arguments(target.texts["kubelet.service"])
+        }
+    for path, value in _leaves(_running(machine), fields.schema("kubelet.yaml")):
+        name, new = ":".join(path), fields.value_at(declared, *path)
+        is_same = (
+            value == new
+            or (new is None and value in IMPLIED.get(name, ()))
+            or (isinstance(value, list) and ",".join(map(str, value)) == new)
+        )
+        if not (is_same or name in REPLACED or _is_unset(name, value)):
+            yield path, value, new
+
+
+def lost_addresses(target: Target, machine: Machine) -> list[str]:
+    """Return the Node's address of the other IP family, if the pillar lacks it."""
+    families = {":" in address for address in target.node.addresses}
+    addresses = map(net.parse_ip, str(_running(machine).get("--node-ip", "")).split(","))
+    return [str(ip) for ip in addresses if ip and not ip.is_unspecified and (ip.version == 6) not in families]
+
+
+def entry(target: Target, **keys: object) -> dict[str, Any]:
+    """Return the part of the pillar that gives a node more keys."""
+    node, listed = target.node, target.config["workers"].get(target.node.minion)
+    address = node.addresses if node.addresses[1:] else node.address
+    return {"workers": {node.minion: {**(listed or {"pool": workers.CONTROLLERS}), "address": address, **keys}}}
+
+
+def pasted(pillar: Mapping[str, Any]) -> str:
+    return f"\n\n{yaml.safe_dump({PILLAR: pillar}, sort_keys=False, default_flow_style=False, width=1000)}\n"
+
+
+def report(target: Target, machine: Machine) -> str:
+    """Describe what would change: first the pillar that keeps it, then what no key can keep. "" if nothing would."""
+    settings: dict[str, Any] = {}
+    replaced = []
+    for path, value, new in differences(target, machine):
+        table = settings
+        for key in ["flags"] if path[0].startswith("--") else ["files", "kubelet.yaml", *path[:-1]]:
+            table = table.setdefault(key, {})
+        table[path[-1].removeprefix("--")] = "{address}" if value == target.node.address else value
+        if new is not None:
+            replaced.append(f"{':'.join(path)} becomes {json.dumps(new, default=str)}")
+    pillar = ({"pools": {target.node.pool: settings}} if target.node.pool else {"worker": settings}) if settings else {}
+    if addresses := lost_addresses(target, machine):
+        pillar |= entry(target, address=[*target.node.addresses, *addresses])
+    sentences = [f"Without it, {', '.join(replaced)}."] if replaced else []
+    if machine["foreign_server"] not in ("", target.question["server"]):
+        sentences.append(f"It would reach the API at {target.question['server']}, and no longer at {machine['foreign_server']}.")
+    if options := "; ".join(_lost_options(target, machine)):
+        sentences.append(f"Its unit would lose {options}. Add what you need to {target.key('files', 'kubelet.service')}.")
+    return (f"To keep its settings, merge this into the pillar:{pasted(pillar)}" if pillar else "") + " ".join(sentences)
+
+
+def _lost_options(target: Target, machine: Machine) -> Iterator[str]:
+    def is_declared(option: str) -> bool:
+        name, _, value = option.lstrip("$").partition("=")
+        return not name.startswith("Exec") and bool(
+            re.search(rf"\b{re.escape(name)}=.*{re.escape(value)}", target.texts["kubelet.service"])
+        )
+
+    for path, options in machine["foreign_options"].items():
+        if names := [name for name in dict.fromkeys(options) if not (HARMLESS_OPTION.fullmatch(name) or is_declared(name))]:
+            yield f"{', '.join(names)} ({path})"
+
+
+def loses_balancer(target: Target, machine: Machine) -> bool:
+    """Tell whether a worker would move from a load balancer to one of several controllers, without anybody saying so."""
+    config, controllers = target.config, target.config["controllers"].values()
+    if target.node.is_controller or config["worker"]["server"] or len(controllers) < 2 or not machine["foreign_server"]:
+        return False
+    with suppress(ValueError):
+        return net.host(target.question["server"]) in controllers and net.host(machine["foreign_server"]) not in controllers
+    return False

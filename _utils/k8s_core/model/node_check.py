@@ -1,0 +1,108 @@
+"""Read what kubelet, kube-proxy and containerd say of their configuration."""
+
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Literal, TypedDict
+
+from k8s_core.model import nodes
+from k8s_core.model.config import election, fields
+from k8s_core.model.formats import toml
+
+FLAGS = "flags"  # in the place of a file
+# ``unknown``: the program ignores the field. ``unchecked``: it could not be asked.
+Verdict = Literal["invalid", "unknown", "unchecked"]
+UNKNOWN_FIELD = re.compile(r'unknown field \\*"([^"\\]+)')
+UNKNOWN_KEY = re.compile(r'Ignoring unknown key.* key=(?:"([^"]+)"|(\S+))')
+FAILURE = re.compile(r'"command failed"[ ,]"?err"?[=:](?:"((?:[^"\\]|\\.)*)"|<(.*?)\n >)|^Error: ([^\n]*)', re.M | re.S)
+WRONG_TYPE = re.compile(r"cannot unmarshal (\w+).* Go struct field \w*\.(\S+) of type (\S+)")
+WRONG_FLAG = re.compile(r'(?:unknown flag: |for "(?:-\w, )?)--([\w-]+)')
+PREAMBLE = re.compile(r".*(error(: | failed to decode: )|failed (to decode|validate|complete|to parse kubelet flag): )")
+# A kubelet has accepted its configuration if it gets this far. It ends here, as it can read no key and write no lock.
+STARTING = re.compile(r"failed to run Kubelet|failed to construct kubelet dependencies(?!.*(?i:cipher|tls version|curve))")
+UNREADABLE = re.compile(r"permission denied|no such file or directory|read-only file system")
+
+
+class Complaint(TypedDict):
+    verdict: Verdict
+    file: str
+    path: list[str]  # of the field, or the name of the flag; empty if the program does not say
+    text: str
+    is_new: bool  # the node runs without this field so far
+
+
+def complaint(verdict: Verdict, file: str, path: Sequence[str] = (), text: str = "") -> Complaint:
+    return {"verdict": verdict, "file": file, "path": [*path], "text": text, "is_new": False}
+
+
+def arguments(unit: str) -> list[str]:
+    """Return the command of a unit, without the words that only systemd can fill in. Raises ValueError."""
+    lines = nodes.COMMAND.findall(re.sub(r"(?m)^\s*[#;].*\n", "", unit))
+    words: list[str] = []
+    for word in shlex.split("".join(lines[-1:]).replace("\\\n", " ")):
+        if not re.search(r"\$|%[A-Za-z]", word.replace("$$", "").replace("%%", "")):
+            words.append(word.replace("$$", "$").replace("%%", "%"))
+        elif not word.startswith("-") and words and re.fullmatch(r"--[\w-]+", words[-1]):  # it may be this flag's value
+            words.pop()
+    return words
+
+
+def of_kubernetes(file: str, status: int, output: str) -> Iterator[Complaint]:
+    """Yield the complaints of kubelet or kube-proxy."""
+    for field in dict.fromkeys(UNKNOWN_FIELD.findall(output)):
+        yield complaint("unknown", file, re.sub(r"\[\d+\]", "", field).split("."))
+    failures = [" ".join("".join(groups).replace('\\"', '"').split()) for groups in FAILURE.findall(output)]
+    if not status or (failures and STARTING.search(failures[-1])):
+        return
+    if not failures:
+        yield complaint("unchecked", file, (), f"it exited with status {status}")
+        return
+    text = PREAMBLE.sub("", failures[-1].partition(", path: &")[0])  # the kubelet appends its whole configuration
+    if match := WRONG_TYPE.search(text):
+        yield complaint("invalid", file, match[2].split("."), f"expected {match[3]}, found {match[1]}")
+    elif match := WRONG_FLAG.search(text):
+        yield complaint("invalid", FLAGS, [match[1]], text)
+    else:
+        names = [word for word in re.findall(r"invalid configuration: (\w+)", text) if word in fields.schema(file)]
+        path = ["featureGates"] if "feature gates from" in text else names[:1]
+        yield complaint("unchecked" if UNREADABLE.search(text) else "invalid", file, path, text)
+
+
+def of_containerd(declared: str, status: int, output: str) -> Iterator[Complaint]:
+    """Yield the complaints in the output of ``config dump``. Release 2 names an unknown key, and release 1 leaves it out."""
+    paths, file = toml.keys(declared), nodes.RUNTIME_CONFIG
+    if status:
+        text = next(iter(re.findall(r"^(?:containerd|panic): (.*)", output, re.M)), f"it exited with status {status}")
+        text = re.sub(r"failed to load TOML[^:]*: (/\S+: )?", "", text)
+        yield complaint("unchecked" if UNREADABLE.search(text) else "invalid", file, _culprit(declared, text), text)
+    elif re.search(r"^version = 2$", output, re.M):
+        known = {_lower(path[:length]) for path in toml.keys(output) for length in range(len(path) + 1)}
+        # Without a version, plugins have short names. Empty tables are not printed.
+        lost = [path for path in paths if _lower(path) not in known and ("version",) in paths and not _is_empty(declared, path)]
+        yield from (complaint("unknown", file, path) for path in lost)
+    else:
+        for key in dict.fromkeys("".join(groups) for groups in UNKNOWN_KEY.findall(output)):
+            yield from [complaint("unknown", file, path) for path in paths if f" {key} " in f" {' '.join(path)} "][:1]
+
+
+def _lower(path: Sequence[str]) -> tuple[str, ...]:
+    return tuple(map(str.lower, path))
+
+
+def _is_empty(text: str, path: Sequence[str]) -> bool:
+    return bool(re.search(rf'^\s*"?{re.escape(path[-1])}"? *= *(\{{ *\}}|\[ *\])', text, re.M))
+
+
+def _culprit(declared: str, error: str) -> Sequence[str]:
+    """Return the key that an error of containerd names by its line, or by its name in Go."""
+    if match := re.search(r"(?:\(|at row )(\d+)(?:, \d+\)| column)", error):
+        return next(reversed(toml.keys("\n".join(declared.splitlines()[: int(match[1])]))), ())
+    names = [name.lower() for name in re.findall(r"struct field \S+\.(\w+)", error)]
+    return next((path for path in toml.keys(declared) if path[-1].replace("_", "").lower() in names), ())
+
+
+def has_field(texts: Mapping[str, str], file: str, path: Sequence[str]) -> bool:
+    if file == nodes.RUNTIME_CONFIG:
+        return tuple(path) in toml.keys(texts.get(file, ""))
+    parent = fields.value_at(election.parsed(texts.get(file)), *path[:-1])
+    return any(isinstance(entry, Mapping) and path[-1] in entry for entry in (parent if isinstance(parent, list) else [parent]))

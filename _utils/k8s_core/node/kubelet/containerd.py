@@ -1,0 +1,88 @@
+"""Restart a node's containerd with the files and the release of a generation, and give back what these have replaced."""
+
+import glob
+import os
+import shutil
+from collections.abc import Iterable, Mapping
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import nodes
+from k8s_core.node.generation import binaries
+from k8s_core.node.kubelet import layout
+from k8s_core.system import files, processes, run
+
+UNIT = "containerd"
+
+
+def program(texts: Mapping[str, str], name: str = UNIT) -> str:
+    """Return the path of containerd or ctr for a generation; "" if this machine has none."""
+    directory = downloaded(texts).get(UNIT)
+    return f"{directory}/{name}" if directory else shutil.which(name) or ""
+
+
+def downloaded(texts: Mapping[str, str]) -> dict[str, str]:
+    """Return the directories of the runtime's programs that a generation takes from the formula's downloads."""
+    return dict(layout.manifest(texts).get("runtime", {})) if nodes.RUNTIME_UNIT in texts else {}
+
+
+def ctr(*arguments: str) -> str:
+    """Run the client of the running containerd for the kubelet's namespace. Returns its output, or "" if it fails."""
+    beside = os.path.dirname(processes.of_unit(UNIT).binary or "")
+    client = shutil.which(f"{beside}/ctr") or shutil.which("ctr")
+    return run.program([client, "--namespace=k8s.io", *arguments]).stdout if client else ""
+
+
+def stop_containers() -> None:
+    for task in ctr("tasks", "list", "--quiet").split():
+        ctr("tasks", "delete", "--force", task)
+
+
+def restart(texts: Mapping[str, str]) -> None:
+    """
+    Restart containerd once the files of a generation are in place. Raises FormulaError.
+
+    Containers outlive that, unless the minor release changes: an older containerd cannot talk to the shims of a newer one. The
+    node is drained then, and the kubelet starts the pods of DaemonSets again.
+    """
+    running = processes.of_unit(UNIT).binary
+    if running and nodes.runtime_line(running) != nodes.runtime_line(texts.get(nodes.RUNTIME_UNIT, "")):
+        processes.systemctl("stop", f"{nodes.KUBELET}.service", check=False)
+        stop_containers()
+    processes.systemctl("enable", f"{UNIT}.service")
+    processes.systemctl("reset-failed", f"{UNIT}.service", check=False)
+    if run.program(["systemctl", "restart", f"{UNIT}.service"]).returncode:
+        lines = [line for line in processes.journal(UNIT) if line.startswith("containerd: ")]
+        raise FormulaError(f"containerd does not start. Its log: {layout.redact(' '.join(lines[-1:]))}")
+    if downloaded(texts) and (binary := processes.of_unit(UNIT).binary) != os.path.realpath(program(texts)):
+        raise FormulaError(f"containerd runs from {binary}. Remove ExecStart from your drop-in (`systemctl cat containerd`).")
+
+
+def save_originals(names: Iterable[str]) -> None:
+    """Keep a copy of each file that the formula is about to replace for the first time."""
+    for path in map(layout.place, names):
+        if os.path.isfile(path):
+            files.write(f"{path}{binaries.BEFORE_ADOPTION}", files.text(path))
+        else:
+            files.remove(f"{path}{binaries.BEFORE_ADOPTION}")
+
+
+def restore_originals(names: Iterable[str]) -> None:
+    """Put back what these files have replaced, or else remove them. The copies stay, so this can be repeated."""
+    for path in map(layout.place, names):
+        if os.path.isfile(copy := f"{path}{binaries.BEFORE_ADOPTION}"):
+            files.write(path, files.text(copy))
+        else:
+            files.remove(path)
+            files.remove_empty(os.path.dirname(path))
+
+
+def stale_releases(release_dir: str, texts: Mapping[str, str], keep: int) -> list[str]:
+    """Return the downloads beyond the number to keep. A shim calls the runc that it started with, so that one stays."""
+    paths = [
+        path
+        for name in nodes.RUNTIME_PROGRAMS
+        for path in binaries.stale({"directory": f"{release_dir}/{name}", "declared": "", "homes": [], "keep": keep})
+    ]
+    shims = [path for path in (glob.glob("/proc/[0-9]*") if paths else ()) if files.text(f"{path}/comm").startswith(UNIT)]
+    used = " ".join([*downloaded(texts).values(), *(files.text(f"{path}/environ") for path in shims)])
+    return [path for path in paths if f"{path}/bin" not in used]

@@ -1,0 +1,50 @@
+"""Let the real kubelet, kube-proxy and containerd read a generation's files, without privileges, network or a writable disk."""
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterable, Mapping
+
+from k8s_core.errors import FormulaError, describe
+from k8s_core.model import masking, node_check, node_files, nodes
+from k8s_core.model.node_check import Complaint
+from k8s_core.model.nodes import KUBELET, PROXY
+from k8s_core.node.kubelet import containerd, layout
+from k8s_core.system import confined, files, run
+
+# With these, each program exits once it has validated its configuration.
+EXIT_FLAGS = {KUBELET: "--lock-file=/nonexistent/lock", PROXY: "--write-config-to=/dev/null"}
+LONGEST = 400  # characters of a complaint
+
+
+def complaints(texts: Mapping[str, str]) -> list[Complaint]:
+    """Return what the programs have against these files."""
+    names = [f"{program}.yaml" for program in EXIT_FLAGS if f"{program}.service" in texts]
+    result, good, secrets = list[Complaint](), layout.read("good"), node_files.secrets(texts)
+    with tempfile.TemporaryDirectory(prefix="kubernetes-node-", dir="/run") as scratch:
+        for name, text in texts.items():
+            files.write(f"{scratch}/{name}", text, "0644")
+        os.chown(scratch, -1, run.NOBODY.group)
+        os.chmod(scratch, 0o710)
+        for name in [*names, nodes.RUNTIME_CONFIG] if nodes.RUNTIME_CONFIG in texts else names:
+            try:
+                result += _ask(name, texts, scratch)
+            except (FormulaError, ValueError, subprocess.SubprocessError) as exc:
+                result.append(node_check.complaint("unchecked", name, (), describe(exc)))
+    for entry in result:
+        entry["text"] = str(masking.redact(entry["text"].replace(f"{scratch}/", ""), secrets))[:LONGEST]
+        if entry["verdict"] == "unknown" and nodes.MANIFEST in good:
+            entry["is_new"] = not node_check.has_field(good, entry["file"], entry["path"])
+    return result
+
+
+def _ask(name: str, texts: Mapping[str, str], scratch: str) -> Iterable[Complaint]:
+    if name == nodes.RUNTIME_CONFIG:
+        result = confined.run([containerd.program(texts), f"--config={scratch}/{name}", "config", "dump"])
+        return node_check.of_containerd(texts[name], result["status"], result["output"])
+    program, command = name.removesuffix(".yaml"), []
+    for word in node_check.arguments(texts[f"{program}.service"]):
+        is_ours = (file := word.rpartition(f"{layout.CONFIG}/")[2]) in texts
+        command.append(word.replace(layout.place(file), f"{scratch}/{file}") if is_ours else word)
+    result = confined.run([*command, EXIT_FLAGS[program]])
+    return node_check.of_kubernetes(name, result["status"], result["output"])

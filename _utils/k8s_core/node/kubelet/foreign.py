@@ -1,0 +1,43 @@
+"""What another installer's kubelet runs with. No value that may be a secret leaves the node."""
+
+import json
+import re
+
+from k8s_core.model import node_files, nodes
+from k8s_core.node.probe import installer
+from k8s_core.system import files, processes
+
+OPTION = re.compile(r"^[ \t]*(\w+)[ \t]*=[ \t]*((?:.*\\\n)*.*)", re.M)
+VARIABLE = re.compile(r"""(?:^|\s)["']?([A-Za-z_]\w*)=(?:"[^"]*"|'[^']*'|\S*)""")
+
+
+def settings() -> dict[str, str]:
+    """Return its flags as ``--NAME``, and the fields of its configuration, each as JSON."""
+    entries = {f"--{flag}": value for flag, value in installer.kubelet_flags().items()} | installer.kubelet_settings()
+    return {
+        str(key): json.dumps(node_files.HIDDEN if value and node_files.is_private(str(key)) else value, default=str)
+        for key, value in entries.items()
+    }
+
+
+def server() -> str:
+    return nodes.server_of(files.text(str(installer.kubelet_flags().get("kubeconfig", ""))))
+
+
+def options() -> dict[str, list[str]]:
+    """Return by file the options of its unit, and as ``$NAME`` the variables that are not merely part of its command."""
+    unit = processes.of_unit(nodes.KUBELET)
+    texts = {path: files.text(path) for path in (unit.unit, *unit.drop_ins) if f"/{nodes.KUBELET}.service" in path}
+    arguments = re.findall(r"\$\{?(\w+)", " ".join(nodes.COMMAND.findall("\n".join(texts.values()))))
+    result: dict[str, list[str]] = {}
+    for path, text in texts.items():
+        for option, value in OPTION.findall(text):
+            if option in ("Environment", "EnvironmentFile"):
+                source = path if option == "Environment" else value.strip().lstrip("-")
+                content = value if option == "Environment" else re.sub(r"(?m)^\s*[#;].*", "", files.text(source))
+                result.setdefault(source, []).extend(f"${name}" for name in VARIABLE.findall(content) if name not in arguments)
+            elif option in ("After", "Wants", "Requires"):
+                result.setdefault(path, []).extend(f"{option}={name}" for name in value.replace("\\", "").split())
+            elif value.strip():
+                result.setdefault(path, []).append(option)
+    return result
