@@ -211,3 +211,35 @@ def test_file_is_private_ordered_and_replaces_nothing(tmp_path):
     with pytest.raises(FormulaError, match="exists"):
         write()
     assert sorted(tmp_path.iterdir()) == [source, target]
+
+
+RELEASE = {"annotations": {"meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "shop"}}
+SEALED = {"ownerReferences": [{"kind": "SealedSecret", "controller": True}]}
+
+
+def managed_by(manager, operation="Apply", **fields):
+    return {"managedFields": [{"manager": manager, "operation": operation, **fields}]}
+
+
+@pytest.mark.parametrize(
+    ("metadata", "ending"),
+    [
+        (RELEASE | managed_by("helm"), "add --force-conflicts: shop/web."),
+        (managed_by("Terraform"), "--force-conflicts: Terraform."),
+        (SEALED, "sealedsecrets.bitnami.com/managed=true: shop/a, shop/b, shop/c, shop/d, shop/e, shop/f."),
+        (OWNED, "Secret shop/e (Widget) and 1 more."),
+        (RELEASE | managed_by("helm", "Update"), None),
+        (managed_by("kubectl"), None),
+        (managed_by("operator", subresource="status"), None),
+        (SEALED | {"annotations": {"sealedsecrets.bitnami.com/managed": "true"}}, None),
+    ],
+)
+def test_lost_manager_or_owner_is_noted(metadata, ending):
+    notes = extract([stored("Secret", name, metadata) for name in "abcdef"], namespaces=("shop",))[1].notes
+    assert [note.endswith(ending) for note in notes] == ([True] if ending else [])
+
+
+def test_managers_are_noted_for_exactly_what_the_file_has():
+    objects = [stored("Namespace", "shop", managed_by("added")), stored("Pod", metadata=OWNED | managed_by("omitted"))]
+    (note,) = extract([*objects, stored("Deployment")], live={}, kinds=("all",))[1].notes
+    assert note.endswith(": added.")

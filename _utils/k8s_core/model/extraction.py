@@ -30,6 +30,12 @@ TAKEN = "These claims will stay Pending, as their volumes have been given to oth
 REPLACED = "These claims are left out, as the cluster has them with other volumes. Delete them there, and extract them again"
 UNSERVED = "Stored in a version that is not served, so convert them before you apply them"
 NEW_TOKEN = "The cluster issues new tokens for"  # noqa: S105 (a sentence)
+HELM = "kubectl will own fields of these Helm releases. If `helm upgrade` reports conflicts, add --force-conflicts"
+APPLIED = "kubectl will own fields of these managers, so their next server-side apply may need --force-conflicts"
+ORPHANED = "If these are created again, they have no owner until a controller adopts them"
+MANAGED = "sealedsecrets.bitnami.com/managed"
+SEALED = f"If these Secrets are created again, Sealed Secrets does not update them until you annotate them with {MANAGED}=true"
+IN_FULL = (HELM, SEALED)  # the operator has to act on each name, and the file does not tell which
 
 
 class Extraction:
@@ -48,7 +54,10 @@ class Extraction:
 
     @property
     def notes(self) -> list[str]:
-        return [f"{note}: {messages.some(subjects, NAMED)}." for note, subjects in self._subjects.items()]
+        return [
+            f"{note}: {messages.some(dict.fromkeys(subjects), len(subjects) if note in IN_FULL else NAMED)}."
+            for note, subjects in self._subjects.items()
+        ]
 
     @property
     def definitions(self) -> list[str]:
@@ -134,7 +143,25 @@ class Extraction:
                 self._subjects[TERMINATING].append(f"{resource.kind} {label}")
             self._claims[manifest["spec"]["volumeName"]] = label
             yield from self._take_volume(manifest, label)
+        self._note_managers(resource, stored, label)
         yield manifest
+
+    def _note_managers(self, resource: Resource, stored: Object, label: str) -> None:
+        """Note who managed an object, because its manifest has neither field managers nor owners."""
+        metadata = stored["metadata"]
+        annotations = metadata.get("annotations") or {}
+        for manager in manifests.appliers(stored):
+            if manager == "helm" and (release := annotations.get("meta.helm.sh/release-name")):
+                namespace = annotations.get("meta.helm.sh/release-namespace")
+                self._subjects[HELM].append(f"{namespace}/{release}" if namespace else release)
+            elif manager != "kubectl":  # which takes over its own fields without a conflict
+                self._subjects[APPLIED].append(manager)
+        owners = [owner["kind"] for owner in metadata.get("ownerReferences") or ()]
+        if resource.name == "secrets" and "SealedSecret" in owners:
+            if annotations.get(MANAGED) != "true":
+                self._subjects[SEALED].append(label)
+        elif owners:
+            self._subjects[ORPHANED].append(f"{resource.kind} {label} ({owners[0]})")
 
     def _take_volume(self, claim: Object, label: str) -> Iterator[Object]:
         """Take the volume of a claim if it has to be created or freed. If its storage is gone, the claim asks for a new one."""
@@ -175,7 +202,9 @@ class Extraction:
         if resource.name == DEFINITIONS and live is not None and (is_missing or not is_taken):
             self._subjects[TWICE if is_missing else DEFINED].append(name)
         if is_missing and not is_taken:
-            yield from (manifests.clean(resource, stored) for stored in self._read(resource, "", name))
+            for stored in self._read(resource, "", name):
+                self._note_managers(resource, stored, name)
+                yield manifests.clean(resource, stored)
 
 
 def validate(selection: Selection) -> None:
@@ -184,6 +213,8 @@ def validate(selection: Selection) -> None:
         raise ConfigError(["Name what to extract: namespace=, kind= or name=."])
     for argument, words in (("namespace", selection.namespaces), ("kind", selection.kinds), ("name", selection.names)):
         for word in words:
+            if argument != "name" and len(word.split()) > 1:  # the name of a Role may have spaces
+                raise ConfigError([f"{argument}: separate the names with commas: {argument}={','.join(' '.join(words).split())}"])
             if word in (".", "..") or {*word} & {*"/%*"}:
                 raise ConfigError([f"{argument}: expected exact names, as in namespace=shop kind=secret name=db, got {word!r}."])
 

@@ -94,6 +94,12 @@ def clean(resource: Resource, stored: Object) -> Object:
     return manifest
 
 
+def appliers(stored: Object) -> list[str]:
+    """Return the managers that have written an object by server-side apply. Only such a write can end in a conflict."""
+    entries = stored["metadata"].get("managedFields") or ()
+    return [entry.get("manager", "") for entry in entries if entry.get("operation") == "Apply" and not entry.get("subresource")]
+
+
 def _is_automatic(resource: Resource, stored: Object, place: tuple[str, str]) -> bool:
     """Tell whether the control plane makes an object by itself, although it has no owner."""
     if resource.name == "serviceaccounts" and place[1] == "default":
