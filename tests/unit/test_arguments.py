@@ -75,6 +75,10 @@ def salt_run(runner, master_opts, monkeypatch):
         ("extract namespace=shop", "file"),
         ("extract etcd.db kind=deploy/web", "kind"),
         ("extract etcd.db 'name=web-*'", "name"),
+        ("extract etcd.db 'namespace=a b'", "namespace"),
+        ("deploy test=True test=False", "test"),
+        ("deploy cluster=a cluster=b", "cluster"),
+        ("restore from=c1 from=c2", "from"),
         ("extract etcd.db name=a output=new/", "output"),
         ("kubeconfig", "user"),
         ("kubeconfig alice days=31", "days"),
@@ -287,3 +291,59 @@ def test_pillar_of_an_orchestration_is_checked_like_arguments(parse, options, wo
     with pytest.raises(ConfigError, match=words) as raised:
         parse(options)
     assert "QQQQ" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("reboot w1 w2", "nodes=w1,w2"),
+        ("reboot w1, w2 confirm=True", "nodes=w1,w2"),
+        ("reboot w1 , w2 True", "nodes=w1,w2"),
+        ("reboot 'w*' c1", "nodes='w*,c1'"),
+        ("reboot a b c d e f g h i j k l", "nodes=a,b,c,d,e,f,g,h,i,j,k,l"),
+        ("adopt c1 c2 c3", "nodes=c1,c2,c3"),
+        ("fleet staging prod", "names=staging,prod"),
+        ("rotate_ca kubernetes etcd", "authority=kubernetes,etcd"),
+        ("kubeconfig alice dev ops", "groups=dev,ops"),
+        ("extract etcd.db namespace=a namespace=b,007", "namespace=a,b,007"),
+        ("deploy remove=w1 remove=w2", "remove=w1,w2"),
+    ],
+)
+def test_list_without_commas_is_refused_with_the_right_form(salt_run, line, advice):
+    error, _ = salt_run(line)["error"].splitlines()
+    assert "commas" in error and error.endswith(f": {advice}")
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [("deploy remove=w1 w2", "remove=w1,w2"), ("reboot nodes=w1 w2", "nodes=w1,w2"), ("extract f kind=pv cm", "kind=pv,cm")],
+)
+def test_word_after_a_named_list_is_pointed_out(salt_run, capsys, line, advice):
+    salt_run(line)
+    assert advice in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "reboot w1 yes",
+        "reboot '*'",
+        "deploy test=True test=True",
+        "kubeconfig groups=a bob",
+        "kubeconfig bob a 7d",
+        "extract f a cm b",
+    ],
+)
+def test_correct_list_gets_no_advice(salt_run, capsys, line):
+    assert "workflow" in salt_run(line)
+    assert "".join(capsys.readouterr()) == ""
+
+
+@pytest.mark.parametrize("words", [f"nodes={AGE_KEY} w2 nodes=w1", "pillar='{a: QQQQ}' pillar='{b: 1}'", "w1 w2 '{a: QQQQ}'"])
+def test_advice_shows_no_secret(salt_run, capsys, words):
+    assert "QQQQ" not in f"{salt_run(f'reboot {words}')['error']}{capsys.readouterr()}"
+
+
+def test_fleet_names_the_matches_of_a_glob(salt_run, monkeypatch):
+    monkeypatch.setattr("k8s_core.model.config.clusters.names", lambda pillar: ["test", "prod-eu", "prod-us"])
+    assert salt_run("fleet 'prod-*'")["error"].endswith("names=prod-eu,prod-us")

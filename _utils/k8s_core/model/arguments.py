@@ -7,9 +7,11 @@ A parser returns the value in its one form, or raises ValueError with what it ex
 import datetime
 import difflib
 import inspect
+import itertools
 import re
+import shlex
 import urllib.parse
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any, NamedTuple, get_args
 
@@ -26,6 +28,7 @@ Parser = Callable[[Any], Any]
 DATE = re.compile(
     r"(\d{4})(?:[-/]?(\d\d)(?:[-/]?(\d\d)(?:[T ](\d\d)(?::?(\d\d)(?::?(\d\d))?)?(?:Z|([+-]\d\d):?(\d\d))?)?)?)?", re.ASCII
 )
+WORD = re.compile(r"[\w*?,][\w*?,.:@\[\]-]*")  # one or more names, and so no pillar, which may have secrets
 
 
 boolean: Parser = replace(kinds.switch, expected="True or False")
@@ -86,7 +89,8 @@ def _list_of(parser: Parser) -> Parser:
 
 
 names, exact_names = _list_of(known_name), _list_of(exact_name)
-NAMING = (known_name, exact_name, names, exact_names)
+LISTS = (names, exact_names)
+NAMING = (known_name, exact_name, *LISTS)
 
 
 def integer(least: int, most: int, unit: str = "") -> Parser:
@@ -162,8 +166,15 @@ Overrides = Annotated[dict[str, Any] | None, overrides]
 class Typed(NamedTuple):
     """The arguments of a command line, before Salt read them as YAML."""
 
-    positional: Sequence[str]
-    keywords: Mapping[str, str]
+    words: Sequence[tuple[str, str]]  # keyword and value; "" for the keyword of a positional argument
+
+    @property
+    def positional(self) -> list[str]:
+        return [value for name, value in self.words if not name]
+
+    @property
+    def keywords(self) -> dict[str, str]:
+        return {name: value for name, value in self.words if name}
 
 
 def refuse_private_keys(positional: Sequence[Any], keywords: Mapping[str, Any]) -> None:
@@ -235,6 +246,10 @@ def bind(
         if parameter.kind is not parameter.VAR_KEYWORD
     }
     annotations = {name: parameter.annotation for name, parameter in parameters.items()} | dict(extra or {})
+    parsers = {name: annotation.__metadata__[0] for name, annotation in annotations.items()}
+    if typed:
+        _refuse_repeated(typed, parsers)
+    _refuse_spaces([*(order or parameters)], typed.positional if typed else [*map(str, positional)], parsers)
     values = dict(zip(order or parameters, positional, strict=False))
     if len(values) < len(positional):
         raise ConfigError([f"Too many arguments ({len(positional)}). The arguments are: {', '.join(parameters) or 'none'}."])
@@ -253,7 +268,57 @@ def bind(
     values = {name: value for name, value in values.items() if name not in defaults or not _is_unset(value, defaults[name])}
     if missing := [name for name in required if name not in values]:
         raise ConfigError([f"{name}: this argument is required." for name in missing])
-    return parse({name: annotation.__metadata__[0] for name, annotation in annotations.items()}, values)
+    return parse(parsers, values)
+
+
+def doubts(function: Callable[..., Any], typed: Typed) -> Iterator[str]:
+    """Yield a sentence for each list that bare words follow, as in ``remove=w1 w2``. They count as positional arguments."""
+    parameters = inspect.signature(function).parameters
+    required = [name for name in parameters if parameters[name].default is inspect.Parameter.empty and name not in typed.keywords]
+    for index, (name, value) in enumerate(typed.words):
+        is_list = name in parameters and parameters[name].annotation.__metadata__[0] in LISTS
+        if is_list and len(typed.positional) > len(required):
+            rest = [word for _, word in itertools.takewhile(lambda pair: not pair[0], typed.words[index + 1 :])]
+            if rest and all(map(_is_name, [value, *rest])):
+                yield f"{name}: a space ends this list. If {rest[0]} belongs to it, write {name}={_joined([value, *rest])}"
+
+
+def _refuse_repeated(typed: Typed, parsers: Mapping[str, Parser]) -> None:
+    """Raise ConfigError for a keyword with different values, of which Salt passes only the last."""
+    errors = []
+    for name in filter(parsers.get, typed.keywords):
+        values = [*dict.fromkeys(value for keyword, value in typed.words if keyword == name)]
+        if len(values) > 1:
+            if name != "pillar":  # whose remotes may have keys
+                refuse_private_keys(values, {})
+            is_list = parsers[name] in LISTS and all(map(WORD.fullmatch, values))
+            advice = f"Separate the names with commas: {name}={_joined(values)}" if is_list else "Give it once."
+            errors.append(f"{name}: given more than once, with different values. {advice}")
+    if errors:
+        raise ConfigError(errors)
+
+
+def _refuse_spaces(order: Sequence[str], words: Sequence[str], parsers: Mapping[str, Parser]) -> None:
+    """Raise ConfigError if a positional list goes on with a name that the next argument cannot take."""
+    for index, (name, following) in enumerate(itertools.pairwise(order)):
+        items = [*itertools.takewhile(_is_name, words[index:])]
+        if parsers[name] in LISTS and len(items) > 1:
+            advice = f"To list several names, use commas without spaces: {name}={_joined(items)}"
+            if items[0].endswith(","):
+                raise ConfigError([f"{name}: ends with a comma. {advice}"])
+            try:
+                parsers[following](items[1])
+            except ValueError as exc:
+                raise ConfigError([f"{following}: expected {exc}, got {items[1]!r}. {advice}"]) from None
+
+
+def _is_name(word: str) -> bool:
+    """Tell whether a word of a command line looks like names, and not like another kind of value."""
+    return bool(WORD.fullmatch(word)) and not word.isdigit() and word.lower() not in ("none", "null", *kinds.BOOLEANS)
+
+
+def _joined(words: Sequence[str]) -> str:
+    return shlex.quote(",".join(name for word in words for name in word.split(",") if name))
 
 
 def _as_typed(value: Any, word: str, annotation: Any) -> Any:

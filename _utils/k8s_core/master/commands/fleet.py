@@ -14,6 +14,7 @@ from k8s_core.master.engine import hold, loop
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import status as overview
 from k8s_core.master.report import summary, terminal
+from k8s_core.model import globs
 from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request
@@ -34,6 +35,8 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
     chosen = clusters.names(declaration.stored) if names in ("all", ["all"]) else list(names)
     if not chosen:
         raise FormulaError("This master has a single cluster, without a name: `salt-run k8s_rollout.deploy`.")
+    if {*(matches := globs.expand(chosen, clusters.names(declaration.stored)))} != {*chosen}:
+        raise FormulaError(f"names: takes no globs, as nothing asks before the rollouts. Write names={','.join(matches)}")
     for name in chosen:
         declaration.declared(name)
     for name in () if request.test else chosen:  # a timer must not reach the clusters that a failure or a stop has spared

@@ -15,7 +15,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import terminal
-from k8s_core.model import arguments
+from k8s_core.model import arguments, masking
 from k8s_core.model.record import Record
 from k8s_core.system import files, synced
 
@@ -70,6 +70,8 @@ class Runner:
                     arguments.refuse_private_keys(positional, keywords)
                     self._refresh(keywords.get("saltenv"))
                     typed = self._command_line(function.__name__, positional, keywords)
+                    for doubt in arguments.doubts(function, typed) if typed else ():
+                        self.show(masking.without_private_key(doubt), aside=True)
                     return function(**_bind(function, positional, keywords, former_order, extra, typed))
                 except _Outdated as outdated:
                     return self._restart(function.__name__, positional, keywords, str(outdated))
@@ -163,9 +165,8 @@ def sync_runners(declaration: Declaration) -> None:
 def command_line(opts: Mapping[str, Any]) -> arguments.Typed:
     """Return the arguments that salt-run was given, as texts."""
     words = [word for word in opts.get("arg") or [] if isinstance(word, str)]
-    pairs = [*map(salt.utils.args.parse_kwarg, words)]
-    positional = [word for word, (name, _) in zip(words, pairs, strict=True) if not name]
-    return arguments.Typed(positional, {name: value for name, value in pairs if name})
+    pairs = zip(words, map(salt.utils.args.parse_kwarg, words), strict=True)
+    return arguments.Typed([(name, value) if name else ("", word) for word, (name, value) in pairs])
 
 
 def _is_shown(record: logging.LogRecord) -> bool:
