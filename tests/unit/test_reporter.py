@@ -195,3 +195,21 @@ def test_last_line_says_that_the_api_is_down(reporter, new_run, outcome, serving
     reporter.finish(outcome, run)
     assert reporter.record.get("api_down", []) == down
     assert ("API is DOWN" in summary.summary(reporter.record).splitlines()[-1]) is bool(down)
+
+
+@pytest.mark.parametrize("kind", ["steps", "progress"])
+def test_long_record_is_saved_seldom_but_shows_a_wait(reporter, clock, tmp_path, kind):
+    with mock.patch.object(reporters.store, "save", return_value=1 << 20) as save, reporter.recording(str(tmp_path)):
+        for number in range(2000):
+            if number == 1000:
+                save.reset_mock()
+            if kind == "steps":
+                report(reporter, Step(f"Update worker-{number}"), Result("Done."))
+            else:
+                reporter.progress("controller-1", {"component": "etcd", "step": "gate"})
+        assert 0 < save.call_count < 10
+        save.reset_mock()
+        for _ in range(90):
+            clock.now += 1
+            reporter.waiting(["worker-1"], "boot", stopping=False)
+        assert save.call_count == 1

@@ -21,8 +21,9 @@ from k8s_core.system.pki import expiry, tree
 Printer = Callable[[str], None]
 QUIET_S = 15  # without a line, until one tells what is being waited for
 MAX_LINE_CHARS = 2000
-# A record is written whole. From this many steps on, each line of the log pays for only so many of its bytes.
-LONG_RUN, BYTES_PER_LINE = 200, 4096
+# A record is written whole. From this many steps or events on, each line of the log pays for only so many of its bytes.
+MANY_STEPS, MANY_EVENTS, BYTES_PER_LINE = 200, 1000, 4096
+STALE_S = 60  # after which any line saves it, so that `last` shows where a long run waits
 STOPPING = "the current step finishes, and no other step starts"
 
 
@@ -39,6 +40,7 @@ class Reporter:
         self._doing: dict[str, str] = {}  # by node: the component and step that it last reported
         self._waited = self._stopping = False
         self._debt = 0  # bytes of the last save that later lines have not paid for yet
+        self._saved_at = time.monotonic()
         self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
         self.location = ""  # for the operator: where the record is, or why there is none
 
@@ -176,13 +178,14 @@ class Reporter:
             self._printer.submit(self._show, text)
         self.append_to_log(f"{text}: {detail}" if detail else text)
         self._debt -= BYTES_PER_LINE
-        if self._debt <= 0 or len(self.record["steps"]) < LONG_RUN:
+        is_short = len(self.record["steps"]) < MANY_STEPS and len(self.record["progress"]) < MANY_EVENTS
+        if is_short or self._debt <= 0 or time.monotonic() - self._saved_at >= STALE_S:
             self._save()
 
     def _save(self) -> None:
         try:
             if self._path:
-                self._debt = store.save(self._path, self.record)
+                self._debt, self._saved_at = store.save(self._path, self.record), time.monotonic()
         except OSError as exc:
             self._cannot_record(os.path.dirname(str(self._path)), exc)
 
