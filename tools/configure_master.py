@@ -4,6 +4,7 @@ On request, it also schedules renewals and drills.
 """
 
 import argparse
+import contextlib
 import copy
 import fnmatch
 import glob
@@ -51,7 +52,9 @@ class Master:
         self.main = directory / "master"
         if not directory.is_dir():
             raise Refused(f"--config-dir: no salt-master is configured in {directory}: there is no such directory.")
-        self._main_settings = salt.config.load_config(str(self.main), env_var="", default_path="")
+        with self._reading([str(self.main)]):
+            self._main_settings = salt.config.load_config(str(self.main), env_var="", default_path="")
+        require_paths("include", self._main_settings.get("include") or None)
         self._pattern = f"{directory / str(self._main_settings.get('default_include', 'master.d/*.conf'))}"
         self.file = Path(self._pattern).with_name(FILE)
         if not fnmatch.fnmatch(str(self.file), self._pattern):
@@ -65,11 +68,41 @@ class Master:
             paths = [
                 draft.name if path == str(self.file) else path for path in sorted({*glob.glob(self._pattern), str(self.file)})
             ]
-            drop_ins, includes = (
-                salt.config.include_config(files, str(self.main), verbose=False, exit_on_config_errors=True)
-                for files in (paths, self._main_settings.get("include"))
-            )
+            with self._reading([*paths, *as_list(self._main_settings.get("include") or None)]):
+                drop_ins, includes = (
+                    salt.config.include_config(files, str(self.main), verbose=False, exit_on_config_errors=True)
+                    for files in (paths, self._main_settings.get("include"))
+                )
         return {**self._main_settings, **drop_ins, **includes}
+
+    @contextlib.contextmanager
+    def _reading(self, patterns: list[str]) -> Iterator[None]:
+        """Turn the errors that Salt's reader does not handle into refusals. Its own exceptions name no file."""
+        try:
+            yield
+        except UnicodeDecodeError:
+            paths = [path for pattern in patterns for path in sorted(glob.glob(str(self.main.parent / pattern)))]
+            place = next(undecodable(paths), f"A file that the configuration in {self.main.parent} includes")
+            raise Refused(f"{place} is not UTF-8, so Salt cannot read it. Convert the file, for example with iconv.") from None
+        except (AttributeError, RecursionError, TypeError, ValueError) as exc:  # their texts may have values
+            raise Refused(
+                f"Salt cannot read the configuration in {self.main.parent} ({type(exc).__name__}). Check that each `include` "
+                "names other files, and that `schedule` is a dictionary."
+            ) from None
+
+
+def undecodable(paths: list[str]) -> Iterator[str]:
+    """Yield path and line for each file that is not UTF-8."""
+    for path in filter(os.path.isfile, paths):
+        try:
+            Path(path).read_bytes().decode()
+        except UnicodeDecodeError as exc:
+            yield f"{path}: line {len(exc.object[: exc.start + 1].splitlines())}"
+
+
+def require_paths(key: str, value: Any) -> None:
+    if not all(isinstance(path, str) for path in as_list(value)):
+        raise Refused(f"{key}: the master's setting must be a list of paths.")
 
 
 def union(first: Any, second: Any) -> Any:
@@ -95,8 +128,12 @@ def formula_root() -> Path:
 def required(site: Settings, gitfs: str | None, ref: str | None) -> Settings:
     """Return the entries that the formula needs. ``site`` has the master's settings without the formula's file."""
     saltenv, root, roots = site.get("saltenv") or site.get("environment") or "base", formula_root(), site["file_roots"] or {}
+    if isinstance(saltenv, (list, Mapping)):
+        raise Refused("saltenv: the master's setting must be the name of one environment.")
+    require_paths("file_roots:__env__", roots.get("__env__"))
     # An environment that gets an entry of its own no longer uses that of __env__.
-    paths = as_list(roots.get(saltenv)) or [path.replace("__env__", saltenv) for path in as_list(roots.get("__env__"))]
+    paths = as_list(roots.get(saltenv)) or [path.replace("__env__", str(saltenv)) for path in as_list(roots.get("__env__"))]
+    require_paths(f"file_roots:{saltenv}", paths)
     for path in paths:
         if Path(path, DEFAULTS).exists() and (gitfs or not root.samefile(path)):
             raise Refused(f"file_roots: {path} has another copy of the formula, which would hide this one. Remove that first.")
@@ -175,6 +212,7 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
     own, repeated = plan(master, gitfs, ref)
     text = HEADER + yaml.safe_dump(own, sort_keys=False)
     pillar_root = as_list((site.get("pillar_roots") or {"base": ["/srv/pillar"]}).get("base"))[:1]
+    require_paths("pillar_roots:base", pillar_root)
     for directory in (
         Path(name) for name in (*DIRECTORIES, *pillar_root) if not os.path.exists(name) and not glob.has_magic(name)
     ):
@@ -182,7 +220,7 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
         if not dry_run:
             directory.mkdir(mode=0o700, parents=True)
             os.chown(directory, user.pw_uid, user.pw_gid)
-    if master.file.exists() and master.file.read_text() == text:
+    if master.file.exists() and master.file.read_bytes() == text.encode():
         print(f"{master.file} is up to date.")
         return
     if not dry_run:
@@ -214,6 +252,8 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
     timers, schedules = (importlib.import_module(f"k8s_core.{name}") for name in ("master.state.timers", "system.schedules"))
     site, wanted = master.settings({}), {"renewal": options.renewal, "drill": options.drill}
     user = account(site, options.dry_run)
+    if not isinstance(site.get("schedule") or {}, Mapping):
+        raise Refused("schedule: the master's setting must be a dictionary of jobs.")
     for name, value in wanted.items():
         try:
             wanted[name] = value if value in (None, timers.OFF) else schedules.check(value)
@@ -238,8 +278,24 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
         for name, job in (site.get("schedule") or {}).items():
             if re.search(r"k8s_rollout\.(drill|renew)|orchestrate\.(drill|renew)", str(job)):
                 yield f"Remove {name!r} from the master's own schedule. With `days` or `hours`, Salt never starts it."
+        for name in filter(declared.get, wanted):
+            yield from (f"Warning: --{name}: {remark}." for remark in remarks(name, declared[name]["schedule"]))
 
     return lines()
+
+
+def remarks(task: str, when: str) -> Iterator[str]:
+    """Yield what is valid in the schedule of a task, but seldom intended."""
+    oncalendar = importlib.import_module("k8s_core.model.config.oncalendar")
+    yield from oncalendar.remarks(when)
+    if task == "renewal":
+        lifetime = yaml.safe_load((formula_root() / DEFAULTS).read_bytes())["pki"]["certificates"]["admin"]["days_valid"]
+        gap, window = oncalendar.longest_gap_h(when) / 24, lifetime / 3
+        if gap >= window:
+            yield (
+                f"leaves up to {gap:.0f} days between renewals, so certificates can expire. By default, the admin kubeconfig "
+                f"lasts {lifetime} days, and is renewed only in the last {window:g}. Renew daily, as with --renewal 03:00"
+            )
 
 
 def can_read(user: pwd.struct_passwd, path: Path) -> bool:

@@ -197,3 +197,50 @@ def test_recipe_of_1_0_0_is_pointed_out(configure, units):
     job = {"function": "state.orchestrate", "args": ["kubernetes_controller.orchestrate.renew"], "days": 1}
     output = configure({"master.d/renew.conf": {"schedule": {"renew daily": job}}}, "--renewal=03:00", "--dry-run")[1]
     assert "Remove 'renew daily'" in output and os.listdir(units) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "error"),
+    [
+        *((name, b"a: 1\n# hunter2 f\xfcr\n", f"/{name}: line 2 is not UTF-8") for name in ("master", "master.d/a.conf", "site")),
+        ("master", "a: 1".encode("utf-16"), "/master: line 1 is not UTF-8"),
+        ("nested", b"# f\xfcr", "includes is not UTF-8"),
+        ("master", b"include: 5", "include: "),
+        ("site", b"include: site", "`include`"),
+        ("site", b"include: [5]", "`include`"),
+        ("master", b"file_roots: {base: [{a: b}]}", "file_roots:base: "),
+        ("master", b"file_roots: {__env__: [null]}", "file_roots:__env__: "),
+        ("master", b"pillar_roots: {base: [null]}", "pillar_roots:base: "),
+        ("master", b"saltenv: [a, b]", "saltenv: "),
+    ],
+)
+def test_unreadable_configuration_is_one_line(tmp_path, monkeypatch, capsys, name, content, error):
+    (tmp_path / "master.d").mkdir()
+    for file, data in {"master": b"include: site", "site": b"include: nested", name: content}.items():
+        (tmp_path / file).write_bytes(data)
+    monkeypatch.setattr(sys, "argv", ["configure-master", f"--config-dir={tmp_path}", "--dry-run"])
+    assert runpy.run_path(str(ROOT / "tools/configure_master.py"))["main"]() == 1
+    (line,) = capsys.readouterr().err.splitlines()
+    assert error in line and "hunter2" not in line
+
+
+def test_own_file_in_latin_1_is_replaced(configure, tmp_path):
+    configure({})
+    (tmp_path / "master.d/zz_kubernetes_controller.conf").write_bytes(b"# f\xfcr")
+    assert configure({})[2]["ext_pillar"] == [PKI]
+
+
+@pytest.mark.parametrize(
+    ("option", "warning"),
+    [
+        ("--renewal=yearly", "366 days"),
+        ("--renewal=monthly", "31 days"),
+        ("--renewal=*-*-1,15", "17 days"),
+        ("--renewal=2099-01-01", "never runs after 2099"),
+        ("--drill=*-*-31", "--drill: leaves out months"),
+        *((option, "") for option in ("--renewal=weekly", "--renewal=minutely", "--renewal=off", "--drill=monthly")),
+    ],
+)
+def test_doubtful_schedule_is_taken_with_a_warning(configure, units, tmp_path, option, warning):
+    status, output, _ = configure({}, option, f"--identity={tmp_path}/master", "--dry-run")
+    assert (status, "Warning" in output, warning in output) == (0, bool(warning), True)
