@@ -672,7 +672,7 @@ def reboot(
     Drain and reboot the controllers and then the declared workers, one at a time, and wait for each to become ready again.
 
     nodes
-        Minion IDs (list or comma-separated; default: all controllers and declared workers).
+        Minion IDs or globs such as ``'worker-*'`` (list or comma-separated; default: all controllers and declared workers).
     confirm
         True: reboot. Otherwise the command shows what it would do, changes nothing, and exits with 1.
     if_required

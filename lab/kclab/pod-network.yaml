@@ -39,7 +39,7 @@ spec:
               fields='{.metadata.name} {.spec.podCIDR} {.status.addresses[?(@.type=="InternalIP")].address}{"\n"}'
               trap exit TERM
               while sleep 1; do
-                /programs/kubectl get nodes --watch -o "jsonpath=$fields" | while read name range address; do
+                /programs/kubectl get nodes --watch -o "jsonpath=$fields" | while read name range address _; do
                   if [ -z "$address" ]; then
                     continue
                   elif [ "$name" != "$NODE" ]; then

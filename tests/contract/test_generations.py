@@ -35,6 +35,7 @@ pytestmark = pytest.mark.xdist_group("generations")  # so that only one of pytes
 
 def with_intended_changes(defaults):
     """Return the release's defaults with the changes of units that CHANGELOG.md announces. Any other change fails the tests."""
+    defaults["unit"]["Service"]["OOMScoreAdjust"], defaults["etcd"]["unit"]["Service"]["OOMScoreAdjust"] = -998, -999
     if defaults["version"] != "0.2.0":
         return defaults
     del defaults["unit"]["Service"]["ProcSubset"]

@@ -11,7 +11,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[2] / "lab"))
 
 import s3  # noqa: E402
-from kclab import binaries, host, image, master, worker  # noqa: E402
+from kclab import binaries, host, image, master, runtime, worker  # noqa: E402
 from kclab.shell import LabError  # noqa: E402
 
 PREVIOUS_RELEASE = "1.36.3"  # the upgrade starts from it
@@ -27,6 +27,7 @@ def main() -> None:
         binaries.ensure(kubeadm=[master.RELEASE])
         if "--long" in sys.argv[1:]:
             binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD])
+            runtime.ensure()
         s3.ensure()
         images.result()
 

@@ -477,7 +477,7 @@ class Cluster:
         if self.has_quorum() and self.members.keys() != {*self.nodes}:
             findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
-        kubelets = {"nodes": self.kubelets.listed(node), "sandboxes": {}} if self.serving(node) else {}
+        kubelets = {"nodes": self.kubelets.call("listed", node), "sandboxes": {}} if self.serving(node) else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
             "findings": findings,

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import salt.config
+import yaml
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.minions.declaration import Declaration
@@ -303,3 +304,21 @@ def test_master_refuses_a_place_that_it_serves(tmp_path, defaults):
     assert declaration.resolve({**declared, "backups": {"sets": "/srv/salt/backups"}})
     with pytest.raises(ConfigError, match="backups:sets: Salt serves"):
         declaration.resolve({**declared, "backups": {"sets": f"{tmp_path}/link/backups"}})
+
+
+NODE_INPUTS = yaml.safe_load(Path(__file__).with_name("node_inputs.yaml").read_text())
+NODE_CASES = [
+    *((text, "no errors, no notes", "") for text in NODE_INPUTS["silent"]),
+    *((text, "no errors, 1 note", words) for text, words in NODE_INPUTS["notes"].items()),
+    *((text, "1 error, no notes", words) for text, words in NODE_INPUTS["errors"].items()),
+]
+
+
+@pytest.mark.parametrize(("text", "counts", "words"), NODE_CASES, ids=[case[0] for case in NODE_CASES])
+def test_input_for_nodes(check, text, counts, words):
+    if 'containerd: "' in text:
+        pytest.importorskip("tomllib")
+    if "workers:" not in text:
+        text += f"\n  workers: {{w1: {{address: 10.8.0.201{', pool: gpu' if 'pools:' in text else ''}}}}}"
+    _, output = check({"site.sls": f"{GOOD}  {text}\nsite: {{password: open-sesame}}\n"})
+    assert counts in output and words in output and "sesame" not in output, output

@@ -56,6 +56,15 @@ def test_resumes_after_any_step(cluster, tmp_path, kind):
         assert (boots(other), progress(other), other.violations) == ([1, 1, 1], None, [])
 
 
+def test_glob_is_previewed_and_resumed(cluster, tmp_path):
+    options = Reboot(nodes=("c[23]",), timeout_s=0)
+    assert "x* is not a controller" in run(cluster, options=Reboot(nodes=("x*",))).text
+    assert "one at a time: c2, c3." in run(cluster, options=options, confirm=False).text
+    count = len(run(cluster.copy(tmp_path / "whole"), options=options).steps)
+    assert run(cluster, Interruption("kill", count - 3), options).outcome is not Outcome.OK
+    assert (run(cluster, options=options).errors, boots(cluster)) == ([], [0, 1, 1])
+
+
 def test_stops_at_a_node_that_does_not_return(cluster):
     cluster.machines["c2"].on_reboot = "hang"
     command = "salt-run k8s_rollout.reboot sls=site.patches confirm=True"

@@ -47,7 +47,7 @@ def arguments(unit: str) -> list[str]:
     return words
 
 
-def of_kubernetes(file: str, status: int, output: str) -> Iterator[Complaint]:
+def of_kubernetes(file: str, declared: str, status: int, output: str) -> Iterator[Complaint]:
     """Yield the complaints of kubelet or kube-proxy."""
     for field in dict.fromkeys(UNKNOWN_FIELD.findall(output)):
         yield complaint("unknown", file, re.sub(r"\[\d+\]", "", field).split("."))
@@ -63,9 +63,17 @@ def of_kubernetes(file: str, status: int, output: str) -> Iterator[Complaint]:
     elif match := WRONG_FLAG.search(text):
         yield complaint("invalid", FLAGS, [match[1]], text)
     else:
-        names = [word for word in re.findall(r"invalid configuration: (\w+)", text) if word in fields.schema(file)]
-        path = ["featureGates"] if "feature gates from" in text else names[:1]
+        path = _field(file, election.parsed(declared), text)
         yield complaint("unchecked" if UNREADABLE.search(text) else "invalid", file, path, text)
+
+
+def _field(file: str, document: object, error: str) -> Sequence[str]:
+    """Return the declared field that an error is about. Go does not name one whose duration it cannot parse."""
+    if error.startswith("time: "):
+        return next((path for path, problem in fields.problems(file, document) if "duration" in problem), ())
+    keys = {str(key).lower(): str(key) for key in document} if isinstance(document, Mapping) else {}
+    words = re.findall(r"\w+", error.lower().replace("feature gate:", "featuregates"))
+    return [keys[word] for word in words if word in keys][:1]
 
 
 def of_containerd(declared: str, status: int, output: str) -> Iterator[Complaint]:

@@ -10,7 +10,7 @@ from k8s_core.master.nodes.roll import Errors, Roll
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import messages
+from k8s_core.model import globs, messages
 from k8s_core.model.config import workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.inventory import Kind, Node
@@ -36,6 +36,9 @@ def confirmed(run: Run) -> list[Node]:
 def argument_errors(run: Run) -> Iterator[str]:
     """Yield why the operator's confirmation does not fit the pillar."""
     config, leaving, declared = run.config, [node.id for node in confirmed(run)], workers.declared(run.config)
+    if {*(matches := globs.expand(run.request.remove, _undeclared(run)))} != {*run.request.remove}:
+        yield f"remove: takes no globs, as the names confirm the removal.\n  To remove the matches: {_command(run, matches)}"
+        return
     for name in run.request.remove:
         if name in declared:
             yield f"remove: {name} is still declared. Take it out of the pillar first."

@@ -13,7 +13,7 @@ from k8s_core.master.nodes import reboot as steps
 from k8s_core.master.nodes.action import Task
 from k8s_core.master.nodes.reboot import Finish, MarkDone, Progress, Recover, Settle
 from k8s_core.master.nodes.wording import some
-from k8s_core.model import messages, node_gate
+from k8s_core.model import globs, messages, node_gate
 from k8s_core.model.config.types import Config
 from k8s_core.model.inventory import Node
 from k8s_core.model.operation import Kind
@@ -23,7 +23,7 @@ from k8s_core.model.request import Request
 def reboot(config: Config, request: Request) -> Iterator[Step]:
     """Reboot one machine after another: controllers, etcd's leader last, then workers. The same command resumes a run."""
     machines, kind = _machines(config), "a controller or a declared worker" if config["workers"] else "a controller"
-    if unknown := [node for node in request.reboot.nodes if node not in machines]:
+    if unknown := [node for node in globs.expand(request.reboot.nodes, machines) if node not in machines]:
         errors = [f"nodes: {node} is not {kind}{messages.nearest(node, machines)}." for node in unknown]
         yield refusal("Check the arguments", "\n".join(errors))
     else:
@@ -32,6 +32,10 @@ def reboot(config: Config, request: Request) -> Iterator[Step]:
 
 def _machines(config: Config) -> list[str]:
     return [*dict.fromkeys([*config["controllers"], *config["workers"]])]
+
+
+def _named(run: Run) -> list[str]:
+    return globs.expand(run.request.reboot.nodes, _machines(run.config))
 
 
 def _begin(run: Run) -> Iterator[Step]:
@@ -53,7 +57,7 @@ def _begin(run: Run) -> Iterator[Step]:
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     request, selection = run.request, steps.selection(run.request)
-    controllers, selected = run.config["controllers"], request.reboot.nodes or _machines(run.config)
+    controllers, selected = run.config["controllers"], _named(run) or _machines(run.config)
     is_stale = earlier.is_stale(time.time())
     if earlier.selection == selection and not is_stale and {*earlier.nodes} == {*selected}:
         # Only the system knows whether a reboot is required, and it may have changed its mind.
@@ -84,7 +88,7 @@ def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str
     }
     required = patching.requiring(run, [node for node in due.values() if node.api])
     reboots = roll.Roll(action, [Task(node, drains=minion in required) for minion, node in due.items()])
-    errors = [(minion, members[minion].error) for minion in run.request.reboot.nodes if members[minion].error]
+    errors = [(minion, members[minion].error) for minion in _named(run) if members[minion].error]
     if not run.request.confirm and interrupted:  # that machine may be down, and only a confirmed run waits for it
         yield question("Confirm the reboot", _question(run, progress, again, members))
     elif errors := errors or reboots.errors(run):

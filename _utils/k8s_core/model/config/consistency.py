@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model import messages, net, paths
-from k8s_core.model.config import downloads, flags, node_errors, sections, values
+from k8s_core.model.config import downloads, flags, nesting, node_errors, sections, values
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Components, Config, Settings
@@ -55,7 +55,7 @@ def of_keys(cfg: Declared) -> list[str]:
         The merged configuration, in which each value has at least the right type.
     """
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    return [fault for check in (*checks, _nested, _destination, _objects, node_errors.errors) for fault in check(cfg)]
+    return [fault for check in (*checks, nesting.errors, _destination, _objects, node_errors.errors) for fault in check(cfg)]
 
 
 def _destination(cfg: Declared) -> Iterator[str]:
@@ -145,33 +145,6 @@ def _places(cfg: Declared) -> Iterator[str]:
             yield f"{PILLAR}:{key}: {directory} belongs to the whole system, and others would lose access. Name one of its own."
     if cfg["release_dir"] == cfg["etcd"]["release_dir"]:
         yield f"{PILLAR}:etcd:release_dir: {cfg['release_dir']} is {PILLAR}:release_dir already; each needs its own."
-
-
-def _nested(cfg: Declared) -> Iterator[str]:
-    """Check that nothing is kept in a directory whose content the formula replaces or deletes."""
-    etcd, rollout, backups = cfg["etcd"], cfg["rollout"], cfg["backups"]
-    homes = {"conf_dir" if key == "apiserver" else f"{key}:conf_dir": home for key, home in sections.homes(cfg).items()}
-    archives = {
-        "backups:directory": backups["directory"],
-        "backups:destination": backups["destination"],
-        "backups:sets": backups["sets"],
-        "pki:directory": cfg["pki"]["directory"],
-        "rollout:record_dir": rollout["record_dir"],
-        "worker:release_dir": cfg["worker"]["release_dir"],
-    }
-    # ``of_directories`` keeps these out of etcd's directories.
-    places = {"release_dir": cfg["release_dir"], "etcd:release_dir": etcd["release_dir"], "bin_dir": cfg["bin_dir"], **homes}
-    places |= {"rollout:snapshots:directory": rollout["snapshots"]["directory"], "log_dir": cfg["log_dir"]}
-    places |= archives
-    deleted = [f"{home}/{name}" for home in (*homes.values(), "/etc/kubernetes/node") for name in ("generations", "live", "good")]
-    deleted += [f"{cfg['conf_dir']}/endpoint", "/run/kubernetes-rehearsal", "/run/kubernetes-backup"]
-    if scratch := rollout["rehearsal"]["directory"]:
-        deleted.append(f"{scratch}/kubernetes-rehearsal")
-    data = [etcd["data_dir"], str(etcd["settings"].get("wal-dir") or "").rstrip("/")] if etcd["managed"] else []
-    for directories, kept, fate in ((deleted, places, "the formula deletes"), (data, archives, "a restore or repair replaces")):
-        for key, place in kept.items():
-            if directory := next((path for path in directories if path and paths.holds(path, place)), ""):
-                yield f"{PILLAR}:{key}: {place} is in {directory}, whose content {fate}. Name a directory outside of it."
 
 
 def _ports(cfg: Declared) -> Iterator[str]:

@@ -8,15 +8,29 @@ from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Declared
 
 DELETED, REPLACED, ARCHIVED = "the formula deletes", "a restore or repair replaces", "the master hands out to minions or archives"
+TOLERATED = ("admin:kubeconfig", "pki:file_tree", "rollout:rehearsal:directory")  # released pillars may have these anywhere
+# ``consistency.of_directories`` keeps the other places of a controller out of etcd's directories.
+ARCHIVES = ("backups:", "pki:", "rollout:record_dir", "worker:")
+
+
+def errors(cfg: Declared) -> Iterator[str]:
+    """Yield a sentence for each declared directory whose files would be lost."""
+    return (sentence for sentence, is_refused in _conflicts(cfg) if is_refused)
 
 
 def notes(cfg: Declared) -> Iterator[str]:
-    """Yield a sentence for each declared path whose files are not safe there."""
+    """Yield a sentence for each other path whose files are not safe there."""
+    return (sentence for sentence, is_refused in _conflicts(cfg) if not is_refused)
+
+
+def _conflicts(cfg: Declared) -> Iterator[tuple[str, bool]]:
     fates, data = _fates(cfg), _etcd_data(cfg)
     for key, place in (_places(cfg) | data).items():
         for directory, fate in fates.items():
             if paths.holds(directory, place) and not (key in data and fate == REPLACED):
-                yield f"{PILLAR}:{key}: {place} is in {directory}, whose content {fate}. Name a place outside of it."
+                is_lost = fate == DELETED or (fate == REPLACED and key.startswith(ARCHIVES))
+                sentence = f"{PILLAR}:{key}: {place} is in {directory}, whose content {fate}. Name a directory outside of it."
+                yield sentence, is_lost and key not in (*TOLERATED, *data)
                 break
 
 

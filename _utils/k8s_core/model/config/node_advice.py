@@ -98,7 +98,7 @@ def _addresses(cfg: Shared) -> Iterator[str]:
             family = "IPv6" if True in missing else "IPv4"
             yield (
                 f"{PILLAR}:workers:{node.minion}: has no {family} address, unlike its pods, so NodePorts are open on every "
-                f"{family} address of such a machine. Write `address` as a list of both, or set nodePortAddresses in kube-proxy.yaml."
+                f"{family} address of such a machine. Write `address` as a list of both, or set nodePortAddresses."
             )
             break
 

@@ -24,8 +24,7 @@ def complaints(texts: Mapping[str, str]) -> list[Complaint]:
     with tempfile.TemporaryDirectory(prefix="kubernetes-node-", dir="/run") as scratch:
         for name, text in texts.items():
             files.write(f"{scratch}/{name}", text, "0644")
-        os.chown(scratch, -1, run.NOBODY.group)
-        os.chmod(scratch, 0o710)
+        os.chown(scratch, *run.NOBODY)
         for name in [*names, nodes.RUNTIME_CONFIG] if nodes.RUNTIME_CONFIG in texts else names:
             try:
                 result += _ask(name, texts, scratch)
@@ -47,4 +46,4 @@ def _ask(name: str, texts: Mapping[str, str], scratch: str) -> Iterable[Complain
         is_ours = (file := word.rpartition(f"{layout.CONFIG}/")[2]) in texts
         command.append(word.replace(layout.place(file), f"{scratch}/{file}") if is_ours else word)
     result = confined.run([*command, EXIT_FLAGS[program]])
-    return node_check.of_kubernetes(name, result["status"], result["output"])
+    return node_check.of_kubernetes(name, texts.get(name, ""), result["status"], result["output"])

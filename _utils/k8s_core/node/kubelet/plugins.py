@@ -51,7 +51,10 @@ def install() -> list[str]:
     names, record = outdated(), files.load(RECORD)
     for name in _packaged():
         paths = f"{PACKAGED}/{name}", f"{DIRECTORY}/{name}"
-        if name in names or (os.path.isfile(paths[1]) and not os.path.islink(paths[1]) and filecmp.cmp(*paths)):
+        is_same = name not in names and (os.path.isfile(paths[1]) and not os.path.islink(paths[1]) and filecmp.cmp(*paths))
+        if is_same:
+            shutil.copystat(*paths)
+        if is_same or name in names:
             record[name] = [stamp for stamp in map(_stamp, paths) if stamp]  # both, in case this is interrupted
     for directory in (layout.HOME, DIRECTORY):
         os.makedirs(directory, exist_ok=True)

@@ -1,0 +1,81 @@
+# Pillars for nodes, as they are typed below `kubernetes_controller`, with the one note or error that check-pillar has for each.
+# Unless a case has `workers`, it gets one worker in the pool `gpu`, or else in none.
+silent:
+  - 'workers: {w1: {address: 10.8.0.201, labels: {a: true, b: 12, c: "01", d: ""}, taints: ["nvidia.com/gpu=:NoSchedule"]}}'
+  - 'workers: {w1: {address: 10.8.0.201, labels: [a=b, c=]}, w2: null}'
+  - 'workers: {W1.Example.COM: {address: [10.8.0.201, "fd10:8::201"], node_name: w1}}'
+  - 'workers: {c1: {address: 10.8.0.101, node_name: first, pool: controllers}}'
+  - 'worker: {batch_size: "25%", flags: [--v=2]}'
+  - 'worker: {files: {kubelet.yaml: {maxPods: "200", systemReserved: {cpu: 1}, failSwapOn: "false", clusterDNS: 169.254.20.10}}}'
+  - 'worker: {files: {kubelet.yaml: {containerRuntimeEndpoint: "unix:///var/run/containerd/containerd.sock"}}}'
+  - 'worker: {files: {kubelet.yaml: {address: "{address}", cgroupDriver: systemd, evictionHard: {nodefs.available: 5%}}}}'
+  - 'worker: {files: {kubelet.yaml: {shutdownGracePeriod: 1m30s, registerWithTaints: [{key: a, effect: NoExecute}]}}}'
+  - 'worker: {files: {kube-proxy.yaml: {mode: ipvs, ipvs: {strictARP: true}}, extra.env: "", cloud.conf: "[Global]"}}'
+  - 'worker: {files: {kube-proxy.service: null, kube-proxy.yaml: null}}'
+  - 'worker: {containerd: {plugins: {io.containerd.gc.v1.scheduler: {pause_threshold: 0.05}}, metrics: {address: ":1338"}}}'
+  - 'worker: {registries: {docker.io: "https://mirror.example", "*": [mirror.example]}, proxy: "http://proxy:3128"}'
+  - 'worker: {registries: {"mirror.example:5000": {ca: /etc/ssl/site.pem, username: a, password: {pillar: "site:password"}}}}'
+  - 'pools: {gpu: {runtime: {release: v2.3.7}, files: {kube-proxy.service: null}, sandbox_image: "mirror.example/pause:3.10"}}'
+notes:
+  'workers: {w1: {address: 10.8.0.201, labels: {ssd: yes}}}': "labels:ssd: YAML reads this as true or false"
+  'pools: {gpu: {labels: {rack: 01}}}': "labels:rack: YAML reads this as a number"
+  'pools: {gpu: {taints: [{key: a, value: 1_0, effect: NoSchedule}]}}': "taints:value: YAML reads this as a number"
+  'workers: {w1: {address: 10.8.0.201, labels: {role: }}}': 'labels:role: has no value, so it is removed. Write ""'
+  'workers: {w1: }': "workers:w1: has no value"
+  'workers: {007: 10.8.0.201}': "workers: YAML reads a name here"
+  'workers: {w1: 10.200.0.5}': "workers:w1: 10.200.0.5 is inside kubernetes_controller:cluster:pod_cidr"
+  'workers: {w1: 10.32.0.5}': "cluster:service_cidr"
+  'cluster: {pod_cidr: "10.200.0.0/16,fd00::/56"}': "workers:w1: has no IPv6 address"
+  'worker: {files: {kube-proxy.yaml: null}}': "kube-proxy.yaml: is removed, but kube-proxy.service reads it"
+  'worker: {files: {kube-proxy.service: }}': "kube-proxy.service: has no value"
+  'worker: {files: {kubelet.yaml: {maxPod: 200}}}': "kubelet.yaml:maxPod: kubelet has no such field"
+  'pools: {gpu: {files: {kubelet.yaml: {max-pods: 200}}}}': "pools:gpu:files:kubelet.yaml:max-pods: kubelet has no such field"
+  'worker: {files: {kube-proxy.yaml: {strictARP: true}}}': "(nearest: ipvs:strictARP)"
+  'worker: {files: {kubelet.yaml: {yaml: {maxPods: 200}}}}': "directly below its name"
+  'worker: {files: {cloud.conf: {pillar: "site:cloud"}}}': "directly below its name"
+  'worker: {files: {kubelet.yml: {maxPods: 200}}}': "kubelet.yml: goes to /etc/kubernetes, where nothing reads it"
+  'worker: {files: {hosts.toml: "server = 1"}}': "`registries`"
+  'worker: {files: {containerd.service: "[Service]\nEnvironment=A=b"}}': "containerd.service: replaces any unit"
+  'worker: {files: {kubelet.yaml: {shutdownGracePeriod: 30}}}': "shutdownGracePeriod: kubelet expects a duration"
+  'worker: {files: {kubelet.yaml: {imageMaximumGCAge: 7d}}}': "imageMaximumGCAge: kubelet expects a duration"
+  'worker: {files: {kubelet.yaml: {featureGates: [A=true]}}}': "featureGates: kubelet expects a dictionary"
+  'worker: {files: {kubelet.yaml: {kubeReserved: {memory: 1GB}}}}': "kubeReserved:memory: is not a quantity"
+  'worker: {files: {kubelet.yaml: {evictionHard: {memory: 1Gi}}}}': "(nearest: memory.available)"
+  'worker: {files: {kubelet.yaml: "maxPods: 200"}}': "replaces the whole default"
+  'worker: {files: {kubelet.yaml: "a: [b"}}': "is not a YAML dictionary (line 1)"
+  'worker: {files: {kubelet.yaml: "salt://k8s/kubelet.yaml"}}': "not its source"
+  'worker: {files: {kubelet.yaml: {clusterDNS: [10.96.0.10]}}}': "clusterDNS: 10.96.0.10 is outside"
+  'worker: {files: {kubelet.yaml: {clusterDomain: k8s.local}}}': "clusterDomain: is not cluster.local"
+  'worker: {files: {kubelet.yaml: {cgroupDriver: cgroupfs}}}': "cgroupDriver: is cgroupfs"
+  'worker: {files: {kubelet.yaml: {authentication: {x509: {clientCAFile: /etc/kubernetes/pki/ca.crt}}}}}': "puts no file there"
+  'worker: {files: {kube-proxy.yaml: {clusterCIDR: 10.244.0.0/16}}}': "clusterCIDR: is not 10.200.0.0/16"
+  'worker: {files: {kube-proxy.yaml: {mode: nft}}}': "mode: must be one of"
+  'worker: {containerd: {sandbox_image: "a:1"}}': "(nearest: plugins:io.containerd.grpc.v1.cri:sandbox_image)"
+  'worker: {containerd: {version: 3}}': "version: is 3"
+  'worker: {containerd: {plugins: {cri: {sandbox_image: "a:1"}}}}': "plugins:cri: containerd has no such plugin"
+  'worker: {containerd: "[plugins.\"io.containerd.grpc.v1.cri\"]\nenable_cdi = true"}': "Write `version = 2`"
+  'worker: {containerd: "version = 2\nroot = /data"}': "containerd: is not TOML (at line 2"
+  'worker: {registries: {docker.io: {mirrors: [mirror.example], ca: /ca.pem}}}': "not used for its mirrors"
+  'worker: {proxy: {url: "proxy:3128", username: a, password: {pillar: "site:other"}}}': "these files have no such key"
+errors:
+  'workers: {w1: {address: 10.8.0.201, labels: {cuda: 12.4}}}': "Quote it"
+  'workers: {w1: {address: 10.8.0.201, taints: ["example.com/dedicated=gpu:NoSchedul"]}}': "gpu:NoSchedul' is not a taint"
+  'workers: {worker-0001.rack-12.hall-3.frankfurt.dc.example.co.uk: 10.8.0.201}': "is too long for a Node"
+  'workers: {W1: 10.8.0.201}': "`node_name`"
+  'workers: {w1: [10.8.0.201, 10.8.0.202]}': "several addresses of one IP family"
+  'workers: {w1: {address: 10.8.0.201, node_name: c1}}': "c1 belongs to c1"
+  'workers: {w1: {address: 10.8.0.201, pool: gpu}}': "no such pool"
+  'workers: {w1: {address: 10.8.0.201, files: {}}}': "belong into `pools`"
+  'pools: {gpu: {flags: {node-ip: 10.8.0.9}}}': "pools:gpu:flags:node-ip: the formula sets this"
+  'pools: {gpu: {files: {kubelet.yaml: null}}}': "pools:gpu:files:kubelet.yaml: declared nodes need this file"
+  "release: 1.36.3\n  worker: {release: 1.37.2}": "worker:release: 1.37.2 is newer"
+  'worker: {runtime: {release: 1.7.28}}': "runtime:release: 1.7.28 is too old"
+  'worker: {runtime: {release: 2.3.7, runc_mirror: "http://mirror.example"}}': "binaries:checksums:runc-1.5.3.amd64"
+  'worker: {registries: {mirror.example: {username: a, password: open-sesame}}}': "password: expected a reference"
+  'worker: {registries: {mirror.example: {username: a}}}': "needs both"
+  'worker: {registries: {mirror.example: {ca: {pillar: "site:password"}}}}': "ca: it is not a PEM certificate"
+  'worker: {registries: {"*": {mirrors: [mirror.example], skip_verify: true}}}': "would apply to every registry"
+  'worker: {registries: {"https://mirror.example": {ca: /ca.pem}}}': "not a registry as images name it"
+  'worker: {registries: {docker.io: "https://a:open-sesame@mirror.example"}}': "contains a login"
+  'worker: {proxy: "http://a:open-sesame@proxy"}': "contains a login"
+  'worker: {sandbox_image: "pause:3.10", containerd: "version = 2"}': "sandbox_image: cannot be merged"
