@@ -298,7 +298,7 @@ def _prepare_machines(run: Run, members: Sequence[Node]) -> Iterator[Step]:
         for line in by_reason({node.name: f"would get {', '.join(_lacks(node))}." for node in members if _lacks(node)}):
             yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
         return
-    if names := [node.name for node in members if node.machine and node.machine["unprepared"]]:
+    if names := [node.minion for node in members if node.machine and node.machine["unprepared"]]:
         yield jobs.ApplyOnNodes("Install the container runtime and the kernel settings", names, ["runtime"])
     if lacking := [node for node in members if node.machine and node.machine["downloads"]]:
         programs = dict.fromkeys(name for node in lacking if node.machine for name in node.machine["downloads"])

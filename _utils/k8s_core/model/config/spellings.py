@@ -62,7 +62,8 @@ def losses(text: str, prefix: str = "") -> list[Loss]:
                     message = f"{path} has no value, so it is removed. Write {advice}, or null if you mean that."
                     results.append(Loss(line, False, message))
             elif not is_key and TEXTS.fullmatch(place):
-                if event.value not in ("true", "false") and (reading := _reading(event.value, False, False)):
+                is_refused = re.fullmatch(r"[0-9]+\.[0-9]+", event.value)  # by the table of the pillar
+                if event.value not in ("true", "false") and not is_refused and (reading := _reading(event.value, False, False)):
                     results.append(Loss(line, False, f"{path} YAML reads this as {reading}, not as written. Quote it."))
             elif not is_key and place.startswith(f"{PILLAR}:") and re.fullmatch(r"0[0-7]*[1-7][0-7]+", event.value):
                 message = f"{path} Salt drops a leading zero and reads a decimal number. Quote it, or write it in decimal."
