@@ -19,7 +19,15 @@ nav:
       - docs/air-gap.md
       - docs/external-etcd.md
       - docs/multi-cluster.md
-  - Set up: [docs/endpoint.md, docs/workers.md, docs/access.md, docs/backup.md, docs/schedule.md, docs/monitoring.md]
+  - Set up:
+      - docs/endpoint.md
+      - docs/workers.md
+      - docs/runtime.md
+      - docs/add-ons.md
+      - docs/access.md
+      - docs/backup.md
+      - docs/schedule.md
+      - docs/monitoring.md
   - Change:
       - docs/change.md
       - docs/rehearsal.md

@@ -50,7 +50,19 @@ controlplane:
     bins: [kube-apiserver]
 
 node:
-  components: []
+  components: [kubelet, proxy]
+  kubelet:
+    bins: [kubelet]
+    defaultconf: /etc/kubernetes/kubelet.yaml
+    defaultsvc: /etc/systemd/system/kubelet.service
+    defaultkubeconfig: /var/lib/kubelet/kubeconfig
+    defaultcafile: /etc/kubernetes/client-ca.crt
+  proxy:
+    optional: true
+    bins: [kube-proxy]
+    defaultconf: /etc/kubernetes/kube-proxy.yaml
+    defaultkubeconfig: /var/lib/kubelet/kubeconfig
+
 policies:
   components: []
 managedservices:
@@ -62,4 +74,4 @@ version_mapping:
   "1.37": cis-1.12
 
 target_mapping:
-  cis-1.12: [master, etcd, controlplane]
+  cis-1.12: [master, etcd, controlplane, node]

@@ -28,10 +28,10 @@ import interface  # noqa: E402
 
 RELEASES = interface.releases()
 # What the first rollout after the update may change of a component. The upgrade steps in CHANGELOG.md must announce it.
-ANNOUNCED = {"0.1.0": {"unit", "flags", "files"}, "0.2.0": {"unit"}}
-# Where the update restarts components, three controllers show that old and new generations serve side by side.
+ANNOUNCED = dict.fromkeys(RELEASES, {"unit"}) | {"0.1.0": {"unit", "flags", "files"}}
+# With the oldest releases, three controllers show that old and new generations serve side by side.
 # The newest comes first: pytest groups tests by a case's index, which has to be the same in each selection of ``since``.
-CASES = [(version, 3 if version in ANNOUNCED else 1) for version in reversed(RELEASES)]
+CASES = [(version, 3 if version.startswith("0.") else 1) for version in reversed(RELEASES)]
 PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", released.UNPACKED
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
@@ -153,10 +153,9 @@ def interrupt_reboot(cluster):
 
 
 def workload(cluster):
-    """Return the processes of the worker's services, and the containers of its pod."""
-    units = cluster.lab.workers[0].exec(["systemctl", "show", "-p", "MainPID", "containerd", "kubelet", "kube-proxy"]).stdout
+    """Return the containers of the worker's pod."""
     (pod,) = json.loads(cluster.kubectl("get", "pods", "--selector=app=hello", "-o", "json").stdout)["items"]
-    return units, [(status["containerID"], status["state"]["running"]) for status in pod["status"]["containerStatuses"]]
+    return [(status["containerID"], status["state"]["running"]) for status in pod["status"]["containerStatuses"]]
 
 
 def case_id(case):
@@ -244,10 +243,10 @@ def test_old_records_open(old):
 
 
 def test_deploy_restarts_only_what_is_announced(old, deploy):
-    rows = [row for row in deploy["rows"] if row["process"]]
+    rows = [row for row in deploy["rows"] if row["process"] and row["component"] != "kubelet"]
     for row in rows:
         reasons = set(row["changes"]) & {"release", "unit", "flags", "files", "damage"}
-        assert reasons and reasons <= ANNOUNCED.get(old.version, set()), row
+        assert reasons and reasons <= ANNOUNCED[old.version], row
     assert sorted((row["node"], row["component"]) for row in rows) == sorted(old.cluster.renewed(old.processes))  # each once
     assert private_keys(old.cluster) == old.keys
     salt_run(old.cluster, "k8s_rollout.plan")  # status 0: nothing is left to do
@@ -256,6 +255,8 @@ def test_deploy_restarts_only_what_is_announced(old, deploy):
 @since("k8s_rollout.adopt")
 def test_worker_and_tasks_are_kept(old, deploy):
     assert workload(old.cluster) == old.workload
+    restarts = [row["process"] for row in deploy["rows"] if row["component"] == "kubelet"]
+    assert restarts == ["restart (containerd@unit.conf, kubelet.service, kubelet.yaml)"]
     record = salt_run_json(old.cluster, "k8s_rollout.status", "timeout_s=120", statuses=(1,))
     assert [problem["cause"] for problem in record["problems"]] == ["OperationUnfinished"]  # the reboot
     assert record["status"]["kubelets"]["worker-1"]["ready"] and record["status"]["tasks"]["drill"]["succeeded"]

@@ -14,7 +14,7 @@ def notes(defaults):
     def with_path(key, path, managed=True):
         pillar = functools.reduce(lambda value, name: {name: value}, reversed(key.split(":")), path)
         base = with_overrides(TABLE.completed(defaults), {"etcd": {"managed": managed}})
-        return [*nesting.notes(with_overrides(base, pillar))]
+        return [text for check in (nesting.errors, nesting.notes) for text in check(with_overrides(base, pillar))]
 
     return with_path
 

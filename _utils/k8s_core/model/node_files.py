@@ -64,5 +64,6 @@ def secrets(texts: Mapping[str, str]) -> list[str]:
     keys = re.findall(r'^ *"?([\w-]+)"? =', "\n".join(texts[name] for name in texts if name.endswith(".toml")), re.M)
     settings = election.parsed(texts.get("kubelet.yaml"))
     private = {key: value for key, value in settings.items() if is_private(str(key))} if isinstance(settings, dict) else {}
-    words = masking.secrets({"files": dict(texts), "settings": private}, {"public": [*shown, *keys, "containerd"]}, {})
+    logins = re.findall(r'"Basic (\S+)"', "\n".join(texts.values()))
+    words = masking.secrets({"files": dict(texts), "settings": private}, {"public": [*shown, *keys, "containerd"]}, {}, logins)
     return [word for word in words if not word.startswith(("/etc/", "/var/", "/run/"))]
