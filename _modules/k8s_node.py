@@ -17,7 +17,7 @@ from k8s_core.model.node_check import Complaint
 from k8s_core.model.node_gate import Observation, Workload
 from k8s_core.model.nodes import Machine, Marks, NodeObject, Question, Update, Vitals
 from k8s_core.node.cluster import canary, nodes, workloads
-from k8s_core.node.kubelet import bridge, dry_run, layout, lifecycle, machine, plugins, vitals
+from k8s_core.node.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
 from k8s_core.node.operations import reboot as boot
 from k8s_core.node.report import metrics as as_metrics
 from k8s_core.node.report import support
@@ -70,7 +70,7 @@ def check(expected: dict[str, dict[str, str]], previews: dict[str, dict[str, str
     Internal. What kubelet, kube-proxy and containerd have against the files whose fingerprints ``expected`` has by node, or
     against those in ``previews``, which the master has not handed out.
     """
-    return dry_run.complaints(previews.get(JOB.minion) or lifecycle.delivered(JOB, expected[JOB.minion]))
+    return verification.complaints(previews.get(JOB.minion) or lifecycle.delivered(JOB, expected[JOB.minion]))
 
 
 def update(

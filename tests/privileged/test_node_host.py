@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.node.kubelet import foreign, kernel, layout, plugins
+from k8s_core.node.kubelet import incumbent, kernel, layout, plugins
 from k8s_core.system.processes import Process
 
 
@@ -51,5 +51,5 @@ def test_options_of_a_foreign_unit_are_named_without_values(tmp_path, monkeypatc
     unit.write_text(
         f'RequiresMountsFor=/data\nEnvironment="A=sesame" B=2\nEnvironmentFile=-{variables}\nExecStart=kubelet $ARGS\n'
     )
-    monkeypatch.setattr(foreign.processes, "of_unit", lambda name: Process(unit=str(unit)))
-    assert foreign.options() == {str(unit): ["RequiresMountsFor", "$A", "$B", "ExecStart"], str(variables): ["$TOKEN"]}
+    monkeypatch.setattr(incumbent.processes, "of_unit", lambda name: Process(unit=str(unit)))
+    assert incumbent.options() == {str(unit): ["RequiresMountsFor", "$A", "$B", "ExecStart"], str(variables): ["$TOKEN"]}

@@ -120,5 +120,5 @@ def points():
 
 
 def kube_bench_paths():
-    """Return the absolute paths that docs/kube-bench.yaml names."""
-    return sorted(set(re.findall(r"^[^#\n]*?(/\S+)$", KUBE_BENCH.read_text(), re.M)))
+    """Return the absolute paths that docs/kube-bench.yaml names for a controller."""
+    return sorted(set(re.findall(r"^[^#\n]*?(/\S+)$", KUBE_BENCH.read_text().partition("\nnode:")[0], re.M)))

@@ -12,7 +12,7 @@ from kclab import binaries, image, master, packages, runtime
 from k8s_core.model import nodes
 from k8s_core.model.config import fields, workers
 from k8s_core.model.config.runtime import CRI
-from k8s_core.node.kubelet import dry_run
+from k8s_core.node.kubelet import verification
 
 KUBELET, PROXY, RUNTIME = "kubelet.yaml", "kube-proxy.yaml", nodes.RUNTIME_CONFIG
 LOGIN = {"username": "nodes", "password": {"pillar": "password"}}
@@ -43,7 +43,7 @@ def ask(resolve, release_dir, helpers, monkeypatch):
             shutil.unpack_archive(runtime.ensure() / f"containerd/v{release}" / runtime.ARCHIVE, directory)
         base = {"release_dir": str(release_dir), "runtime": {"release": release}, "files": {KUBELET: {"failCgroupV1": False}}}
         cfg = resolve({"workers": {"w1": ["10.8.0.201", "fd10:8::201"]}, "worker": helpers.over(base, worker)}, node=None)
-        complaints = dry_run.complaints(
+        complaints = verification.complaints(
             workers.generation(cfg, workers.declared(cfg)["w1"], master.RELEASE, {"password": "sesame"})
         )
         print(complaints)

@@ -221,7 +221,10 @@ def test_preflight_names_each_fault(cluster, service):
     ("change", "reason"),
     [
         (kubelet(evictionHard={"memory.available": "many"}), "kubelet keeps exiting"),
-        ({"worker": {"files": {"kube-proxy.yaml": {"clientConnection": {"kubeconfig": "/nonexistent"}}}}}, "kube-proxy keeps exiting"),
+        (
+            {"worker": {"files": {"kube-proxy.yaml": {"clientConnection": {"kubeconfig": "/nonexistent"}}}}},
+            "kube-proxy keeps exiting",
+        ),
         ({"worker": {"containerd": {"required_plugins": ["io.containerd.grpc.v1.absent"]}}}, "containerd does not start"),
     ],
     ids=["kubelet", "kube-proxy", "containerd"],

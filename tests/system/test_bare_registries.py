@@ -8,11 +8,13 @@ import base64
 import json
 import re
 
+import hardening
 import pytest
 import registry
 from kclab import master, runtime, worker
 from kclab.master import RELEASE
 from test_bare_nodes import objects, once, pids, run
+from test_cis import kube_bench
 from variants import SHORT_REHEARSAL, merge, variant
 
 from k8s_core.model.config.runtime import CRI
@@ -168,6 +170,13 @@ def test_only_root_on_the_nodes_has_the_passwords(cluster):
     assert not cluster.lab.master.exec(
         ["grep", "-rslF", *patterns, "/var/log", "/var/cache/salt/master/jobs"], check=False
     ).stdout
+
+
+def test_node_passes_the_cis_benchmark_but_for_what_the_docs_justify(cluster):
+    command = "./kube-bench run --config kube-bench.yaml --config-dir ./cfg --benchmark cis-1.12 --targets node"
+    results = kube_bench(cluster.lab.node("worker-2"), command)
+    justified = re.findall(r"^- \*\*(4[\d.]+),", hardening.KUBE_BENCH.with_name("cis.md").read_text(), re.M)
+    assert {check: result for check, result in results.items() if result != "PASS"} == dict.fromkeys(justified, "WARN")
 
 
 def test_removal_takes_passwords_and_downloads_away(cluster):

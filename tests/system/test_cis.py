@@ -60,16 +60,21 @@ def test_the_check_holds_or_its_deviation_is_justified(facts, present, row):
             assert not faults
 
 
-def test_kube_bench_fails_the_checks_that_the_docs_name_and_no_other(cluster, code_blocks):
+def kube_bench(node, command):
+    """Return the result of each check."""
     built = image.once(binaries.default_cache().absolute() / f"kube-bench-{binaries.KUBE_BENCH}", binaries.build_kube_bench)
     benchmark = "cis-1.12" if (built / "cfg/cis-1.12").exists() else "cis-1.11"
-    (command,) = [text.strip() for _, text in code_blocks("docs/cis.md") if text.startswith("./kube-bench")]
-    node = cluster.nodes[0]
     shutil.copytree(built, node.root / "opt/kube-bench", dirs_exist_ok=True)
     node.write("/opt/kube-bench/kube-bench.yaml", hardening.KUBE_BENCH.read_text().replace("cis-1.12", benchmark))
     said = node.exec(["sh", "-c", f"cd /opt/kube-bench && {command.replace('cis-1.12', benchmark)}"]).stdout
     found = {check: result for result, check in re.findall(r"^\[(PASS|WARN|FAIL)\] (\S+)", said, re.M)}
     print(f"kube-bench {binaries.KUBE_BENCH}, {benchmark}: {dict(collections.Counter(found.values()))}")
+    return found
+
+
+def test_kube_bench_fails_the_checks_that_the_docs_name_and_no_other(cluster, code_blocks):
+    (command,) = [text.strip() for _, text in code_blocks("docs/cis.md") if text.startswith("./kube-bench")]
+    found = kube_bench(cluster.nodes[0], command)
     named = {row["id"] for row in hardening.rows() if (row.get("deviation") or row.get("fixed")) and not row.get("manual")}
     assert {check for check, result in found.items() if result == "FAIL"} == named
 

@@ -237,8 +237,8 @@
   note: ["contains a private key"]
 - typed: "scheduler: {config: {parallelism: '8', leaderElection: {leaderElect: 'true'}, clientConnection: {qps: '1.5'}}}"
   same: "scheduler: {config: {parallelism: 8, clientConnection: {qps: 1.5}}}"
-- typed: "worker: {files: {kubelet.yaml: {apiVersion: kubelet.config.k8s.io/v1beta1, maxPods: '50'}}}"
-  note: ["maxPods: ", "Remove the quotes"]
+- typed: "worker: {files: {kubelet.yaml: {apiVersion: kubelet.config.k8s.io/v1beta1, maxPods: 'fifty'}}}"
+  note: ["maxPods: ", "expects a whole number"]
 # Names of certificates.
 - typed: "pki: {certificates: {apiserver: {sans: [k8s.example.com]}}}"
   note: ["lacks {address}, {service_ip}, kubernetes.default.svc", "extra_sans"]

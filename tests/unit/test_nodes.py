@@ -390,7 +390,7 @@ def test_number_of_jobs_does_not_depend_on_the_number_of_workers(tmp_path):
 def test_spellings_of_a_worker(resolve):
     entry = {"address": "10.8.0.202/24", "labels": {"rack": 7, "gpu": True}, "taints": [{"key": "a/b", "effect": "NoExecute"}]}
     config = resolve({"workers": {"worker-1": "10.8.0.201", "worker-2": entry, "controller-1": "10.8.0.101"}}, node=None)
-    assert [tuple(node) for node in workers.declared(config).values()] == [
+    assert [(node.name, node.address, node.marks, node.is_controller) for node in workers.declared(config).values()] == [
         ("worker-1", "10.8.0.201", {"labels": {}, "taints": []}, False),
         ("worker-2", "10.8.0.202", {"labels": {"rack": "7", "gpu": "true"}, "taints": ["a/b:NoExecute"]}, False),
         ("controller-1", "10.8.0.101", {"labels": {workers.CONTROL_PLANE: ""}, "taints": []}, True),

@@ -160,6 +160,7 @@ def test_settings_that_have_no_effect_on_a_machine_are_named(cluster):
 
 def test_takeover_prints_the_pillar_that_keeps_a_kubelet_as_it_is(cluster):
     running = {
+        **{"providerID": "metal://6", "--node-labels": "rack=1", "staticPodURL": node_files.HIDDEN},
         **{"healthzPort": 10248, "syncFrequency": "0s", "--config": "/var/lib/kubelet/config.yaml", "--v": "2"},
         **{"maxPods": 250, "registryPullQPS": 0, "clusterDNS": ["169.254.25.10"], "--node-ip": f"{address('w6')},fd00::6"},
     }
@@ -186,4 +187,5 @@ def test_takeover_prints_the_pillar_that_keeps_a_kubelet_as_it_is(cluster):
     assert pasted[2]["pools"]["old"] == {"flags": {"v": "2"}, "files": {"kubelet.yaml": kept}}
     assert pasted[2]["workers"]["w6"]["address"] == [address("w6"), "fd00::6"]
     text = cluster.run("deploy").text
+    assert pasted[2]["workers"]["w6"]["labels"] == {"rack": "1"} and "would lose providerID, staticPodURL" in text
     assert "merge this" not in text and "would lose RequiresMountsFor, $HTTP_PROXY (/etc/own.conf)" in text

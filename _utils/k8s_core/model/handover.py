@@ -12,8 +12,8 @@ from typing import Any
 import yaml
 
 from k8s_core.errors import suppress
-from k8s_core.model import net, node_check
-from k8s_core.model.config import election, fields, workers
+from k8s_core.model import net, node_check, node_files
+from k8s_core.model.config import election, fields, flags, workers
 from k8s_core.model.config.kinds import Path
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.inventory import Target
@@ -125,8 +125,15 @@ def pasted(pillar: Mapping[str, Any]) -> str:
 def report(target: Target, machine: Machine) -> str:
     """Describe what would change: first the pillar that keeps it, then what no key can keep. "" if nothing would."""
     settings: dict[str, Any] = {}
-    replaced = []
+    replaced, unlisted, own = [], [], dict[str, Any]()
     for path, value, new in differences(target, machine):
+        if node_files.is_private(path[0]) or path[0] in ("providerID", "--provider-id", "podCIDR", "--pod-cidr"):
+            unlisted += [path[0]] if new is None else []
+            continue
+        if path == ("--node-labels",):
+            labels = dict(label.partition("=")[::2] for label in flags.as_text(value).split(",") if label)
+            own |= {} if labels.keys() <= target.node.marks["labels"].keys() else {"labels": labels}
+            continue
         table = settings
         for key in ["flags"] if path[0].startswith("--") else ["files", "kubelet.yaml", *path[:-1]]:
             table = table.setdefault(key, {})
@@ -135,8 +142,13 @@ def report(target: Target, machine: Machine) -> str:
             replaced.append(f"{':'.join(path)} becomes {json.dumps(new, default=str)}")
     pillar = ({"pools": {target.node.pool: settings}} if target.node.pool else {"worker": settings}) if settings else {}
     if addresses := lost_addresses(target, machine):
-        pillar |= entry(target, address=[*target.node.addresses, *addresses])
+        own["address"] = [*target.node.addresses, *addresses]
+    pillar |= entry(target, **own) if own else {}
     sentences = [f"Without it, {', '.join(replaced)}."] if replaced else []
+    if unlisted:
+        sentences.append(
+            f"It would lose {', '.join(unlisted)}, which may be secret or only for this node. Use a pool to keep that."
+        )
     if machine["foreign_server"] not in ("", target.question["server"]):
         sentences.append(f"It would reach the API at {target.question['server']}, and no longer at {machine['foreign_server']}.")
     if options := "; ".join(_lost_options(target, machine)):

@@ -20,6 +20,7 @@ WRONG_FLAG = re.compile(r'(?:unknown flag: |for "(?:-\w, )?)--([\w-]+)')
 PREAMBLE = re.compile(r".*(error(: | failed to decode: )|failed (to decode|validate|complete|to parse kubelet flag): )")
 # A kubelet has accepted its configuration if it gets this far. It ends here, as it can read no key and write no lock.
 STARTING = re.compile(r"failed to run Kubelet|failed to construct kubelet dependencies(?!.*(?i:cipher|tls version|curve))")
+VARIABLE = re.compile(r"(?<!\$)\$(?!\$|RESOLV_CONF\b|CGROUP_DRIVER\b)")  # of the operator's, in a unit
 UNREADABLE = re.compile(r"permission denied|no such file or directory|read-only file system")
 
 
@@ -47,8 +48,8 @@ def arguments(unit: str) -> list[str]:
     return words
 
 
-def of_kubernetes(file: str, declared: str, status: int, output: str) -> Iterator[Complaint]:
-    """Yield the complaints of kubelet or kube-proxy."""
+def of_kubernetes(file: str, declared: str, status: int, output: str, is_complete: bool) -> Iterator[Complaint]:
+    """Yield the complaints of kubelet or kube-proxy. Unless its command ``is_complete``, a missing flag may have caused one."""
     for field in dict.fromkeys(UNKNOWN_FIELD.findall(output)):
         yield complaint("unknown", file, re.sub(r"\[\d+\]", "", field).split("."))
     failures = [" ".join("".join(groups).replace('\\"', '"').split()) for groups in FAILURE.findall(output)]
@@ -64,7 +65,7 @@ def of_kubernetes(file: str, declared: str, status: int, output: str) -> Iterato
         yield complaint("invalid", FLAGS, [match[1]], text)
     else:
         path = _field(file, election.parsed(declared), text)
-        yield complaint("unchecked" if UNREADABLE.search(text) else "invalid", file, path, text)
+        yield complaint("unchecked" if UNREADABLE.search(text) or not is_complete else "invalid", file, path, text)
 
 
 def _field(file: str, document: object, error: str) -> Sequence[str]:

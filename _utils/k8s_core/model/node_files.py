@@ -60,10 +60,13 @@ def difference(name: str, live: str | None, declared: str | None) -> str:
 
 def secrets(texts: Mapping[str, str]) -> list[str]:
     """Return the words that must be masked in the logs of a node with these files."""
+    texts = {name: text for name, text in texts.items() if name != nodes.MANIFEST}
     shown = [public(name, text) for name, text in texts.items()]
     keys = re.findall(r'^ *"?([\w-]+)"? =', "\n".join(texts[name] for name in texts if name.endswith(".toml")), re.M)
     settings = election.parsed(texts.get("kubelet.yaml"))
     private = {key: value for key, value in settings.items() if is_private(str(key))} if isinstance(settings, dict) else {}
     logins = re.findall(r'"Basic (\S+)"', "\n".join(texts.values()))
-    words = masking.secrets({"files": dict(texts), "settings": private}, {"public": [*shown, *keys, "containerd"]}, {}, logins)
+    words = masking.secrets(
+        {"files": dict(texts), "settings": private}, {"public": [*shown, *keys, "containerd", "systemd"]}, {}, logins
+    )
     return [word for word in words if not word.startswith(("/etc/", "/var/", "/run/"))]

@@ -56,7 +56,7 @@ def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Ch
     reasons = (differing if present else ["set up by hand"]) or _repairs(node, machine, is_listed)
     drains = any(minor(release) != minor(target.release) for release in releases)
     drains |= target.question["adopts_runtime"] and nodes.RUNTIME_CONFIG in wanted.keys() - present.keys()
-    if present and differing:
+    if present and reasons:
         drains |= machine["container_settings"] != nodes.container_settings(target.texts, machine["runtime"]["managed"])
     return Change(node, target, reasons, next(iter(releases), ""), drains=drains)
 

@@ -48,9 +48,10 @@ def _secrets(run: Run) -> dict[str, Any]:
 
 
 def _issued_names(config: Config) -> dict[str, str]:
-    """Return the name of the Node for each minion that has files on the master."""
+    """Return the name of the Node for each minion that has files on the master. Without a certificate, the pillar's counts."""
     pki = config["pki"]
-    return {minion: shares.node_name(pki, minion) for minion in sorted({*shares.managed(pki), *shares.names(pki)})}
+    minions = {*shares.names(pki), *(minion for minion in shares.managed(pki) if minion not in config["workers"])}
+    return {minion: shares.node_name(pki, minion) for minion in sorted(minions)}
 
 
 def name_errors(config: Config) -> Iterator[str]:

@@ -207,11 +207,10 @@ class IssueNodeFiles(PkiStep):
     def execute(self, run: Run) -> Result:
         pki, texts, addresses = run.config["pki"], dict[str, str](), {}
         for node in self.members:
-            assert node.target
-            # The manifest comes first: with it, the SLS `worker` leaves a node alone.
-            texts |= {
-                f"{shares.share(pki, node.id)}/{name}": node.target.texts[name] for name in (nodes.MANIFEST, *node.target.texts)
-            }
+            assert node.target and node.machine
+            # The manifest comes first: with it, the SLS `worker` leaves a node alone. A foreign runtime gets no passwords.
+            names = (nodes.MANIFEST, *node.target.fingerprints(node.machine))
+            texts |= {f"{shares.share(pki, node.id)}/{name}": node.target.texts[name] for name in names}
             addresses[node.id], node.has_files = node.target.node.addresses, True
         changes = material.for_nodes(pki, addresses, texts)
         pillar.forget(run.transport.opts, addresses if changes else ())

@@ -19,7 +19,7 @@ from cryptography import x509
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import archive, links, rotation, workers
-from k8s_core.model import arguments, bootstrap, messages
+from k8s_core.model import arguments, bootstrap, messages, nodes
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
@@ -109,10 +109,9 @@ def for_nodes(
             if not os.path.exists(path) or files.text(path) != text:
                 yield Step(path, "not as declared", functools.partial(files.write, path, text))
         for worker, own in addresses.items():
-            for path in sorted(
-                {*glob.glob(f"{glob.escape(workers.share(pki, worker))}/*@*")} - texts.keys()
-            ):  # may have a password
-                yield Step(path, "no longer declared", functools.partial(files.remove, path))
+            for path in sorted(glob.glob(f"{glob.escape(workers.share(pki, worker))}/*")):
+                if path not in texts and nodes.is_runtime_file(os.path.basename(path)):  # it may have a password
+                    yield Step(path, "no longer declared", functools.partial(files.remove, path))
             sans = [f"DNS:{workers.node_name(pki, worker)}", *(f"IP:{address}" for address in own)]
             yield from _leaf(pki, workers.certificate(pki, worker, sans), False)
             for delivery in workers.authorities(pki, worker):

@@ -8,7 +8,7 @@ from typing import Any
 
 from k8s_core.model import messages, nodes
 from k8s_core.model.config import node_fields
-from k8s_core.model.config.kinds import Path
+from k8s_core.model.config.kinds import Path, unquoted
 from k8s_core.model.config.schema import listed
 
 TABLES = {"kubelet.yaml": node_fields.KUBELET, "kube-proxy.yaml": node_fields.PROXY, nodes.RUNTIME_CONFIG: node_fields.CONTAINERD}
@@ -63,7 +63,7 @@ def problems(file: str, document: Any) -> Iterator[tuple[Path, str]]:
 
 def _problems(file: str, value: Any, expected: Any, path: Path) -> Iterator[tuple[Path, str]]:
     program = file.partition(".")[0]
-    if value is None or expected == "any":
+    if value is None or expected == "any" or unquoted(value):  # a placeholder without quotes has its own note
         return
     if isinstance(expected, str):
         is_whole = expected == "integer" and isinstance(value, float) and value.is_integer()

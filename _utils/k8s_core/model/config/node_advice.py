@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 from k8s_core.model import messages, net, nodes
-from k8s_core.model.config import election, fields, placeholders, runtime, workers
+from k8s_core.model.config import election, fields, flags, placeholders, runtime, workers
 from k8s_core.model.config.fields import value_at
 from k8s_core.model.config.kinds import Path
 from k8s_core.model.config.runtime import CRI, IMAGES
@@ -37,6 +37,14 @@ CREDENTIALS = {  # where the formula puts them
     (KUBELET, "tlsPrivateKeyFile"): "/etc/kubernetes/kubelet.key",
     (PROXY, "clientConnection", "kubeconfig"): "/var/lib/kubelet/kubeconfig",
 }
+FLAGS = {
+    "cgroup-driver": ("cgroupDriver",),
+    "client-ca-file": ("authentication", "x509", "clientCAFile"),
+    "cluster-dns": ("clusterDNS",),
+    "cluster-domain": ("clusterDomain",),
+    "tls-cert-file": ("tlsCertFile",),
+    "tls-private-key-file": ("tlsPrivateKeyFile",),
+}
 SIGNALS = (
     *("memory.available", "allocatableMemory.available", "pid.available"),
     *(f"{disk}fs.{what}" for disk in ("node", "image", "container") for what in ("available", "inodesFree")),
@@ -45,7 +53,7 @@ KEYS = {  # of the kubelet's dictionaries
     **dict.fromkeys(("systemReserved", "kubeReserved"), ("cpu", "memory", "ephemeral-storage", "pid")),
     **dict.fromkeys(("evictionHard", "evictionSoft", "evictionMinimumReclaim"), SIGNALS),
 }
-QUANTITY = re.compile(r"(\d+\.?\d*|\.\d+)([eE][+-]?\d+|[numkMGTPE%]|[KMGTPE]i)?")
+QUANTITY = re.compile(r"(\d+\.?\d*|\.\d+)([eE][+-]?\d+|[numkMGTPE]|[KMGTPE]i)?")
 # Files that nothing reads in /etc/kubernetes, by a pattern for the name or the content, and where they belong.
 MISPLACED = {
     r"^kubelet[\w-]*\.(ya?ml|json|conf(ig)?)\n|KubeletConfiguration": f"The kubelet's settings are in {KUBELET}",
@@ -69,10 +77,12 @@ def notes(cfg: Shared) -> list[str]:
         files = workers.filled(cfg, own["files"], NAME, ADDRESS, net.url(ADDRESS, 6443))
         documents = {name: _document(name, files[name]) for name in HEADERS if name in files}
         of_files = [*_unread(own), *(note for name in documents for note in _content(name, files[name], documents[name]))]
+        documents = {name: document for name, document in documents.items() if isinstance(document, Mapping)}
         of_files += [*_values(documents), *_contradictions(cfg, own, documents)]
         entries = [(("files", *path), text) for path, text in of_files]
+        entries += _flags(cfg, own)
         entries += [(("containerd", *path), text) for path, text in _containerd(own)]
-        result += [f"{workers.key(cfg, pool, *path)}: {text}" for path, text in (*entries, *_logins(own))]
+        result += [f"{workers.key(cfg, pool, *path)}: {text}" for path, text in (*entries, *_unused(own))]
     return [*dict.fromkeys(result)]
 
 
@@ -167,15 +177,22 @@ def _values(documents: Mapping[str, Any]) -> Notes:
                 quantities.append((KUBELET, name, key))
             else:
                 yield (KUBELET, name, key), f"the kubelet has no such key, and would not start{messages.nearest(key, known)}."
+    for signal in (path[2] for path in quantities if path[1] == "evictionSoft"):
+        if not value_at(documents, KUBELET, "evictionSoftGracePeriod", signal):
+            yield (KUBELET, "evictionSoft", signal), "needs its evictionSoftGracePeriod, or the kubelet would not start."
     for path in quantities:
-        if isinstance(value := value_at(documents, *path), str) and value and not QUANTITY.fullmatch(value):
+        if (
+            isinstance(value := value_at(documents, *path), str)
+            and value
+            and not QUANTITY.fullmatch(value.removesuffix("%") if path[1].startswith("eviction") else value)
+        ):
             yield path, "is not a quantity, such as 500m, 100Mi or 1Gi, so the kubelet would not start."
 
 
 def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]) -> Notes:
     words, provided = placeholders.values(cfg, None), [f"/etc/kubernetes/{name}" for name in (*own["files"], *nodes.CREDENTIALS)]
-    for server in listed(value_at(documents, KUBELET, "clusterDNS") or []):
-        ip = net.parse_ip(str(server))
+    for server in (entry for entry in listed(value_at(documents, KUBELET, "clusterDNS")) if isinstance(entry, str)):
+        ip = net.parse_ip(server)
         if not ip:
             yield (KUBELET, "clusterDNS"), "has an entry that is not an IP address, which the kubelet ignores."
         elif not (
@@ -206,6 +223,16 @@ def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]
             (KUBELET, "cgroupDriver"),
             f"is {driver}, but the formula's containerd uses {actual} (SystemdCgroup). Remove this key.",
         )
+
+
+def _flags(cfg: Shared, own: NodeSettings) -> Notes:
+    """Yield the contradictions of the flags that replace a field of kubelet.yaml."""
+    for flag in (flag for flag in FLAGS if flag in own["flags"]):
+        value: Any = workers.filled(cfg, flags.as_text(own["flags"][flag]), NAME, ADDRESS, "")
+        value = value.split(",") if flag == "cluster-dns" else value
+        for key in reversed((KUBELET, *FLAGS[flag])):
+            value = {key: value}
+        yield from ((("flags", flag), text) for _, text in _contradictions(cfg, own, value))
 
 
 def _containerd(own: NodeSettings) -> Notes:
@@ -247,7 +274,13 @@ def _plugin(name: str, section: Any, version: int, is_downloaded: bool) -> Notes
             f"is {version}, which containerd 1 cannot read, and which has moved the settings of {CRI}. Keep version 2, or move "
             f"them to {RUNTIME} and {IMAGES}, and set that section to null.",
         )
-    runtimes = value_at(section, "containerd", "runtimes")
+    yield from _handlers(path, section)
+
+
+def _handlers(path: Path, section: Any) -> Notes:
+    runtimes, default = (value_at(section, "containerd", key) for key in ("runtimes", "default_runtime_name"))
+    if isinstance(default, str) and default != "runc" and not value_at(runtimes, default):
+        yield (*path, "containerd", "default_runtime_name"), "names none of the `runtimes`, so no pod would start."
     for handler, entry in runtimes.items() if isinstance(runtimes, dict) else ():
         options, place = value_at(entry, "options"), (*path, "containerd", "runtimes", handler)
         if value_at(entry, "runtime_type") == "io.containerd.runc.v2" and isinstance(options, dict):
@@ -255,10 +288,14 @@ def _plugin(name: str, section: Any, version: int, is_downloaded: bool) -> Notes
                 yield (*place, "options", key), f"runc has no such option, and ignores it{messages.hint(key, RUNC_OPTIONS)}."
             if not isinstance(options.get("SystemdCgroup", True), bool):
                 yield (*place, "options", "SystemdCgroup"), "must be true or false, without quotes, or no pod starts."
+            elif value_at(runtimes, "runc", "options", "SystemdCgroup") is True and not options.get("SystemdCgroup"):
+                yield (*place, "options"), "lacks `SystemdCgroup: true`, so its pods would be outside of the kubelet's cgroups."
 
 
-def _logins(own: NodeSettings) -> Notes:
-    """Yield a note if a CA or login that seems meant for a mirror stands in the entry of the mirrored registry."""
+def _unused(own: NodeSettings) -> Notes:
+    """Yield what has no effect, such as a mirror's CA or login in the entry of the mirrored registry."""
+    if not own["proxy"]["url"] and any(own["proxy"].values()):
+        yield ("proxy",), "has no effect without `url`."
     for host, registry in own["registries"].items():
         is_unused = (
             "ca" in registry or "skip_verify" in registry or ("password" in registry and registry.get("fallback") is False)

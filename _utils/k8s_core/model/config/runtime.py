@@ -9,7 +9,7 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import encoding, masking, net, nodes
-from k8s_core.model.config import fields
+from k8s_core.model.config import fields, values
 from k8s_core.model.config.kinds import Path
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.sections import NodeSettings, Registry, Shared
@@ -206,10 +206,15 @@ def errors(settings: NodeSettings) -> Iterator[tuple[Path, str]]:
         for key, allowed in (("mirrors", (None, {})), ("config_path", (None, "", nodes.REGISTRIES))):
             if fields.value_at(document, *path, key) not in allowed:
                 yield ("containerd", *path, key), "cannot be combined with `registries`. Move the mirrors there."
+        for host in configs if isinstance(configs := fields.value_at(document, *path, "configs"), dict) else ():
+            if fields.value_at(configs, host, "tls"):
+                yield ("containerd", *path, "configs", host, "tls"), "cannot be combined with `registries`. Move the CA there."
 
 
 def _registry_errors(registries: Mapping[str, Registry], host: str) -> Iterator[tuple[Path, str]]:
     registry, path = registries[host], ("registries", host)
+    if fault := values.url_fault(f"https://{host}"):
+        yield path, f"{fault.partition(', expected')[0]}."
     if host.endswith(f".{DOCKER}") or host == "hub.docker.com":
         yield path, f"images name Docker Hub as {DOCKER}. Write that."
     if host == ALL and (keys := sorted(registry.keys() - {"mirrors", "fallback"})):

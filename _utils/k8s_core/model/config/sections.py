@@ -424,7 +424,7 @@ class Worker(NodeSettings):
     release_dir: Annotated[str, directory, "/opt/kubernetes-node"]  #: Has `RELEASE/bin/`.
     #: Where workers reach the API. Empty: `admin:server`.
     server: Annotated[str, optional(values.https_url("https://10.8.0.100:6443")), ""]
-    #: How many workers change at once, after the first of each pool has passed; or a share of the workers, such as `25%`.
+    #: How many workers change at once, after the first of each pool has passed; or a share such as `25%`, of at most 50.
     batch_size: Annotated[int | str, node_values.batch_size, 1]
     #: How long to wait for pods and volumes to leave a node, and then for the replacements to be ready, before the run stops.
     drain_timeout_s: Annotated[float, timeout, 600]

@@ -2,7 +2,6 @@
 
 import functools
 import json
-import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -20,6 +19,8 @@ CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 CONTROL_PLANE_TAINT = f"{CONTROL_PLANE}:NoSchedule"
 NO_LOAD_BALANCER = "node.kubernetes.io/exclude-from-external-load-balancers"
 CONTROLLERS = "controllers"  # the pool of the controllers that take no ordinary pods. It needs no entry in ``pools``
+LARGEST_SHARE = 50  # nodes in a batch. Each response to its job repeats the arguments for all
+RESERVATION = re.compile(r"(system|kube)-?reserved\b|reserved-?memory", re.I)  # as a field or a flag
 RESERVED = {"cpu": "500m", "memory": "1Gi"}  # for the control plane, whose units no pod's request stands for
 
 
@@ -86,7 +87,7 @@ def key(cfg: Shared, pool: str, *path: str) -> str:
 
 def batch_size(cfg: Shared) -> int:
     size, count = cfg["worker"]["batch_size"], len(cfg["workers"].keys() - cfg["controllers"].keys())
-    return size if isinstance(size, int) else max(math.floor(count * int(size.rstrip("%")) / 100), 1)
+    return size if isinstance(size, int) else min(max(count * int(size.rstrip("%")) // 100, 1), LARGEST_SHARE)
 
 
 def programs(own: NodeSettings) -> list[str]:
@@ -158,7 +159,7 @@ def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) 
     if isinstance(kubelet := election.parsed(files["kubelet.yaml"]), Mapping):  # the kubelet reports any other file
         taints = [nodes.taint_object(nodes.STARTUP_TAINT), *listed(kubelet.get("registerWithTaints") or [])]
         files["kubelet.yaml"] = {**kubelet, "registerWithTaints": taints}
-        if node.is_controller and not kubelet.keys() & {"systemReserved", "kubeReserved", "reservedMemory"}:
+        if node.is_controller and not RESERVATION.search(str([*kubelet, *arguments, files["kubelet.service"]])):
             files["kubelet.yaml"]["systemReserved"] = RESERVED
     result = _rendered(files, arguments | ({"node-ip": node.addresses} if node.addresses[1:] else {}))
     for program in programs(own):

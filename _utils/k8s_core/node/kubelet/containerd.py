@@ -44,6 +44,8 @@ def restart(texts: Mapping[str, str]) -> None:
     Containers outlive that, unless the minor release changes: an older containerd cannot talk to the shims of a newer one. The
     node is drained then, and the kubelet starts the pods of DaemonSets again.
     """
+    if downloaded(texts) and program(texts) not in processes.systemctl("show", "--property=ExecStart", f"{UNIT}.service"):
+        raise FormulaError("another drop-in sets containerd's ExecStart. Remove it there (`systemctl cat containerd`).")
     running = processes.of_unit(UNIT).binary
     if running and nodes.runtime_line(running) != nodes.runtime_line(texts.get(nodes.RUNTIME_UNIT, "")):
         processes.systemctl("stop", f"{nodes.KUBELET}.service", check=False)
@@ -53,8 +55,6 @@ def restart(texts: Mapping[str, str]) -> None:
     if run.program(["systemctl", "restart", f"{UNIT}.service"]).returncode:
         lines = [line for line in processes.journal(UNIT) if line.startswith("containerd: ")]
         raise FormulaError(f"containerd does not start. Its log: {layout.redact(' '.join(lines[-1:]))}")
-    if downloaded(texts) and (binary := processes.of_unit(UNIT).binary) != os.path.realpath(program(texts)):
-        raise FormulaError(f"containerd runs from {binary}. Remove ExecStart from your drop-in (`systemctl cat containerd`).")
 
 
 def save_originals(names: Iterable[str]) -> None:

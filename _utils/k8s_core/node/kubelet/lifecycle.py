@@ -211,19 +211,20 @@ def _activate(name: str) -> dict[str, str]:
     was_interrupted = os.path.exists(layout.ACTIVATING)
     texts, known = layout.stored(name), {file for former in previous for file in former}
     containerd.save_originals(_of_runtime(texts).keys() - known)
-    files.write(layout.ACTIVATING, "")
+    is_due = bool(files.text(layout.ACTIVATING)) or any(_of_runtime(former) != _of_runtime(texts) for former in previous)
+    files.write(layout.ACTIVATING, containerd.UNIT if is_due else "")  # a rollback may leave no file that shows this
     for former in previous:  # before the switch, after which nothing would name these files
         _withdraw(former, [file for file in former if file not in texts])
     store.promote(HOME, name)
     changed = {
         *layout.put(texts),
-        *(file for former in previous for file in {*former, *texts} if former.get(file) != texts.get(file)),
+        *(file for former in previous for file in texts if former.get(file) != texts[file]),
     }
     processes.systemctl("daemon-reload")
     unit, directory = processes.of_unit(containerd.UNIT), containerd.downloaded(texts).get(containerd.UNIT)
     is_replaced = directory and unit.binary != os.path.realpath(containerd.program(texts))
     may_be_stale = was_interrupted or not disk.target(HOME, "good") or unit.state != "active" or is_replaced
-    if any(map(nodes.is_runtime_file, changed)) or nodes.RUNTIME_CONFIG in texts and may_be_stale:
+    if is_due or any(map(nodes.is_runtime_file, changed)) or nodes.RUNTIME_CONFIG in texts and may_be_stale:
         containerd.restart(texts)
     # A kubelet keeps the server that it once took from there.
     if "bootstrap.kubeconfig" in changed or nodes.server_of(files.text(KUBECONFIG)) != layout.server():

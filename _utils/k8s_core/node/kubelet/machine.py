@@ -15,7 +15,7 @@ from k8s_core.model.formats import systemd
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
-from k8s_core.node.kubelet import containerd, foreign, kernel, layout, plugins, vitals
+from k8s_core.node.kubelet import containerd, incumbent, kernel, layout, plugins, vitals
 from k8s_core.node.probe import installer
 from k8s_core.system import files, https, observations, pillar, processes, run
 
@@ -45,6 +45,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
     directories = dict.fromkeys((KUBELET, PROXY), manifests[0].get("directory")) | containerd.downloaded(live)
+    running = processes.of_unit(containerd.UNIT).binary if nodes.RUNTIME_UNIT in live else None
     other = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     server, texts = nodes.server_of(files.text(layout.KUBECONFIG)) or layout.server(), layout.in_place(live)
@@ -61,13 +62,13 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "server": server,
         "is_server_gone": bool(server and question["server"] not in ("", server) and _server_error(server)),
         "problems": {check: error for check, error in vitals.checks().items() if error} if installed else {},
-        "container_settings": nodes.container_settings(live, True),
+        "container_settings": nodes.container_settings(live | ({nodes.RUNTIME_UNIT: running} if running else {}), True),
         "tolerated": _tolerated(),
         "untrusted": next(filter(None, [files.untrusted(layout.HOME), *map(binaries.untrusted, rows), lacking["error"]]), ""),
         "foreign": other,
-        "foreign_settings": foreign.settings() if other else {},
-        "foreign_server": foreign.server() if other else "",
-        "foreign_options": foreign.options() if other else {},
+        "foreign_settings": incumbent.settings() if other else {},
+        "foreign_server": incumbent.server() if other else "",
+        "foreign_options": incumbent.options() if other else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "overridden": kernel.overridden(question["ipv6"]),
         "unprepared": _unprepared(own, lacking, question["ipv6"]),
@@ -122,7 +123,8 @@ def runtime(socket: str, adopts: bool = False) -> Runtime:
 def needs(job: Job, question: Question) -> Needs:
     """Return what runtime.sls has to ensure on this machine."""
     is_debian, is_own = job.grains.get("os_family") == "Debian", installs_runtime(question["socket"])
-    has_plugins = is_debian and (is_own or plugins.is_due())
+    is_left_alone = layout.has_kubelet_files() and plugins.untrusted()  # a node that works with another account's plugins
+    has_plugins = is_debian and (is_own or (plugins.is_due() and not is_left_alone))
     tools = {"nftables": "nft"} | ({"curl": "curl"} if is_own or question["adopts_runtime"] else {})  # by package
     return {
         "containerd": is_own,

@@ -1,6 +1,7 @@
 """Let the real kubelet, kube-proxy and containerd read a generation's files, without privileges, network or a writable disk."""
 
 import os
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterable, Mapping
@@ -14,6 +15,7 @@ from k8s_core.system import confined, files, run
 
 # With these, each program exits once it has validated its configuration.
 EXIT_FLAGS = {KUBELET: "--lock-file=/nonexistent/lock", PROXY: "--write-config-to=/dev/null"}
+SCRATCH = "/run/.nodecheck-"
 LONGEST = 400  # characters of a complaint
 
 
@@ -21,8 +23,10 @@ def complaints(texts: Mapping[str, str]) -> list[Complaint]:
     """Return what the programs have against these files."""
     names = [f"{program}.yaml" for program in EXIT_FLAGS if f"{program}.service" in texts]
     result, good, secrets = list[Complaint](), layout.read("good"), node_files.secrets(texts)
-    with tempfile.TemporaryDirectory(prefix="kubernetes-node-", dir="/run") as scratch:
-        for name, text in texts.items():
+    for leftover in files.orphans(f"{SCRATCH}*"):
+        shutil.rmtree(leftover, ignore_errors=True)
+    with tempfile.TemporaryDirectory(prefix=f"{SCRATCH}{os.getpid()}-") as scratch:
+        for name, text in (item for item in texts.items() if "@" not in item[0]):
             files.write(f"{scratch}/{name}", text, "0644")
         os.chown(scratch, *run.NOBODY)
         for name in [*names, nodes.RUNTIME_CONFIG] if nodes.RUNTIME_CONFIG in texts else names:
@@ -46,4 +50,5 @@ def _ask(name: str, texts: Mapping[str, str], scratch: str) -> Iterable[Complain
         is_ours = (file := word.rpartition(f"{layout.CONFIG}/")[2]) in texts
         command.append(word.replace(layout.place(file), f"{scratch}/{file}") if is_ours else word)
     result = confined.run([*command, EXIT_FLAGS[program]])
-    return node_check.of_kubernetes(name, texts.get(name, ""), result["status"], result["output"])
+    is_complete = not node_check.VARIABLE.search(" ".join(nodes.COMMAND.findall(texts[f"{program}.service"])))
+    return node_check.of_kubernetes(name, texts.get(name, ""), result["status"], result["output"], is_complete)
