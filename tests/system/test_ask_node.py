@@ -104,8 +104,8 @@ def sample(schema):
 
 
 def test_programs_read_every_field_of_the_table(ask):
-    """Feature gates are the first values that they validate, once they have decoded the whole file."""
+    """The logging options are the first values that they validate, once they have decoded the whole file."""
     files = {name: sample(fields.schema(name)) for name in (KUBELET, PROXY)}
     for document in files.values():
-        del document["apiVersion"], document["kind"]
-    assert ask({"files": files}) == [("invalid", f"{name}:featureGates") for name in files]
+        del document["apiVersion"], document["kind"], document["featureGates"]
+    assert ask({"files": files}) == [("invalid", f"{name}:logging") for name in files]

@@ -14,7 +14,7 @@ FLAGS = "flags"  # in the place of a file
 Verdict = Literal["invalid", "unknown", "unchecked"]
 UNKNOWN_FIELD = re.compile(r'unknown field \\*"([^"\\]+)')
 UNKNOWN_KEY = re.compile(r'Ignoring unknown key.* key=(?:"([^"]+)"|(\S+))')
-FAILURE = re.compile(r'"command failed"[ ,]"?err"?[=:](?:"((?:[^"\\]|\\.)*)"|<(.*?)\n >)|^Error: ([^\n]*)', re.M | re.S)
+FAILURE = re.compile(r'"command failed"[ ,]"?err"?[=:](?:"((?:[^"\\]|\\.)*)"|<(.*?)\n >)|^(?:Error|panic): ([^\n]*)', re.M | re.S)
 WRONG_TYPE = re.compile(r"cannot unmarshal (\w+).* Go struct field \w*\.(\S+) of type (\S+)")
 WRONG_FLAG = re.compile(r'(?:unknown flag: |for "(?:-\w, )?)--([\w-]+)')
 PREAMBLE = re.compile(r".*(error(: | failed to decode: )|failed (to decode|validate|complete|to parse kubelet flag): )")
@@ -73,7 +73,7 @@ def _field(file: str, document: object, error: str) -> Sequence[str]:
     if error.startswith("time: "):
         return next((path for path, problem in fields.problems(file, document) if "duration" in problem), ())
     keys = {str(key).lower(): str(key) for key in document} if isinstance(document, Mapping) else {}
-    words = re.findall(r"\w+", error.lower().replace("feature gate:", "featuregates"))
+    words = re.findall(r"\w+", error.lower().replace("feature gate:", "featuregates").replace("clustercidrs", "clustercidr"))
     return [keys[word] for word in words if word in keys][:1]
 
 

@@ -25,7 +25,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
     "remove": arguments.names,
 }
 # The sections that one run may override: these reach the controllers, or only the master reads them.
-OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker"}
+OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker", "pools"}
 # Overrides travel under a key of their own, so that Salt's settings for merging pillars do not apply to them.
 OVERRIDES = "kubernetes_controller_overrides"
 STATUS_S = 12  # with the start of salt-run, the status takes at most 15 s
