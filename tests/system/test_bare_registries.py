@@ -121,7 +121,8 @@ def test_both_pools_pull_every_image(cluster):
     assert not has_release_2(cluster, "worker-1")
     for name in objects(cluster, "pods", "--selector=app=pull"):
         cluster.kubectl("exec", name, "--", "true")
-    assert "Nothing to do" in deploy(cluster)
+    output = deploy(cluster)
+    assert "Nothing to do" in output and "ca.pem" not in output
     assert "No problems" in run(cluster, "status", "timeout_s=60")
 
 
@@ -147,7 +148,7 @@ def test_wrong_password_is_rolled_back_on_the_first_node(cluster):
 def test_containerd_2_is_rolled_back_and_then_rolled_out(cluster):
     modern = {"runtime": {"release": runtime.CONTAINERD}}
     broken = merge(modern, {"registries": {registry.HIDDEN: {"password": {"pillar": "site:wrong"}}}})
-    assert "It was rolled back." in deploy(cluster, once(pools={"general": broken}), status=1)
+    assert "It was rolled back." in deploy(cluster, once(pools={"general": broken}, worker={"ready_timeout_s": 60}), status=1)
     assert not has_release_2(cluster, "worker-1")
     pull_everywhere(cluster)
     cluster.pillar({"pools": {"general": modern}})

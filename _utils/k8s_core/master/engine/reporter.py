@@ -12,6 +12,7 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.pki import workers
 from k8s_core.master.report import store, summary, terminal
 from k8s_core.master.report.record import Recorder, describe, word
+from k8s_core.model.nodes import is_runtime_file
 from k8s_core.model.record import Record, label
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
@@ -209,5 +210,7 @@ def _ending(result: Result) -> str:
 def master_certificates(root: str) -> dict[str, Any]:
     shares = [os.path.relpath(path, root) for path in tree.host_files(root, workers.KEY)]
     parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
+    for share in shares:  # no renewal replaces the CA of a registry
+        parts[share] = {name: end for name, end in parts[share].items() if not is_runtime_file(name)}
     parts["admin"].pop("emergency", None)  # meant to expire, so it would hide the next one that matters
     return {part: certificates for part, certificates in parts.items() if certificates}

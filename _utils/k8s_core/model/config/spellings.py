@@ -28,6 +28,7 @@ TEXTS = re.compile(
 # Where a key without a value is more likely unfinished than meant to remove something, with what it needs.
 ENTRIES = {
     re.compile(rf"{PILLAR}:workers:[^:]+:"): "its address",
+    re.compile(rf"{PILLAR}:workers:[^:]+:(?:pool|node_name):"): "a name",
     re.compile(rf"{PILLAR}:(?:workers|pools):[^:]+:labels:[^:]+:"): '"" for an empty label',
     re.compile(rf"{PILLAR}:pools:[^:]+:"): "{} for a pool without settings",
     re.compile(rf"{PILLAR}:(?:worker|pools:[^:]+):(?:files|containerd):.+"): "its content",

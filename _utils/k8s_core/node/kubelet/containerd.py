@@ -3,9 +3,10 @@
 import glob
 import os
 import shutil
-from collections.abc import Iterable, Mapping
+import signal
+from collections.abc import Iterable, Iterator, Mapping
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import nodes
 from k8s_core.node.generation import binaries
 from k8s_core.node.kubelet import layout
@@ -33,8 +34,23 @@ def ctr(*arguments: str) -> str:
 
 
 def stop_containers() -> None:
+    """Stop the kubelet's containers. A shim of containerd 2 would outlast them, and wait for a kubelet to end its pod."""
     for task in ctr("tasks", "list", "--quiet").split():
         ctr("tasks", "delete", "--force", task)
+    for pid in _shims():
+        if nodes.runtime_line(processes.executable(pid) or "") and "\0k8s.io\0" in files.text(f"/proc/{pid}/cmdline"):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+
+def _shims() -> Iterator[int]:
+    """Yield the shims of this machine, without those of a runtime in a container."""
+    for path in glob.glob("/proc/[0-9]*"):
+        with suppress(OSError):
+            if files.text(f"{path}/comm").startswith("containerd-shim") and os.path.samefile(
+                f"{path}/ns/pid", "/proc/self/ns/pid"
+            ):
+                yield int(os.path.basename(path))
 
 
 def restart(texts: Mapping[str, str]) -> None:
@@ -83,6 +99,6 @@ def stale_releases(release_dir: str, texts: Mapping[str, str], keep: int) -> lis
         for name in nodes.RUNTIME_PROGRAMS
         for path in binaries.stale({"directory": f"{release_dir}/{name}", "declared": "", "homes": [], "keep": keep})
     ]
-    shims = [path for path in (glob.glob("/proc/[0-9]*") if paths else ()) if files.text(f"{path}/comm").startswith(UNIT)]
-    used = " ".join([*downloaded(texts).values(), *(files.text(f"{path}/environ") for path in shims)])
+    environments = [files.text(f"/proc/{pid}/environ") for pid in _shims()] if paths else []
+    used = " ".join([*downloaded(texts).values(), *environments])
     return [path for path in paths if f"{path}/bin" not in used]
