@@ -487,8 +487,8 @@ worker:
       ExecStartPre=/bin/sh -c 'exec >/run/kubelet.env; \
         if ! grep -q ^resolvConf: /etc/kubernetes/kubelet.yaml && grep -q "^nameserver 127.0.0.53" /etc/resolv.conf; \
         then echo RESOLV_CONF=--resolv-conf=/run/systemd/resolve/resolv.conf; fi; \
-        if ! grep -q ^cgroupDriver: /etc/kubernetes/kubelet.yaml && containerd --version | grep -q " v*1[.]" \
-        && containerd config dump | grep -q "SystemdCgroup = true"; \
+        if ! grep -q ^cgroupDriver: /etc/kubernetes/kubelet.yaml && containerd config dump | grep -q "SystemdCgroup = true" \
+        && ! /proc/`systemctl show --value -p MainPID containerd`/exe --version | grep -q " v*[2-9][.]"; \
         then echo CGROUP_DRIVER=--cgroup-driver=systemd; fi'
       EnvironmentFile=-/run/kubelet.env
       ExecStart=kubelet --config=/etc/kubernetes/kubelet.yaml --bootstrap-kubeconfig=/etc/kubernetes/bootstrap.kubeconfig \

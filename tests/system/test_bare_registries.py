@@ -118,7 +118,8 @@ def test_both_pools_pull_every_image(cluster):
     ]
     assert [entry["address"] for entry in second["status"]["addresses"]] == ["10.8.0.202", "fd10:8::202", "second"]
     assert second["status"]["nodeInfo"]["containerRuntimeVersion"] == f"containerd://{runtime.CONTAINERD}"
-    assert not has_release_2(cluster, "worker-1")
+    commands = [node.exec(["pgrep", "-ax", "kubelet"]).stdout for node in cluster.lab.workers]
+    assert ["--cgroup-driver" in command for command in commands] == [True, False]
     for name in objects(cluster, "pods", "--selector=app=pull"):
         cluster.kubectl("exec", name, "--", "true")
     output = deploy(cluster)

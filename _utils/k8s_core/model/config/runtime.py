@@ -34,10 +34,6 @@ def directories(cfg: Shared, settings: NodeSettings) -> dict[str, str]:
     return {name: f"{cfg['worker']['release_dir']}/{name}/{release}/bin" for name, release in releases(settings).items()}
 
 
-def search_path(cfg: Shared, settings: NodeSettings) -> str:
-    return ":".join([*directories(cfg, settings).values(), SYSTEM_PATH])
-
-
 def texts(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) -> dict[str, str]:
     """Return the files by their names in a generation. ``server`` is the API's URL."""
     result = {nodes.RUNTIME_CONFIG: _configuration(settings, secrets)}
@@ -46,7 +42,7 @@ def texts(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) ->
         options += [
             ("ExecStart", ""),
             ("ExecStart", f"{directory}/containerd"),
-            ("Environment", f"PATH={search_path(cfg, settings)}"),
+            ("Environment", f"PATH={':'.join([*directories(cfg, settings).values(), SYSTEM_PATH])}"),
         ]
     if settings["proxy"]["url"]:  # in a file, because every account can read the variables of a unit
         options.append(("EnvironmentFile", nodes.runtime_path(nodes.RUNTIME_PROXY)))

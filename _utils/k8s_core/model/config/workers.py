@@ -163,11 +163,7 @@ def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) 
             files["kubelet.yaml"]["systemReserved"] = RESERVED
     result = _rendered(files, arguments | ({"node-ip": node.addresses} if node.addresses[1:] else {}))
     for program in programs(own):
-        # The kubelet's unit asks containerd for its cgroup driver.
-        path = f"Environment=PATH={runtime.search_path(cfg, own)}\n" if program == KUBELET and runtime.releases(own) else ""
-        result[f"{program}.service"] = command(program).sub(
-            f"{path}ExecStart={directory}/{program}", result[f"{program}.service"]
-        )
+        result[f"{program}.service"] = command(program).sub(f"ExecStart={directory}/{program}", result[f"{program}.service"])
     url = nodes.server_of(result["bootstrap.kubeconfig"]) or url
     manifest = {
         "release": release,
