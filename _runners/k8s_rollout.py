@@ -11,7 +11,7 @@ if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was nev
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.errors import ConfigError, log_ignored
+from k8s_core.errors import ConfigError, FormulaError, log_ignored
 from k8s_core.master.backup import catalog
 from k8s_core.master.commands import execution
 from k8s_core.master.commands import fleet as several
@@ -217,6 +217,28 @@ def renew(cluster: KnownName = None, force: Switch = False, **common: Any) -> Re
         salt-run k8s_rollout.renew force=True
     """
     return _run(Workflow.RENEW, cluster=cluster, force=force, **common)
+
+
+@RUNNER.command()
+def renew_leftovers(confirm: Token = None, force: Switch = False, **common: Any) -> Record:
+    """
+    List the certificates and kubeconfigs that the former installer has left on the controllers, and renew those that are due.
+
+    confirm
+        The token that this command prints if it finds an identity that the adoption did not record. Until you confirm that, it
+        changes nothing, and exits with 1.
+    force
+        True: also renew those that are not due (default False).
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``. The output and the record are the same, too.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.renew_leftovers
+    """
+    return _run(Workflow.RENEW_LEFTOVERS, token=confirm, force=force, **common)
 
 
 @RUNNER.command(former_order=("authority", "until", "pillar", "test"))
@@ -730,7 +752,7 @@ def adopt(
 
     .. code-block:: bash
 
-        salt-run k8s_rollout.adopt controller-1,controller-2,controller-3 path=/srv/pillar/kubernetes_controller.sls
+        salt-run k8s_rollout.adopt controller-1,controller-2,controller-3 > /srv/pillar/kubernetes_controller.sls
         salt-run k8s_rollout.adopt confirm=True
         salt-run k8s_rollout.adopt finish=True confirm=True
     """
@@ -744,11 +766,18 @@ def adopt(
     if path and os.path.lexists(path):
         raise ConfigError([f"path: {path} exists. Name a new file."])
     declaration = RUNNER.declaration(common.get("saltenv"), common.get("pillarenv"))
-    result = adoption.generate(declaration, [*dict.fromkeys(nodes or ())])
+    try:
+        result = adoption.generate(declaration, [*dict.fromkeys(nodes or ())])
+    except FormulaError as exc:
+        RUNNER.show(str(exc), aside=not path)  # standard output may be the pillar's file
+        return RUNNER.answer({"retcode": 1, "error": str(exc)})
     RUNNER.show(result.pop("report"), aside=not path)
     text, is_written = result.pop("file"), path and not common.get("test")
     if is_written:
-        files.write(os.path.abspath(str(path)), text, mode="0644")
+        try:
+            files.write(os.path.abspath(str(path)), text, mode="0644")
+        except PermissionError:
+            raise ConfigError([f"path: the master's user may not write {path}. Leave it out, and add `> {path}`."]) from None
     elif not __opts__.get("output"):
         print(text, end="", flush=True)  # noqa: T201 (a terminal's width must not wrap it)
     advice = f"give {path if is_written else 'this pillar'} to the controllers and to the master's own id in top.sls"

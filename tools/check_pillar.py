@@ -20,6 +20,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.model import upgrade
 from k8s_core.model.config import clusters, consistency, downloads, predictions, resolve, runtime, workers
 from k8s_core.model.config.clusters import CLUSTERS
+from k8s_core.model.config.notes import unaccepted
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Config
@@ -197,7 +198,7 @@ def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str,
         own = resolve.resolve(defaults, declared, node)
         mirrors = {row["mirror_key"]: error for row in own["downloads"] if (error := mirror.untrusted(row))}
         findings.errors += [*predictions.errors(own), *mirrors.values()]
-        findings.notes += [*own["notes"], *predictions.notes(own)]
+        findings.notes += [*own["notes"], *unaccepted(own, predictions.notes(own))]
     return findings
 
 

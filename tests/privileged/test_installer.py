@@ -7,8 +7,9 @@ import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.node.etcd import datadir
+from k8s_core.node.operations import leftovers
 from k8s_core.node.preflight import way_back
-from k8s_core.node.probe import installer
+from k8s_core.node.probe import installer, rivals
 
 URL = "https://127.0.0.1:2379"
 VARIABLES = {"PATH": "/usr/bin:/bin", "GOGC": "50", "KUBERNETES_SERVICE_HOST": "10.32.0.1", "KUBERNETES_PORT_443_TCP": "tcp"}
@@ -105,3 +106,23 @@ def test_single_process_is_not_replaced_on_other_data(pod):
 
 def test_drop_in_replaces_the_data_directory_of_its_unit():
     assert datadir.named_by_unit(["ExecStart=etcd --data-dir=/old", "ExecStart=\nExecStart=etcd --data-dir /new"]) == "/new"
+
+
+def test_container_with_a_replaced_file_is_found(pod):
+    assert str(pod.pid) not in dict(leftovers._replaced_mounts())
+    leftovers._replace(f"{pod.root}/host.crt", "renewed")
+    assert dict(leftovers._replaced_mounts())[str(pod.pid)].endswith("/host.crt")
+
+
+def test_further_scheduler_is_neither_adopted_nor_drift(pod, monkeypatch):
+    name, flags = "kube-scheduler", {pod.pid: {}, 0: {"secure-port": "10260"}}
+    for file, port, on_host in ((name, 10259, True), ("second", 10260, True), ("isolated", 10259, False)):
+        spec = {"hostNetwork": on_host, "containers": [{"command": [name, f"--secure-port={port}"]}]}
+        (pod.root / "manifests" / file).write_text(yaml.safe_dump({"metadata": {"name": file}, "spec": spec}))
+    monkeypatch.setattr(installer, "running", lambda program: [*flags] if program == name else [])
+    monkeypatch.setattr(installer, "_flags", lambda program, pid: flags[pid])
+    monkeypatch.setattr(rivals.disk, "is_installed", lambda component: True)
+    components = {name: {"name": name, "port": 10259, "home": str(pod.root)}}
+    assert [*installer.discover(name, None)["sources"]] == [*rivals.manifests(components)] == [f"{pod.root}/manifests/{name}"]
+    del flags[pod.pid]
+    assert installer.discover(name, None) is None

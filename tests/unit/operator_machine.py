@@ -80,6 +80,8 @@ def parse(command):
     if workflow == "restore":
         token = values.pop("confirm", None)
         return workflow, {"source": {"file": positional[0]} if positional else values, "token": token}
+    if workflow == "renew_leftovers":
+        values["token"] = values.pop("confirm", None)
     if workflow == "reboot":
         lists = {name: tuple(filter(None, values.pop(name, "").split(","))) for name in ("nodes", "sls")}
         values["reboot"] = Reboot(**lists, if_required=values.pop("if_required", False), timeout_s=0)
@@ -151,7 +153,7 @@ class Operator(RuleBasedStateMachine):
         return [self.cluster.machines[node] for node in self.cluster.nodes]
 
     def _state(self):
-        cluster, fields = self.cluster, ("live", "running", "boots", "patches", "data", "note", "aside")
+        cluster, fields = self.cluster, ("live", "running", "boots", "patches", "data", "note", "aside", "leftovers")
         machines = [copy.deepcopy([getattr(machine, name) for name in fields]) for machine in cluster.machines.values()]
         record = cluster.state / "operation.json"
         return tree(cluster.directory), machines, {*cluster.rejected}, record.exists() and record.read_text()

@@ -8,6 +8,7 @@ import functools
 import re
 
 import operator_machine
+import simulated_leftovers
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 from operator_machine import MONTH_S, Operator, tree
@@ -19,6 +20,7 @@ from k8s_core.model.request import Reboot, Worker
 from k8s_core.model.result import Outcome
 
 DECLARED, MINION, BY_HAND, FOREIGN = ["w1", "w2", "w3"], "w4", "w5", "w6"
+FINISH_STEPS = ["ApproveLeftovers", "RemovePredecessors", "Apply"]
 POOLED = {"address": address("w2"), "node_name": "second", "pool": "gpu"}
 ROLL_STEPS = ["RecordBaseline", "Drain", "PassGate", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode"]
 INTERRUPTIONS = st.none() | st.builds(
@@ -27,16 +29,18 @@ INTERRUPTIONS = st.none() | st.builds(
 
 
 def healthy(directory):
-    """Return a cluster as an adoption leaves it: a controller and a worker have another installer's kubelet."""
+    """Return a cluster as an adoption leaves it: two machines have another installer's kubelet, and certificates are left."""
     cluster = operator_machine.healthy(directory)
     cluster.machines[FOREIGN] = Machine(is_minion=False)
     for name in ("c2", FOREIGN):
         cluster.kubelets.join_foreign(name)
+    for name in cluster.nodes:
+        simulated_leftovers.leave(cluster, name)
     return cluster
 
 
 class NodeOperator(Operator):
-    @initialize(interruption=st.none() | operator_machine.interruptions(["RemovePredecessors", "Apply"], always=True))
+    @initialize(interruption=st.none() | operator_machine.interruptions(FINISH_STEPS, always=True))
     def finish_the_adoption_and_add_workers(self, interruption):
         cluster = self.cluster
         for machine in self._declared():
@@ -158,6 +162,20 @@ class NodeOperator(Operator):
             for kubelet in kubelets:
                 kubelet.is_fragile = kubelet.is_crashing = False
 
+    @rule(is_known=st.booleans(), interruption=operator_machine.interruptions(["RenewLeftovers", "ApproveLeftovers"]))
+    def leftovers_grow_old(self, is_known, interruption):
+        if self._settle():
+            cluster, node = self.cluster, self.cluster.nodes[0]
+            simulated_leftovers.leave(cluster, node, days=5, user="kubeadm" if is_known else f"user{next(self.names)}")
+            before = cluster.snapshot()[node].leftovers
+            assert self.run("status", test=True).results[-1].fields["problems"], "the status hides an expiry"
+            self.run("renew", interruption, scheduled=True)
+            self.power_cycle()
+            assert is_known or cluster.machines[node].leftovers == before, "an identity was signed unseen"
+            for command in operator_machine.next_commands(self.run("renew_leftovers").text):
+                self._follow(command)
+            assert cluster.machines[node].leftovers != before, "the leftovers were not renewed"
+
     @rule()
     def reboot_with_slow_workloads(self):
         if self._settle():
@@ -225,6 +243,11 @@ class NodeOperator(Operator):
     def _check_claim(self, request, trace, machines):
         if not request.reboot.nodes:
             super()._check_claim(request, trace, machines)
+        if request.workflow == "rotate_ca" and request.authority == ["kubernetes"] and "renew_leftovers" not in trace.text:
+            is_rotating = any(self.cluster.directory.glob("authorities/*.rotation"))
+            assert is_rotating or simulated_leftovers.work(self.cluster, [simulated_leftovers.ADMIN]), (
+                "a rotation has cut off the leftovers"
+            )
         if request.workflow == "restore":
             assert all(self.cluster.machines[name].kubelet.server for name in workers.declared(self.cluster.config)), "no kubelet"
 

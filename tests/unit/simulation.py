@@ -20,6 +20,7 @@ from typing import NamedTuple
 from unittest import mock
 
 import simulated_data
+import simulated_leftovers
 import simulated_nodes
 import yaml
 from simulated_data import Etcd
@@ -61,6 +62,8 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
     "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
     "k8s_adoption.purge": True,
+    "k8s_adoption.proxy_server": {"server": ""},
+    "k8s_adoption.connect": {"error": ""},
     "k8s_reboot.problems": [],
     "k8s_reboot.settle": True,
 }
@@ -99,6 +102,7 @@ class Machine:
     is_on: bool = True  # its kubelet runs, whether or not its minion responds
     kubelet: Kubelet = field(default_factory=Kubelet)
     is_adopted: bool = False  # and can still be given back
+    leftovers: dict = field(default_factory=dict)  # by path
     untrusted: tuple = ()  # errors about its directories
     is_expiring: bool = False  # the certificates that its components run with
     boots: int = 0
@@ -421,6 +425,7 @@ class Cluster:
         takers, victim = self._begin_job([*nodes])
         self.jobs += [function] * bool(takers)
         handlers = {
+            **simulated_leftovers.handlers(self),
             "k8s_adoption.finish": lambda node, *_: setattr(self.machines[node], "is_adopted", False) or [],
             "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
             "service.status": lambda node, name, **_: name in self.machines[node].running,
@@ -448,9 +453,11 @@ class Cluster:
         return {node: response for node, response in responses.items() if node != victim}
 
     def _inspect(self, node, recipient, **_):
-        installed = [name for name in self.machines[node].live if name in ORDER]
-        nothing = {"components": {}, "files": {}, "large": [], "server": "", "admin_expiry": "", "errors": []}
-        return takeover.seal({**nothing, "addresses": [], "installed": installed}, recipient)
+        machine = self.machines[node]
+        predecessors = {API: {"flags": {}, "sources": {"/manifest": {"text": "kind: Pod"}}}} if machine.is_adopted else {}
+        nothing = {"files": {}, "large": [], "server": "", "errors": [], "addresses": []}
+        facts = {"installed": [name for name in machine.live if name in ORDER], "leftovers": [*machine.leftovers.values()]}
+        return takeover.seal({**nothing, **facts, "components": predecessors}, recipient)
 
     def _unknown_flags(self):
         return ["kube-scheduler has no such flag."] if "no-such-flag" in self.config["scheduler"]["settings"] else []
@@ -482,6 +489,7 @@ class Cluster:
         return {
             "findings": findings,
             "restore": machine.note,
+            "leftovers": [*machine.leftovers.values()],
             **kubelets,
             **({"etcd": member} if "etcd" in machine.running else {}),
         }

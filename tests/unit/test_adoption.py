@@ -2,6 +2,7 @@
 
 import copy
 import json
+import runpy
 import sys
 import types
 from pathlib import Path
@@ -15,6 +16,7 @@ from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
 from k8s_core.model.config import predictions, resolve
 from k8s_core.model.config.sections import TABLE
+from k8s_core.model.request import with_overrides
 from k8s_core.node.operations import takeover
 
 ROOT = Path(__file__).parents[2]
@@ -51,7 +53,6 @@ def cluster(files):
                 "server": "",
                 "large": [],
                 "shared": [],
-                "admin_expiry": "",
                 "errors": [],
             },
         }
@@ -384,3 +385,136 @@ def test_component_that_restarts_while_it_is_recorded_stops_the_adoption(cluster
     assert takeover.record(declared) == [*declared]
     del running[name]  # its record is enough for a resumed run
     assert takeover.record(declared) == [*declared]
+
+
+def static_pod(cluster, spec="", container="", metadata="", **facts):
+    """Run the API servers from a manifest with these further fields, in YAML's flow style."""
+    manifest = f"""
+        kind: Pod
+        metadata: {{name: kube-apiserver, labels: {{tier: control-plane}}, {metadata}}}
+        spec: {{hostNetwork: true, priority: 1, containers: [{{command: [kube-apiserver], {container}}}], {spec}}}
+        status: {{}}
+    """
+    change(cluster, API, unit="", sources={"/manifests/api.yaml": {"text": manifest}}, **facts)
+    return propose(cluster)
+
+
+@pytest.mark.parametrize(
+    ("fields", "named"),
+    [
+        ({"spec": "futureField: {key: s3cr3t}"}, "spec.futureField.key"),
+        ({"spec": "hostUsers: false"}, "spec.hostUsers"),
+        ({"spec": "dnsPolicy: None"}, "spec.dnsPolicy"),
+        ({"spec": "securityContext: {supplementalGroups: [5], runAsUser: 1}"}, ": spec.securityContext.supplementalGroups. "),
+        ({"spec": "volumes: [{name: scratch, emptyDir: {}}]"}, "volumes.scratch.emptyDir"),
+        ({"spec": "initContainers: [{name: kms, restartPolicy: Always, args: [s3cr3t]}]"}, "kms of its initContainers"),
+        ({"spec": "hostAliases: [{ip: 10.0.0.9, hostnames: [dex]}]"}, "`10.0.0.9 dex`"),
+        ({"container": "lifecycle: {preStop: {exec: {command: [s3cr3t]}}}"}, "container.lifecycle.preStop"),
+        ({"container": "resources: {limits: {cpu: 1, hugepages-2Mi: 1Gi}}"}, ": container.resources.limits.hugepages-2Mi. "),
+        ({"container": "volumeMounts: [{name: a, mountPath: /a, subPathExpr: b}]"}, "mounts./a.subPathExpr"),
+        ({"metadata": "annotations: {prometheus.io/scrape: s3cr3t}"}, "metadata.annotations.prometheus.io/scrape"),
+    ],
+)
+def test_field_of_a_pod_is_named_first(cluster, fields, named):
+    output = text(cluster, static_pod(cluster, **fields))
+    assert named in output.splitlines()[3] and "s3cr3t" not in output
+
+
+def test_dns_limits_and_mounts_are_carried_or_offered(cluster):
+    mounts = {"/etc/ssl/certs/ca-certificates.crt": "/srv/ca.crt", "/plugins": "/srv/plugins", "/pki": ansible_role.PKI}
+    volumes = [{"name": point, "hostPath": {"path": source}} for point, source in mounts.items()]
+    points = [{"name": point, "mountPath": point, "readOnly": True} for point in mounts]
+    container = f"resources: {{limits: {{cpu: 1100m, memory: 2Gi}}}}, volumeMounts: {points}"
+    proposed = static_pod(
+        cluster, f"dnsPolicy: ClusterFirstWithHostNet, volumes: {volumes}", container, resolver="nameserver a\n"
+    )
+    output = text(cluster, proposed)
+    pasted = yaml.safe_load(output.partition("second pillar file:")[2].partition("\n\n")[0])["kubernetes_controller"]
+    proposed.pillar = with_overrides(proposed.pillar, pasted)
+    api = components(proposed)[API]
+    assert api["unit"]["Service"]["BindReadOnlyPaths"] == [
+        "/srv/ca.crt:/etc/ssl/certs/ca-certificates.crt",
+        "-/var/lib/kubernetes/live/resolv.conf:/etc/resolv.conf",
+        "/srv/plugins:/plugins",
+    ]
+    assert api["unit"]["Service"].items() >= {("CPUQuota", "110%"), ("MemoryMax", "2048M")}
+    assert api["files"]["resolv.conf"]["text"] == "nameserver a\n"
+    assert "nothing replaces" not in output and "/plugins" not in text(cluster, proposed)
+
+
+def test_each_directive_is_accounted_for(cluster):
+    unit = "[Unit]\nAfter=network.target vpn.service\n[Service]\nExecStart=etcd \\\n# a\n  Flag=1\nNice=-5\nMemoryMax=1G\n"
+    unit += f"{ansible_role.OPTIONS}LimitNOFILE=40000\nReadWritePaths=/var/lib/etcd\n[Install]\nWantedBy=multi-user.target\n"
+    drop_in = "[Service]\nMemoryMax=\nNice = -9\nExecStartPre=unlock s3cr3t\nFuture=1\n[Unit]\nRequires=vpn.service\n"
+    change(cluster, "etcd", unit_files={"/usr/lib/etcd.service": unit, "/etc/a.conf": f"{drop_in}RequiresMountsFor=/data"})
+    proposed = propose(cluster)
+    assert proposed.pillar["etcd"]["unit"] == {
+        "Unit": {"After": ["network-online.target", "vpn.service"], "RequiresMountsFor": ["/data"]},
+        "Service": {"Nice": "-9"},
+    }
+    assert [offer[1:] for offer in proposed.offers] == [(("etcd", "unit", "Unit", "Requires"), ["vpn.service"])]
+    assert "its unit: ExecStartPre, Future. " in text(cluster, proposed) and "s3cr3t" not in text(cluster, proposed)
+
+
+@pytest.mark.parametrize(
+    ("component", "flags", "accepted"),
+    [
+        (API, {"enable-bootstrap-token-auth": "true", "shutdown-delay-duration": "5m", "audit-policy-file": "/policy"}, None),
+        (API, {"authentication-config": "/login"}, ["apiserver:files:authentication.yaml:yaml:anonymous"]),
+        (API, {"enable-admission-plugins": None}, ["apiserver:settings:enable-admission-plugins"]),
+        (MANAGER, {"cluster-cidr": "10.8.0.0/16"}, ["cluster:pod_cidr"]),
+        (MANAGER, {"flex-volume-plugin-dir": "/etc/kubernetes/flex"}, ["controller_manager:settings:flex-volume-plugin-dir"]),
+    ],
+)
+def test_generated_pillar_gets_no_note(cluster, component, flags, accepted):
+    texts = {"/login": "kind: AuthenticationConfiguration", "/policy": "kind: Policy\nmetadata: {creationTimestamp: null}"}
+    change(cluster, component, flags, texts)
+    proposed = propose(cluster)
+    findings = runpy.run_path(str(ROOT / "tools/check_pillar.py"))["_check_cluster"](DEFAULTS, proposed.pillar, {})
+    assert (findings.errors, findings.notes, proposed.pillar.get("accepted_notes")) == ([], [], accepted)
+    assert all(key in text(cluster, proposed) for key in accepted or ())
+
+
+def test_nodes_get_dns_and_proxy_of_kubespray(cluster):
+    cached = {"dns": ["169.254.25.10"], "domain": "cluster.local", "manifests": "/etc/kubernetes/manifests"}
+    cluster["controller-2"]["kubelets"] = {"old": {**cached, "dns": ["10.32.0.3"]}, "a": cached, "b": cached}
+    for own in cluster.values():
+        own["servers"] = dict.fromkeys(("kubelet", "kube-proxy"), "https://127.0.0.1:6443")
+    proposed = propose(cluster)
+    assert proposed.pillar["cluster"] == {"dns_ip": "169.254.25.10"} and "accepted_notes" not in proposed.pillar
+    files = {"kubelet.yaml": {"staticPodPath": cached["manifests"]}, "kube-proxy.service": None}
+    assert proposed.pillar["worker"] == {"server": "https://127.0.0.1:6443", "files": files}
+    assert "Pods on old ask 10.32.0.3" in text(cluster, proposed) and "declare an endpoint" in text(cluster, proposed)
+
+
+def test_endpoint_is_that_of_the_nodes(cluster):
+    cluster["controller-3"]["servers"] = {"kube-proxy": "https://gone.example", "cluster-info": "https://kubernetes:8443"}
+    cluster["controller-1"]["server"] = "https://office.example"
+    pillar = propose(cluster).pillar
+    assert pillar["endpoint"] == {"host": "kubernetes", "port": 8443}
+    assert (pillar["worker"]["server"], pillar["admin"]["server"]) == ("https://kubernetes:8443", "https://office.example:443")
+
+
+def test_settings_of_kubespray_are_translated(cluster):
+    flags = {"initial-corrupt-check": "True", "watch-progress-notify-interval": "5s", "enable-v2v3": "a"}
+    change(cluster, "etcd", {f"experimental-{flag}": value for flag, value in flags.items()} | {"feature-gates": "A=true"})
+    change(cluster, SCHEDULER, {"profiling": "False"})
+    proposed = propose(cluster)
+    settings = proposed.pillar["etcd"]["settings"]
+    assert (settings["feature-gates"], settings["watch-progress-notify-interval"]) == ("A=true,InitialCorruptCheck=true", "5s")
+    assert "experimental" not in str(settings) and "scheduler" not in proposed.pillar
+    assert "-experimental-enable-v2v3" in text(cluster, proposed) and "(now False)" not in text(cluster, proposed)
+
+
+def test_old_releases_get_their_steps(cluster):
+    change(cluster, API, release="1.32.8", unit="")
+    change(cluster, "etcd", {"enable-v2": "true"}, release="3.4.30")
+    kubernetes, etcd = proposal.propose(cluster, DEFAULTS).errors
+    assert "to 1.33, then 1.34, then 1.35. " in kubernetes and "kubeadm upgrade apply" in kubernetes
+    assert "to 3.5, then 3.6. " in etcd and "Remove --enable-v2" in etcd
+
+
+def test_member_that_was_restored_by_hand_gets_its_command(cluster):
+    change(cluster, "etcd", members=[["http://localhost:2380"]], member=["8e9e", ["http://localhost:2380"]])
+    note = propose({"controller-1": cluster["controller-1"]}).notes[0]
+    assert "member update 8e9e --peer-urls=https://10.8.0.101:2380`" in note and "renew its own certificates" in note

@@ -113,6 +113,8 @@ def test_only_another_minor_release_of_containerd_drains(cluster):
         cluster.declare(pools={"gpu": {"runtime": {"release": release}}})
         trace = cluster.run("deploy")
         assert (batches(trace), any(step.title == "Drain big" for step in trace.steps)) == ([["big"], ["w5"]], drains)
+        note = cluster.run("status", test=True).results[-1].fields["status"]["notes"][-1]
+        assert "containerd 1 is past its upstream support" in note and ("big" in note) is (not release)
 
 
 def test_password_reaches_the_node_and_nothing_that_is_shown(cluster):

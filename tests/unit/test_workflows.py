@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 sys.path.append(str(Path(__file__).parent))
+import simulated_leftovers
 from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.master.backup import steps as backup
@@ -38,6 +39,7 @@ DETAILS = {  # the fields that the table shows of a step
     "Reboot": ["node"],
     "RefreshBackupKeys": ["keys_only"],
     "RejectMinion": ["minion"],
+    "RenewLeftovers": ["node"],
     "ReplaceKeys": ["names"],
     "AwaitNodes": ["manuals"],
     "WithdrawWorker": ["name"],
@@ -88,6 +90,8 @@ def prepare(directory, workflow, case, authority):
         assert cluster.run("worker", worker=Worker(name, address(name))).errors == []
         cluster.machines |= {name: Machine(is_minion=name == "w1")}
         cluster.kubelets.copy_files(name)
+    if "leftovers" in case:
+        simulated_leftovers.adopted_by_an_earlier_release(cluster, case["leftovers"])
     cluster.responses |= case.get("responses", {})
     for arguments in case.get("earlier", ()):
         assert cluster.run(workflow, **arguments).errors == []
@@ -112,7 +116,7 @@ def test_steps(name, tmp_path, monkeypatch, authorities):
     cluster = prepare(tmp_path / "pki", workflow, case, authorities["etcd"])
     arguments = case.get("arguments", {})
     if arguments.get("token") is True:
-        arguments = {**arguments, "token": cluster.run(workflow, source=arguments["source"]).text.rpartition("=")[2]}
+        arguments = {**arguments, "token": cluster.run(workflow, source=arguments.get("source", {})).text.rpartition("=")[2]}
     trace = cluster.run(workflow, **{**arguments, "reboot": Reboot(**arguments.get("reboot", {}))})
     assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
     assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors

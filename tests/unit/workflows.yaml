@@ -3,7 +3,7 @@
 #   nodes, pillar: what is declared now                       workers: that have joined; w1 is a minion
 #   stopped, lost, silent, leader, etcd_full: what has happened to it
 #   updated: workers on which the operator has run the commands that those earlier ones printed
-#   backup_error: why no backup can be made
+#   backup_error: why no backup can be made                 leftovers: the days that kubeadm's certificates have left
 #   earlier: commands that ran before                         responses: of the nodes, by function
 # A step is a subclass of Step, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
 parts:
@@ -487,3 +487,19 @@ restore:
   no source:
     outcome: failed
     steps: [Report]
+
+renew_leftovers:
+  not adopted:
+    steps: [Survey, Report]
+  unconfirmed:
+    leftovers: 10
+    outcome: unconfirmed
+    steps: [Survey, Report]
+  confirmed:
+    leftovers: 10
+    arguments: {token: true}
+    steps: [Survey, ApproveLeftovers, RenewLeftovers c1, RenewLeftovers c2, RenewLeftovers c3, Report]
+  none is due:
+    leftovers: 300
+    arguments: {token: true}
+    steps: [Survey, ApproveLeftovers, Report]

@@ -69,6 +69,8 @@ class Cause(str, enum.Enum):
     NODE_CORDONED = "NodeLeftCordoned"
     NO_POD_NETWORK = "PodNetworkMissing"
     CERTIFICATE = "CertificateExpiring"
+    LEFTOVER = "LeftoverCertificateDue"
+    LEFTOVER_IN_USE = "LeftoverCertificateInUse"
     CLOCK = "ClockSkew"
     ENDPOINT = "Endpoint"
     RENEWAL_FAILED = "RenewalFailed"
@@ -106,6 +108,7 @@ UNATTENDED, NODE = "A renewal or drill is overdue", "A node is not ready"
 NO_PODS = "A node is ready but does not work"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
+LEFT = "A certificate of the former installer is due"
 NO_RESTART = "Restart no API server: it may not become ready."
 OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
@@ -220,6 +223,8 @@ TABLE = {
         NODE,
     ),
     Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
+    Cause.LEFTOVER: Advice("Renew these files of the former installer, or delete them:", RUN + "renew_leftovers", LEFT),
+    Cause.LEFTOVER_IN_USE: Advice("A container needs a restart:", "salt {node} cmd.run {subject}", LEFT),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
     Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),

@@ -88,9 +88,11 @@ ROLLOUTS = (Workflow.DEPLOY, Workflow.RENEW)
 ROTATIONS = (Workflow.ROTATE_CA, Workflow.ROTATE_SERVICE_ACCOUNT)
 RESCUES = (Workflow.BACKUP, Workflow.RESTORE, Workflow.REPAIR, Workflow.EVICT)
 # What keeps a cluster healthy must not wait for a routine task.
-UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT, Workflow.REHEARSE)
+UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT, Workflow.REHEARSE, Workflow.RENEW_LEFTOVERS)
 # Beside an adoption, once the survey has found all components adopted. Keys stay as they are, so that there is a way back.
-WHILE_REVERSIBLE = tuple(workflow for workflow in (*UPKEEP, Workflow.REBOOT) if workflow is not Workflow.EVICT)
+WHILE_REVERSIBLE = tuple(
+    workflow for workflow in (*UPKEEP, Workflow.REBOOT) if workflow not in (Workflow.EVICT, Workflow.RENEW_LEFTOVERS)
+)
 R = Relation
 TABLE: Mapping[Kind, Mapping[Relation, tuple[Workflow, ...]]] = {
     Kind.RESTORE: {R.RESUMES: (Workflow.RESTORE,)},

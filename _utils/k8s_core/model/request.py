@@ -60,11 +60,15 @@ class Workflow(str, enum.Enum):
     ABANDON = "abandon"
     ADOPT = "adopt"
     REHEARSE = "rehearse"
+    RENEW_LEFTOVERS = "renew_leftovers"
 
 
 READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
 ASKING = (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON, Workflow.ADOPT)  # for confirm=True
-RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON, Workflow.ADOPT, Workflow.REHEARSE)
+RUNNER_ONLY = (
+    *READ_ONLY,
+    *(Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON, Workflow.ADOPT, Workflow.REHEARSE, Workflow.RENEW_LEFTOVERS),
+)
 
 
 @dataclass(frozen=True)
@@ -123,7 +127,7 @@ class Request:
     evict: str = ""
     since: str = ""
     source: Mapping[str, str] = field(default_factory=dict)  # of a restore: file, from or former
-    token: str | None = None  # confirms a restore
+    token: str | None = None  # confirms a restore, or the identities of leftovers
     identity: str = ""  # the file with the private key of backups
     signer: str = ""  # of a backup, as the operator vouches
     worker: Worker | None = None

@@ -92,6 +92,7 @@ class Diagnosis(TypedDict, total=False):
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
     sandboxes: dict[str, str]  # by node, why pods cannot get one; missing likewise
     drift: dict[str, str]  # by component, what differs from the pillar
+    leftovers: list[Any]  # each a ``Leftover`` of an adoption
     restore: Note  # of the last restore
 
 

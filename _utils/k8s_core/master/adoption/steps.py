@@ -1,5 +1,6 @@
 """Steps of an adoption."""
 
+import glob
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -13,6 +14,7 @@ from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.pki import archive
 from k8s_core.master.state import cluster
 from k8s_core.model import bootstrap, messages
+from k8s_core.model.config.types import Pki
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import command
 from k8s_core.model.result import Result
@@ -29,6 +31,11 @@ def ask(run: Run, nodes: Sequence[str], function: str, *arguments: Any) -> dict[
     if failures:
         raise FormulaError("\n".join(survey.grouped(failures)))
     return responses
+
+
+def was_adopted(pki: Pki) -> bool:
+    """Tell whether the master has archived the predecessors of a controller."""
+    return bool(glob.glob(f"{glob.escape(pki['directory'])}/{ARCHIVE}/*/"))
 
 
 def store(directory: str, texts: Mapping[str, str]) -> None:
@@ -129,6 +136,7 @@ class RemovePredecessors(Step):
 @dataclass(frozen=True)
 class EndAdoption(Step):
     nodes: Sequence[str]
+    remains: str  # what stays on the controllers
     part = "adoption"
 
     def execute(self, run: Run) -> Result:
@@ -136,4 +144,4 @@ class EndAdoption(Step):
         if run.operation:
             operations.end(run, run.operation)
         message = "The adoption is finished. docs/adopt.md says who upgrades kubelets, kube-proxy and CoreDNS from now on."
-        return Result(message, changes={"adoption": "finished"}, summary=message)
+        return Result(message, changes={"adoption": "finished"}, summary=f"{self.remains}\n{message}".lstrip())

@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, origin, suppress
+from k8s_core.master.adoption import leftovers
+from k8s_core.master.adoption.steps import was_adopted
 from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.engine import hold, operations, reporter
 from k8s_core.master.engine.step import Run, Step
@@ -19,6 +21,7 @@ from k8s_core.master.report import status, store, summary
 from k8s_core.master.state import task_log
 from k8s_core.model import backup, causes, operation, restore, tasks
 from k8s_core.model import nodes as node_model
+from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
 from k8s_core.model.config.schema import API
@@ -119,7 +122,9 @@ class ShowStatus(Step):
                 findings += offsite.findings(run, uploaded, log.state(tasks.UPLOAD), states.get(tasks.UPLOAD), now)
         except (FormulaError, concurrent.futures.TimeoutError) as exc:
             findings.append(Finding(Cause.DESTINATION, f"The destination cannot be listed: {str(exc) or 'timed out.'}"))
+        of_leftovers: list[Problem] = []
         try:
+            of_leftovers = _leftovers(run, reports)
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
         except (OSError, ValueError) as exc:
             findings.append(causes.unknown("the certificates", files.explain(exc) if isinstance(exc, OSError) else origin(exc)))
@@ -141,6 +146,7 @@ class ShowStatus(Step):
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         if not is_running:  # or its operation is in good hands
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
+        problems += of_leftovers  # last, as an unfinished operation may refuse their command
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
@@ -151,8 +157,20 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
+        if note := node_findings.unsupported_runtime(run.nodes):
+            overview["notes"].append(note)
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
+
+
+def _leftovers(run: Run, reports: Mapping[str, Diagnosis]) -> list[Problem]:
+    """Add the former installer's certificates to those of the reports, and return their problems."""
+    if not was_adopted(pki := run.config["pki"]):
+        return []
+    verdicts = leftovers.judge(pki, {node: report.get("leftovers") for node, report in reports.items()})
+    for node, report in reports.items():
+        report.setdefault("certificates", {})[COMPONENT] = leftovers.endings(verdicts, node)
+    return causes.problems(leftovers.findings(pki, verdicts), run.request.cluster)
 
 
 def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str, Task]:

@@ -90,7 +90,7 @@ def _facts(node: Node) -> dict[str, Any]:
 def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     """Collect versions and journals of all controllers, and of some nodes, first those with a problem."""
     troubled = {name for problem in problems for name in problem["nodes"]}
-    kubelets = sorted((node.name for node in run.nodes if node.machine), key=lambda name: name not in troubled)
+    kubelets = sorted((node.minion for node in run.nodes if node.machine), key=lambda name: name not in troubled)
     missing += [
         f"{line} Its journals are missing." for line in by_reason({node.name: node.error for node in run.nodes if node.error})
     ]

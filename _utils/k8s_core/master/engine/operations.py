@@ -105,7 +105,7 @@ def history(operation: Operation) -> str:
 def introduction(run: Run, operations: Sequence[Operation]) -> str:
     """Return what the operator reads about the operation that this run resumes; "" if there is none."""
     resumed = next((operation for operation in operations if _relation(operation, run.request) is Relation.RESUMES), None)
-    if not resumed:
+    if not resumed or (resumed.kind is Kind.ADOPTION and resumed.paused):  # finishing is its usual next step
         return ""
     has_expired = resumed.command == abandon_command(run.request, resumed.kind)
     return " ".join(filter(None, [describe(resumed), "" if has_expired else "This command continues it.", history(resumed)]))

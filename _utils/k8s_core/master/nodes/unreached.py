@@ -88,7 +88,7 @@ class AwaitNodes(PkiStep):
             f"another. Then run this again: it drops the former CA.\n{_instructions(run, self.manuals, self.others)}"
         )
         if self.others and "kubernetes" in self.authorities:
-            text += "\nkubeadm's admin.conf ends with the former CA, too. Replace it with the master's kubeconfig."
+            text += "\nCopies of kubeadm's admin.conf end with the former CA, too. Replace them."
         if self.pause:
             return Result(f"{text}\n{override(run, 'foreign-nodes')}", Outcome.PAUSED)
         pending = "" if run.test else "is not complete: it waits for the workers above"

@@ -1,26 +1,33 @@
-"""What an adoption would change, and the file of its pillar."""
+"""What an adoption would change, what it leaves behind, and the file of its pillar."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from k8s_core.model.adoption import changes, proposal
-from k8s_core.model.adoption.inspection import Inspection, origin
+import yaml
+
+from k8s_core.model.adoption import changes, keys, leftovers, proposal
+from k8s_core.model.adoption.inspection import Inspection, named_paths, origin
+from k8s_core.model.adoption.ledger import Entries
+from k8s_core.model.adoption.leftovers import Verdict
 from k8s_core.model.adoption.proposal import Proposal
-from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.formats import go_yaml
+from k8s_core.model.pki import contents, pem
 
 ORDER = ("release", "controllers", "cluster", "endpoint", "etcd", "encryption", "apiserver", "controller_manager", "scheduler")
+SHORT_LIST = 50  # characters
 ALWAYS = [
     "Each component gets its own account and a sandboxed unit (docs/security.md), and owns its data or log directory.",
     "Root gets the directories of the releases. Going back restores all owners and modes.",
     "The rollout adds the RBAC objects of the pillar's `objects`. They stay if you go back.",
+    "The pillar schedules no backup (docs/schedule.md), and pins no checksum (`k8s_release.pin`).",
 ]
 
 
 def findings(
     inspections: Mapping[str, Inspection], proposed: Proposal, defaults: dict[str, Any], declared: Mapping[str, Any]
-) -> dict[str, list[str]]:
-    """Return ``changes``, ``differences`` and ``notes``. ``declared`` is the pillar that counts. Raises ConfigError."""
+) -> dict[str, Any]:
+    """Return the report's lines, and ``additions`` to the pillar. ``declared`` is the pillar that counts. Raises ConfigError."""
     lines: dict[str, dict[str, list[str]]] = {}
     for node, inspection in inspections.items():
         address = proposed.pillar["controllers"][node]
@@ -30,28 +37,100 @@ def findings(
             flags = inspection["components"][name]["flags"]
             own = changes.of_flags(flags, component, generated["components"][name], differing)
             lines.setdefault(name, {})[node] = [*own]
+    reasons, additions = _open_offers(proposed, declared)
     return {
         "changes": [f"{name}: {line}" for name, own in lines.items() for line in proposal.grouped(own, everywhere=False)],
         "differences": [*proposed.differences.values()],
-        "notes": proposed.notes,
+        "notes": [*reasons, *proposed.notes],
+        "carried": proposed.carried,
+        "additions": {PILLAR: proposal.nested(additions)} if additions else {},
     }
 
 
-def text(inspections: Mapping[str, Inspection], lines: Mapping[str, list[str]]) -> str:
+def _open_offers(proposed: Proposal, declared: Mapping[str, Any]) -> tuple[list[str], Entries]:
+    """Return the reasons and values of the offers that the pillar lacks. Each list includes the declared one that it replaces."""
+    reasons, additions = [], Entries()
+    for reason, path, values in proposed.offers:
+        present: Any = declared
+        for key in path:
+            present = present.get(key) if isinstance(present, Mapping) else None
+        if any(value not in listed(present or []) for value in values):
+            reasons.append(f"{reason} The YAML below keeps that.")
+            own = additions.setdefault(path, [*listed(present or [])])
+            own += [value for value in values if value not in own]
+    return reasons, additions
+
+
+def text(inspections: Mapping[str, Inspection], lines: Mapping[str, Any]) -> str:
     running = {
         node: [f"{name} {entry['release']} ({origin(entry)})" for name, entry in inspection["components"].items()]
         for node, inspection in inspections.items()
     }
     heading = "\n".join(proposal.grouped({node: [f"{', '.join(entries)}."] for node, entries in running.items()}))
-    listings: dict[str, list[str]] = {}
+    sections = [heading, _section("Not carried over, or to be checked before you confirm:", lines["notes"])]
+    if lines["additions"]:
+        sections.append(f"Merge what you need into the pillar, or save it as a second pillar file:\n{_yaml(lines['additions'])}")
+    listings = {"Differences between the controllers:": lines["differences"], "Kept in the generated units:": lines["carried"]}
     for name, _, line in (line.partition(": ") for line in lines["changes"]):
         listings.setdefault(f"Flags of {name} that change (+ added, - removed):", []).append(line)
-    listings |= {"Differences between the controllers:": lines["differences"], "Not carried over:": lines["notes"]}
-    sections = ["\n".join([title, *(f"  * {line}" for line in own)]) for title, own in listings.items() if own]
-    return "\n\n".join([heading, *sections, " ".join(ALWAYS)])
+    sections += [_section(title, own) for title, own in listings.items()]
+    return "\n\n".join(section.rstrip() for section in (*sections, " ".join(ALWAYS)) if section)
+
+
+def _section(title: str, lines: Sequence[str]) -> str:
+    return "\n".join([title, *(f"  * {line}" for line in lines)]) if lines else ""
+
+
+def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[Verdict], has_etcd: bool) -> str:
+    """Return what stays on the controllers when the adoption is finished."""
+    lines = leftovers.listing(verdicts)
+    if lines:
+        lines.insert(0, "These certificates stay, with their keys. `status` watches them, and `renew_leftovers` renews them:")
+    known = {key for verdict in verdicts for key in pem.public_keys(verdict.file["certificate"])}
+    others = {}
+    for node, inspection in inspections.items():
+        paths = _unused(inspection, known, has_etcd) - {verdict.path for verdict in verdicts}
+        kinds = {
+            "Files of which the formula has its own copies. Some are secret, so delete those that nothing else reads": paths,
+            "Static pods, which are yours to upgrade": {*inspection.get("static_pods", [])},
+        }
+        others[node] = [f"{title}: {', '.join(sorted(own))}." for title, own in kinds.items() if own]
+    return "\n".join([*lines, _section("These stay, too:", proposal.grouped(others, everywhere=False))]).strip()
+
+
+def _unused(inspection: Inspection, known: Collection[str], has_etcd: bool) -> set[str]:
+    """Return the predecessors' files, except certificates, the keys with ``known`` fingerprints, and an external etcd's files."""
+    files = keys.Files(inspection)
+    etcd = {} if has_etcd or "etcd" not in inspection["components"] else inspection["components"]["etcd"]["flags"]
+    needed = {path for flag, value in etcd.items() for path in named_paths(flag, value)}
+    authorities = [text for text in inspection["files"].values() if pem.is_file(text) and not keys.expiry(text)]
+    skipped = {*known, *(key for text in authorities for key in pem.public_keys(text))}  # a CA's key goes, or has no copy
+    return {
+        path
+        for path, text in inspection["files"].items()
+        if path == files.flag(API, "service-account-signing-key-file")
+        or not (path in needed or pem.is_file(text) or (contents.has_private_key(text) and skipped & {*pem.public_keys(text)}))
+    }
 
 
 def pillar_file(pillar: Mapping[str, Any]) -> str:
     """Its first line keeps Jinja away from the braces."""
     ordered = {key: pillar[key] for key in (*ORDER, *pillar) if key in pillar}
-    return f"#!yaml\n# Written by k8s_rollout.adopt.\n{go_yaml.dump({PILLAR: ordered}, sort_keys=False)}"
+    return f"#!yaml\n# Written by k8s_rollout.adopt.\n{_yaml({PILLAR: ordered})}"
+
+
+def _yaml(document: Mapping[str, Any]) -> str:
+    """Return a document with each short list of words on one line, and each text of several lines as a block."""
+    root: Any = yaml.compose(go_yaml.dump(document, sort_keys=False), yaml.SafeLoader)
+    pending = [root]
+    while pending:
+        node = pending.pop()
+        if isinstance(node, yaml.MappingNode):
+            pending += [value for _, value in node.value]
+        elif isinstance(node, yaml.SequenceNode):
+            words = [item.value for item in node.value if isinstance(item, yaml.ScalarNode)]
+            node.flow_style = len(words) == len(node.value) and len(", ".join(words)) <= SHORT_LIST
+            pending += node.value
+        elif "\n" in node.value:
+            node.style = "|"
+    return str(yaml.serialize(root, Dumper=yaml.SafeDumper, width=120))

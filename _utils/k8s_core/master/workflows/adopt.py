@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.adoption import predecessors, steps
+from k8s_core.master.adoption import leftovers, predecessors, steps
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
@@ -18,8 +18,8 @@ from k8s_core.master.report import adoption as report
 from k8s_core.master.workflows import deploy, pending, refusals
 from k8s_core.model import messages
 from k8s_core.model.adoption import proposal
+from k8s_core.model.adoption.ledger import Entries
 from k8s_core.model.adoption.proposal import Proposal
-from k8s_core.model.adoption.settings import Entries
 from k8s_core.model.config import certificates, sections
 from k8s_core.model.config.schema import API, API_CLIENTS, PILLAR
 from k8s_core.model.config.types import Config
@@ -38,7 +38,7 @@ PHASES = [
 ]
 FINISH = (
     "Finishing ends the way back. The master keeps the static pods or units, and the CA keys that it has are deleted from the "
-    "controllers."
+    "controllers. kubeadm can then renew no certificate, and kubespray's playbooks no longer work, not even for workers."
 )
 NEW_SIGNER = f"The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
 
@@ -160,19 +160,34 @@ def _finish(run: Run) -> Iterator[Step]:
         node for node, status in run.cluster.nodes.items() if status.get("foreign") or "pending" in stages.get(node, {}).values()
     ]:
         yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
-    elif request.is_preview:
-        yield from (pending.check(config), question(TITLE, f"{FINISH} {NEW_SIGNER}" if certificates.signs(config) else FINISH))
     else:
-        sources = {
-            node: {path: source["text"] for own in inspection["components"].values() for path, source in own["sources"].items()}
-            for node, inspection in predecessors.inspect(run.transport, [*stages]).items()
-        }
         yield pending.check(config)
-        yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
-        yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
-        yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
-        yield from deploy.rollout(config)
-        yield steps.EndAdoption("Delete the generations that had a CA key", [*stages])
+        yield from _end(run, [*stages])
+
+
+def _end(run: Run, nodes: list[str]) -> Iterator[Step]:
+    config, request, pki = run.config, run.request, run.config["pki"]
+    inspections = predecessors.inspect(run.transport, nodes)
+    verdicts = leftovers.judge(pki, {node: inspection.get("leftovers") for node, inspection in inspections.items()})
+    remains = report.remains(inspections, verdicts, config["etcd"]["managed"])
+    if request.is_preview:
+        yield question(TITLE, f"{FINISH} {NEW_SIGNER}\n{remains}" if certificates.signs(config) else f"{FINISH}\n{remains}")
+        return
+    sources = {
+        node: {
+            path: text
+            for own in inspection["components"].values()
+            for path, text in (own.get("unit_files", {}) | {path: file["text"] for path, file in own["sources"].items()}).items()
+        }
+        for node, inspection in inspections.items()
+    }
+    yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
+    yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
+    if verdicts and not steps.was_adopted(pki):  # until now, the controllers could sign these themselves
+        yield leftovers.ApproveLeftovers("Record the certificates that stay", verdicts)
+    yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
+    yield from deploy.rollout(config)
+    yield steps.EndAdoption("Delete the generations that had a CA key", nodes, remains)
 
 
 def give_back(run: Run) -> Iterator[Step]:

@@ -12,7 +12,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, answer
 from k8s_core.master.pki import eviction
 from k8s_core.master.state import cluster as cluster_state
-from k8s_core.master.workflows import kubelets, refusals, renewal, upgrade
+from k8s_core.master.workflows import kubelets, leftovers, refusals, renewal, upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
@@ -37,7 +37,8 @@ def deploy(config: Config, request: Request) -> Iterator[Step]:
 
 def renew(config: Config, request: Request) -> Iterator[Step]:
     """With ``force``, all leaf certificates are renewed."""
-    return _deploy(config, Survey(), request.scheduled, force=True) if request.force else deploy(config, request)
+    yield from _deploy(config, Survey(), request.scheduled, force=True) if request.force else deploy(config, request)
+    yield from (*leftovers.upkeep(config), *leftovers.check(config))
 
 
 def rollout(config: Config) -> Iterator[Step]:

@@ -21,7 +21,7 @@ from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import eviction, rotation
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import cluster
-from k8s_core.master.workflows import deploy, kubelets, pending
+from k8s_core.master.workflows import deploy, kubelets, leftovers, pending
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Request, command, with_overrides
@@ -93,6 +93,7 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     yield StopAll("Stop all controllers and switch keys", nodes, ["switch"], together)
     yield StartAll()
     yield AwaitAll("Wait until all controllers are ready", nodes, [], together)
+    yield from (*leftovers.upkeep(config, keys.names), *leftovers.check(config, keys.names))
     yield from deploy.rollout(cast(Config, with_overrides(config, {"rollout": {"ignore": unblocked}})))
     if {*keys.names} & {*AUTHORITIES}:
         yield Plan("List the Nodes", _list_nodes)

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.adoption import proxy
 from k8s_core.master.backup.steps import RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine import operations
@@ -187,6 +188,7 @@ def _changes(run: Run) -> tuple[list[Change], list[str], Errors]:
     """Return the changes that are due, the nodes whose taints need a drain, and what speaks against the declaration itself."""
     due, rollbacks = changes.due(run.nodes), update.rolled_back(run)
     displaced, tainted, errors = update.displaced(run, due), update.displaced_by_taints(run), removal.rename_errors(run)
+    errors += proxy.errors(run, due)
     # The victims have moved to other nodes, so a second attempt on the same node would pass.
     kills = {
         name: f"this change was rolled back: {own['error'].rstrip('.')}" for name, own in rollbacks.items() if own["has_killed"]

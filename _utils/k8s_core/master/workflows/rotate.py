@@ -14,7 +14,7 @@ from k8s_core.master.nodes.credentials import CheckCredentials
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import rotation
 from k8s_core.master.pki.foreign import AUTHORITIES
-from k8s_core.master.workflows import deploy, evict, pending
+from k8s_core.master.workflows import deploy, evict, leftovers, pending
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.operation import Kind
 from k8s_core.model.pki import pem
@@ -93,11 +93,15 @@ def _stages(config: Config, request: Request, todo: Rotation, wanted: Sequence[r
         if stage == "end" and todo.affects_nodes:
             yield from () if "sign" in todo.stages else [SurveyNodes()]
             yield unreached.ReportCutOff("List the nodes that have missed the rotation", todo.names, () if todo.waited else None)
+        if stage == "drop" and "sign" in todo.stages:
+            yield from leftovers.check(config, todo.names, pause=True)
         yield AdvanceRotation(STAGES[stage], todo.names, stage)
         if stage == "end":
             yield from deploy.refresh_backup_keys(config)
         elif not request.test:
             yield from deploy.rollout(config)
+            if stage == "sign":
+                yield from leftovers.upkeep(config, todo.names)
 
 
 def _await_nodes(run: Run, request: Request, todo: Rotation) -> Iterator[Step]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from k8s_core.model.adoption import settings
+from k8s_core.model.adoption import outdated, settings
 from k8s_core.model.config import flags
 from k8s_core.model.config.components import FIRST_START
 from k8s_core.model.config.schema import API_CLIENTS, SCHEDULER
@@ -46,9 +46,10 @@ REASONS = {
 }
 OF_COMPONENT: dict[str, dict[tuple[str, ...], str]] = {
     "etcd": {
-        (*FIRST_START, "discovery-srv", "force-new-cluster"): "Only a member without data reads it.",
+        (*FIRST_START, *settings.DISCOVERY, "force-new-cluster"): "Only a member without data reads it.",
         ("name",): "A member is named after its minion. Its ID stays.",
         settings.OBSOLETE: "etcd has no such flag any more.",
+        (outdated.EXPERIMENTAL, "feature-gates", *outdated.RENAMED): "etcd 3.7 has only the successors of experimental flags.",
     },
     SCHEDULER: {("config", "kubeconfig", "leader-elect", "kube-api-"): "It is in scheduler:config."},
 }
@@ -82,7 +83,7 @@ def _is_same(flag: str, before: str | list[str] | None, after: str | list[str] |
         before = before or "0.0.0.0"  # noqa: S104 (what a component does without the flag)
     if flag.endswith("-urls") and before and after:
         return {*str(before).split(",")} == {*str(after).split(",")}
-    return (before or None) == (after or None)
+    return (settings.plain(before) or None) == (settings.plain(after) or None)
 
 
 def _reason(name: str, flag: str) -> str:

@@ -41,7 +41,15 @@ class Source(_Inode):
     mode: str
 
 
-class Predecessor(TypedDict):
+class _Details(TypedDict, total=False):
+    """Records up to release 1.1.1 lack these fields."""
+
+    unit_files: dict[str, str]  # the texts of its unit and all its drop-ins, in systemd's order
+    resolver: str  # the resolv.conf of its pod
+    member: tuple[str, list[str]]  # of etcd: its own ID and peer URLs
+
+
+class Predecessor(_Details):
     """A component that runs from a static pod or from a unit that is not the formula's."""
 
     unit: str  # without .service; "" for a static pod
@@ -55,7 +63,32 @@ class Predecessor(TypedDict):
     remarks: list[str]  # on what only its manifest or unit has
 
 
-class Inspection(TypedDict):
+class Leftover(TypedDict):
+    """The public part of a certificate, kubeconfig or copy of a CA that another installer has written."""
+
+    path: str
+    certificate: str  # "" if it only has CAs
+    authorities: str  # that it trusts
+    has_key: bool  # that fits the certificate
+    holders: dict[str, str]  # the programs that have mounted a former version of the file, by process ID
+
+
+class Kubelet(TypedDict):
+    dns: list[str]
+    domain: str
+    manifests: str
+
+
+class _Surroundings(TypedDict, total=False):
+    """What only the master asks for."""
+
+    leftovers: list[Leftover]
+    kubelets: dict[str, Kubelet]  # by Node
+    servers: dict[str, str]  # the API's URL for kubelet, kube-proxy and cluster-info
+    static_pods: list[str]  # the paths of all manifests
+
+
+class Inspection(_Surroundings):
     """It has private keys, so it travels sealed and is never stored."""
 
     components: dict[str, Predecessor]
@@ -65,7 +98,6 @@ class Inspection(TypedDict):
     large: list[str]  # files that are too large for that
     shared: list[str]  # directories that a component writes to, and that have other files, too
     server: str  # in kubeadm's admin.conf
-    admin_expiry: str  # the date on which its certificate expires
     errors: list[str]
 
 
@@ -121,6 +153,16 @@ def on_host(mounts: Mapping[str, str], value: Any) -> Any:
         return match[0] if mount is None else mounts[mount] + match[0].removeprefix(mount)
 
     return [on_host(mounts, part) for part in value] if isinstance(value, list) else PATH.sub(translate, value)
+
+
+def volumes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
+    """Return the paths of the host that a manifest mounts, by their paths in the container."""
+    paths = {volume["name"]: volume["hostPath"]["path"] for volume in pod.get("volumes") or [] if "hostPath" in volume}
+    return {
+        mount["mountPath"].rstrip("/"): posixpath.normpath(posixpath.join(paths[mount["name"]], mount.get("subPath", "")))
+        for mount in container.get("volumeMounts") or []
+        if mount["name"] in paths
+    }
 
 
 def named_paths(flag: str, value: str | list[str]) -> list[str]:

@@ -3,17 +3,20 @@
 import collections
 import json
 import re
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.model import guarantees, messages, net
-from k8s_core.model.adoption import keys
+from k8s_core.model.adoption import directives, keys, kubelets, leftovers, outdated, pod_fields
 from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Files, Material
-from k8s_core.model.adoption.settings import RETENTION, Entries, Section, retention
-from k8s_core.model.config import certificates, flags, placeholders, releases, resolve
+from k8s_core.model.adoption.ledger import Entries, Ledger, Offer
+from k8s_core.model.adoption.settings import RETENTION, Section, retention
+from k8s_core.model.config import certificates, flags, placeholders, predictions, resolve
+from k8s_core.model.config import notes as pillar_notes
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
 from k8s_core.model.config.types import NodeConfig
 from k8s_core.model.config.values import CLUSTER_NAME
@@ -22,7 +25,6 @@ from k8s_core.model.pki import pem
 SERVICE_CIDR = "10.0.0.0/24"  # without the flag
 # Many certificates also have the name with only "cluster" after it, which is no cluster's domain.
 SERVICE_NAME = re.compile(r"(?:DNS:(?!.*svc\.cluster$)|https://)kubernetes\.default\.svc\.([^/:]+)(?::\d+)?")
-LOCAL = ("localhost", "127.0.0.1", "::1")
 KEYS = {name: key for key, name in CONTROL_PLANE.items()}
 # With differences in these, the controllers are not of one cluster, or one pillar cannot describe them.
 MUST_AGREE = {
@@ -47,7 +49,9 @@ class Proposal:
     material: dict[str, Material] = field(default_factory=dict)  # by node
     external: str = ""  # why etcd cannot be adopted
     differences: dict[tuple[str, ...], str] = field(default_factory=dict)  # between the controllers, by path in the pillar
-    notes: list[str] = field(default_factory=list)  # on what is not carried over
+    notes: list[str] = field(default_factory=list)  # on what is not carried over, the most specific first
+    offers: list[Offer] = field(default_factory=list)
+    carried: list[str] = field(default_factory=list)  # of manifests and units, beside flags, files and variables
     errors: list[str] = field(default_factory=list)
 
 
@@ -69,20 +73,54 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
     addresses = {node: address(files[node]) for node in files}
     proposal.external = _why_external(files, addresses)
     common = {("controllers",): addresses, **_etcd(files, proposal), **_authorities(proposal), **_key_type(files)}
-    declarations, notes = {}, {node: list[str]() for node in files}
+    way = kubelets.way_to_api(files, [*addresses, *addresses.values()])
+    common |= way.entries
+    declarations, ledgers = {}, {node: Ledger() for node in files}
     for node in files:
         try:
-            declarations[node] = _declare(node, files, proposal, defaults, {**common, **(places or {})}, notes[node])
+            declarations[node] = _declare(node, files, proposal, defaults, {**common, **(places or {})}, ledgers[node])
         except FormulaError as exc:
             errors[node] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
     proposal.errors += grouped(errors)
-    proposal.notes += grouped(notes, everywhere=False)
+    proposal.notes += grouped({node: ledger.notes for node, ledger in ledgers.items()}, everywhere=False) + way.notes
+    proposal.carried += grouped({node: ledger.carried for node, ledger in ledgers.items()}, everywhere=False)
+    proposal.offers += {offer.reason: offer for ledger in ledgers.values() for offer in ledger.offers}.values()
+    entries = {} if proposal.errors else _agree(declarations, proposal, defaults)
     if not proposal.errors:
-        proposal.pillar = nested(_agree(declarations, proposal, defaults))
+        proposal.pillar = nested(_completed(entries, inspections, proposal, defaults))
+        proposal.notes += _leftovers(inspections, proposal)
+        proposal.notes += grouped({node: [*_dependents(own)] for node, own in files.items()}, everywhere=False)
         for name in sorted({name for texts in proposal.material.values() for name in texts if name.startswith("adopted-")}):
             if len({texts[name] for texts in proposal.material.values() if name in texts}) > 1:
                 proposal.differences[name,] = f"The file {name} is not the same on all. Each keeps its own."
     return proposal
+
+
+def _completed(entries: Entries, inspections: Mapping[str, Inspection], proposal: Proposal, defaults: dict[str, Any]) -> Entries:
+    """Add what follows from the whole pillar. What commands would note of it is said once, here: the cluster runs that way."""
+    first = next(iter(entries["controllers",].items()))
+    config = configuration(defaults, nested(entries), *first)
+    dns = kubelets.dns(inspections.values(), placeholders.values(config, None)["dns_ip"], config["cluster"]["domain"])
+    timeouts = {tuple(key.split(":")): seconds for key, seconds in pillar_notes.short_timeouts(config).items()}
+    entries = entries | dns.entries | timeouts
+    config = configuration(defaults, nested(entries), *first)
+    notes = [*config["notes"], *predictions.notes(config)]
+    proposal.notes += [*dns.notes, *(f"{note} (With accepted_notes, no command repeats this.)" for note in notes)]
+    return entries | {("accepted_notes",): sorted({*map(pillar_notes.key_of, notes)})} if notes else entries
+
+
+def _leftovers(inspections: Mapping[str, Inspection], proposal: Proposal) -> Iterator[str]:
+    """Yield a note on the certificates that the installer cannot renew once the master has taken the keys of their CAs."""
+    texts = {name: text for own in proposal.material.values() for name, text in own.items()}
+    names = [name for name in keys.AUTHORITIES if f"{name}-ca.key" in texts and not (name == "etcd" and proposal.external)]
+    authorities = {name: [texts[f"{name}-ca.crt"]] for name in names}
+    verdicts = [own for node in inspections for own in leftovers.judge(node, inspections[node].get("leftovers", []), authorities)]
+    if dated := sorted((verdict.until, verdict.path) for verdict in verdicts if verdict.certificate):
+        paths = ", ".join(dict.fromkeys(path.removeprefix("/etc/kubernetes/") for _, path in dated))
+        yield (
+            f"These certificates stay for whatever uses them, such as kube-vip or a backup job: {paths}. The first expires on "
+            f"{dated[0][0]}. Once the adoption is finished, only `salt-run k8s_rollout.renew_leftovers` and `renew` renew them."
+        )
 
 
 def address(files: Files) -> str:
@@ -133,13 +171,11 @@ def _unfit(files: Files) -> Iterator[str]:
         yield f"{API} has no --advertise-address. Give it one with its installer first."
     elif not absent and address(files) not in inspection["addresses"]:
         yield f"{API} advertises {address(files)}, which no interface has. The formula needs an address of the machine itself."
-    elif not absent and (reason := _unsupported("release", inspection["components"][API]["release"])):
-        yield f"{reason} Upgrade it with its installer first."
-
-
-def _unsupported(key: str, release: str) -> str:
-    name, (oldest, newest) = "Kubernetes" if key == "release" else "etcd", releases.SUPPORTED[key]
-    return f"{name} {release} runs, and the formula supports {oldest} to {newest}." if releases.unsupported(key, release) else ""
+    elif not absent and (advice := outdated.advice("release", inspection["components"][API])):
+        yield advice
+        etcd = inspection["components"].get("etcd")
+        if etcd and etcd["release"] and (advice := outdated.advice("etcd:release", etcd)):
+            yield advice
 
 
 def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> str:
@@ -147,11 +183,12 @@ def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> s
         return "it runs elsewhere." if len(without) == len(files) else f"{', '.join(without)} has no member."
     for node, own in files.items():
         member = own.inspection["components"]["etcd"]
-        if reason := _unsupported("etcd:release", member["release"]):
+        if reason := outdated.advice("etcd:release", member):
             return reason
         if sorted([*map(net.host, urls)] for urls in member["members"]) != sorted([ip] for ip in addresses.values()):
             urls = ", ".join(sorted(url for urls in member["members"] for url in urls)) or "unknown"
-            return f"its members ({urls}) are not exactly the named controllers at their addresses."
+            reason = f"its members ({urls}) are not exactly the named controllers at their addresses."
+            return " ".join([reason, *(_member_updates(files, addresses) if len(member["members"]) == len(files) else ())])
         if addresses[node] not in map(net.host, own.flag("etcd", "advertise-client-urls").split(",")):
             return f"{node} does not offer it to clients at {addresses[node]}."
         bundles = [own.text(API, "etcd-cafile"), *(own.text("etcd", f"{prefix}trusted-ca-file") for prefix in ("", "peer-"))]
@@ -160,14 +197,28 @@ def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> s
     return ""
 
 
+def _member_updates(files: Mapping[str, Files], addresses: Mapping[str, str]) -> Iterator[str]:
+    """Yield the command for each member that is registered with another URL than it advertises, as after a manual restore."""
+    for node, own in files.items():
+        member, url = own.inspection["components"]["etcd"].get("member"), own.flag("etcd", "initial-advertise-peer-urls")
+        if member and member[1] != [url] and "," not in url and net.host(url) == addresses[node]:
+            options = {"endpoints": "etcd-servers", "cacert": "etcd-cafile", "cert": "etcd-certfile", "key": "etcd-keyfile"}
+            access = [f"--{option}={own.flag(API, flag)}" for option, flag in options.items()]
+            command = shlex.join(["etcdctl", *access, "member", "update", member[0], f"--peer-urls={url}"])
+            yield f"To adopt it, run `{command}` on {node}, and generate the pillar again."
+
+
 def _etcd(files: Mapping[str, Files], proposal: Proposal) -> Entries:
     if not proposal.external:
         return {("etcd", "managed"): True}
-    proposal.notes.append(f"etcd stays external: {proposal.external} See docs/external-etcd.md.")
+    proposal.notes.append(
+        f"etcd stays external: {proposal.external} While it is external, you upgrade it and renew its own certificates. See "
+        "docs/external-etcd.md."
+    )
     servers = []
     for own in files.values():
         for url in guarantees.split(own.flag(API, "etcd-servers")):
-            servers += guarantees.split(own.flag("etcd", "advertise-client-urls") or url) if net.host(url) in LOCAL else [url]
+            servers += guarantees.split(own.flag("etcd", "advertise-client-urls") or url) if kubelets.is_local(url) else [url]
     return {("etcd", "servers"): [*dict.fromkeys(servers)]}
 
 
@@ -197,15 +248,14 @@ def _key_type(files: Mapping[str, Files]) -> Entries:
 
 
 def _declare(
-    node: str, cluster_files: Mapping[str, Files], proposal: Proposal, defaults: dict[str, Any], common: Entries, notes: list[str]
+    node: str, cluster_files: Mapping[str, Files], proposal: Proposal, defaults: dict[str, Any], common: Entries, ledger: Ledger
 ) -> Entries:
     """Return the pillar that one controller alone would have. Raises FormulaError."""
     files, own_address, material = cluster_files[node], common["controllers",][node], proposal.material[node]
-    constant = _constant(cluster_files)
+    constant, notes = _constant(cluster_files), ledger.notes
     cluster = {path: value for path, value in _cluster(files, material, not proposal.external) if value != _at(defaults, path)}
     entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
     entries |= {} if proposal.external else {("etcd", "release"): files.inspection["components"]["etcd"]["release"]}
-    entries |= _endpoint(files, [*common["controllers",], *common["controllers",].values()])
     base = {path: value for path, value in entries.items() if value is not None}  # a null would hide that a flag is replaced
     config = configuration(defaults, nested(base), node, own_address)
     for name, default in config["components"].items():
@@ -213,14 +263,19 @@ def _declare(
         texts, large, shared = files.inspection["files"], files.inspection["large"], _shared(cluster_files)
         section = Section(predecessor, default, defaults[default["key"]], texts, large, constant[name], shared)
         section.carry()
-        entries |= {(default["key"], *path): value for path, value in section.entries.items()}
+        own = directives.account(predecessor, default) if predecessor["unit"] else pod_fields.account(predecessor, texts)
+        entries |= {(default["key"], *path): value for path, value in (section.entries | own.entries).items()}
+        ledger.offers += [Offer(f"{name}: {reason}", (default["key"], *path), value) for reason, path, value in own.offers]
+        if own.carried:
+            ledger.carried.append(f"{name}: {', '.join(own.carried)}.")
         material |= section.brought
-        notes += [*section.notes, *(f"{name}: {remark}" for remark in predecessor["remarks"])]
+        notes += [*section.notes, *(f"{name}: {remark}" for remark in (*own.notes, *predecessor["remarks"]))]
         if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):
             notes.append(f"{name} {predecessor['release']} gets the release of {API}.")
-    notes += [*_expiring(files, material, config), *_dependents(files)]
+    notes += _expiring(files, material, config)
     entries |= _trust(files, material, defaults) | _certificates(node, files, material, config)
-    if not files.inspection["components"][API]["unit"]:  # kubeadm runs kube-proxy as a DaemonSet
+    # kubeadm runs kube-proxy as a DaemonSet, unless the pod network replaces it.
+    if not files.inspection["components"][API]["unit"] or files.inspection.get("servers", {}).get("kube-proxy"):
         entries |= {("objects", "kube-proxy-binding"): None, ("worker", "files", "kube-proxy.service"): None}
     return entries
 
@@ -249,11 +304,6 @@ def _expiring(files: Files, material: Material, config: NodeConfig) -> Iterator[
         is_used = f"{name}.crt" in certificates.used(config) and f"{name}.crt" in material
         if is_used and not config["pki"]["authorities"][row["authority"]]["managed"]:
             yield f"Renew brought/{name}.crt yourself before {keys.expiry(material[f'{name}.crt'])}."
-    if until := files.inspection["admin_expiry"]:
-        yield (
-            f"/etc/kubernetes/admin.conf expires on {until}, and kubeadm cannot renew it after the adoption. Give what uses "
-            "it, such as kube-vip, other credentials."
-        )
 
 
 def _dependents(files: Files) -> Iterator[str]:
@@ -267,6 +317,8 @@ def _dependents(files: Files) -> Iterator[str]:
         yield SERVING_CERTIFICATES
     if not files.inspection["components"][API]["unit"]:
         yield "Services that select the static pods lose their endpoints. Give your monitoring the controllers' addresses."
+        logs = "The logs, with the audit log," if files.flag(API, "audit-log-path") == "-" else "The logs"
+        yield f"{logs} move from /var/log/pods to the journal. Point your log shipper there."
 
 
 def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple[tuple[str, ...], Any]]:
@@ -286,14 +338,6 @@ def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple
         yield ("etcd", "client_port"), net.place(files.flag("etcd", "advertise-client-urls").split(",")[0])[1]
         yield ("etcd", "peer_port"), net.place(files.inspection["components"]["etcd"]["members"][0][0])[1]
     yield ("encryption",), keys.encryption(files)[0]
-
-
-def _endpoint(files: Files, controllers: list[str]) -> Entries:
-    for server in (files.inspection["server"], files.kubeconfig(MANAGER).get("server", "")):
-        host, port = net.place(server)
-        if host and host not in (*LOCAL, *controllers):
-            return {("endpoint", "host"): host} | ({} if port == 6443 else {("endpoint", "port"): port or 443})
-    return {}
 
 
 def _trust(files: Files, material: Material, defaults: Mapping[str, Any]) -> Entries:

@@ -9,8 +9,9 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import guarantees, masking
-from k8s_core.model.adoption import inspection, keys
+from k8s_core.model.adoption import inspection, keys, outdated
 from k8s_core.model.adoption.inspection import Predecessor
+from k8s_core.model.adoption.ledger import Entries
 from k8s_core.model.config import consistency, flags, placeholders
 from k8s_core.model.config.components import FIRST_START
 from k8s_core.model.config.predictions import PRIVILEGED_PORTS
@@ -19,7 +20,6 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.paths import holds
 
-Entries = dict[tuple[str, ...], Any]  # values of the pillar by their paths
 # Flags whose files replace a default one. The formula makes all its other files itself.
 DOCUMENTS = {"audit-policy-file": "audit-policy.yaml", "authentication-config": "authentication.yaml"}
 # Defaults that would change what clients or workloads may do, so they are left out unless the predecessor has the flag.
@@ -33,12 +33,13 @@ OPTIONAL = {
 }
 # The API server deletes rotated audit logs beyond these limits. Without the flags, no supported release keeps less than this.
 RETENTION = {"audit-log-maxage": 366, "audit-log-maxbackup": 100, "audit-log-maxsize": 100}
+DISCOVERY = ("discovery", "discovery-fallback", "discovery-proxy", "discovery-srv")
 # Flags that the formula sets or leaves out, whatever the predecessor has.
 REPLACED = {
     API: ("etcd-servers", "cert-dir"),
     MANAGER: ("cert-dir", "master"),
     SCHEDULER: ("cert-dir", "master", "kubeconfig"),
-    "etcd": ("name", *FIRST_START, "force-new-cluster", "discovery-srv"),
+    "etcd": ("name", *FIRST_START, "force-new-cluster", *DISCOVERY),
 }
 RANGES = ("cluster-cidr", "service-cluster-ip-range")
 OBSOLETE = ("proxy", "enable-v2", "unsupported-arch")  # etcd 3.6 ignores them as variables, and rejects them as flags
@@ -76,7 +77,9 @@ class Section:
 
     def carry(self) -> None:
         """Raises FormulaError."""
-        name, old = self.default["name"], self.predecessor["flags"]
+        name, old = self.default["name"], {flag: plain(value) for flag, value in self.predecessor["flags"].items()}
+        if name == "etcd":
+            old = outdated.etcd_flags(old)
         for flag, value in old.items():
             if not self._is_replaced(flag) and (value != "" or flag in self.default["settings"]):
                 self._flag(flag, guarantees.canonical(str(value)) if flag in RANGES else value)
@@ -204,11 +207,20 @@ class Section:
         for name, value in self.predecessor["environment"].items():
             if VARIABLES.fullmatch(name) and "@" not in value:
                 self.entries["unit", "Service", "Environment", name] = value
+            elif name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
+                path = inspection.on_host(self.predecessor["mounts"], value)
+                self.entries["unit", "Service", "Environment", name] = path
+                self.notes.append(f"{self.default['name']}: keep {path} ({name}) on every controller, readable by all accounts.")
             else:
                 self.notes.append(
                     f"{self.default['name']}: the variable {name} may be a secret, and is left out. If it is needed, declare it "
                     f"in {self.default['key']}:unit:Service:Environment."
                 )
+
+
+def plain(value: Any) -> Any:
+    """Return the value of a flag with a boolean as the formula spells it. Ansible writes True and False."""
+    return value.lower() if value in ("True", "False") else value
 
 
 def retention(flag: str, value: object) -> float:
@@ -222,6 +234,8 @@ def overlay(default: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, 
     for key, value in wanted.items():
         if isinstance(value, dict) and isinstance(default.get(key), dict):
             changes |= {key: nested} if (nested := overlay(default[key], value)) else {}
+        elif isinstance(value, dict):  # without its nulls, which would remove nothing
+            changes[key] = overlay({}, value)
         elif value is not None and value != default.get(key):
             changes[key] = _literal(value)
     return changes

@@ -3,11 +3,11 @@
 import ipaddress
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import digests, messages, net
-from k8s_core.model.config import certificates, documents, election, flags, oncalendar, placeholders, recipients, remotes
+from k8s_core.model.config import certificates, documents, election, flags, nesting, oncalendar, placeholders, recipients, remotes
 from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared, Shared
@@ -18,6 +18,7 @@ ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "r
 LASTING = ["plain-mirror"]  # of ignore: a mirror stays as it is, so this is no override of one run
 DEFAULT_PROFILE = "default-scheduler"
 DURATION = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})(?:\.\d+)?s)?")  # as Go writes one, from a second on
+DELAY = "shutdown-delay-duration"
 AFTER_DELAY_S = 15  # that an API server may take to end requests, once it refuses new connections
 START_S = 60  # within which one is ready, also on a busy machine
 
@@ -59,8 +60,19 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
         )
     warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
     warnings += [*_backups(cfg), *remotes.notes(pillar.get("backups", {}).get("remotes", {}))]
-    warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg)]
-    return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+    warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg), *nesting.notes(cfg)]
+    return unaccepted(cfg, warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar))
+
+
+def key_of(note: str) -> str:
+    """Return the key that a note is about, without the formula's own."""
+    return note.removeprefix(f"{PILLAR}:").partition(": ")[0]
+
+
+def unaccepted(cfg: Mapping[str, Any], sentences: Iterable[str]) -> list[str]:
+    """Leave out the notes on the keys in ``accepted_notes``. Overrides for one run are always named."""
+    accepted = {*cfg.get("accepted_notes", ())} - {"rollout"}
+    return [note for note in sentences if key_of(note) not in accepted]
 
 
 def _backups(cfg: Shared) -> Iterator[str]:
@@ -114,7 +126,8 @@ def _missing_names(cfg: Declared) -> Iterator[str]:
 def _networks(cfg: Declared) -> Iterator[str]:
     cluster, words = cfg["cluster"], placeholders.values(cfg, None)
     services = [ipaddress.ip_network(cidr) for cidr in cluster["service_cidr"].split(",")]
-    if cluster["dns_ip"] and not any(ipaddress.ip_address(cluster["dns_ip"]) in network for network in services):
+    dns = net.parse_ip(cluster["dns_ip"])
+    if dns and not dns.is_link_local and not any(dns in network for network in services):
         yield (
             f"{PILLAR}:cluster:dns_ip: {cluster['dns_ip']} is outside of service_cidr ({cluster['service_cidr']}), "
             "so no Service can have it. That is right only for a DNS cache on each node."
@@ -138,23 +151,32 @@ def _anonymous(cfg: Shared) -> Iterator[str]:
     file = cfg["apiserver"]["files"].get(name := path.removeprefix("{live}/"), {})
     if not cfg["apiserver"]["enabled"] or flags.is_on(settings.get("anonymous-auth")) is False:
         return
+    if not path and "authentication.yaml" not in cfg["apiserver"]["files"]:  # both are removed on purpose, as by an adoption
+        return
     if path and not {"yaml", "text"} & {*file}:
         return
     document = file["yaml"] if "yaml" in file else election.parsed(file.get("text"))
     section = document.get("anonymous") if isinstance(document, dict) else None
     if not isinstance(section, dict) or section.get("enabled") and not section.get("conditions"):
         key = f"files:{name}:{'yaml:anonymous' if 'yaml' in file else 'text'}" if path else "settings:authentication-config"
+        advice = "Remove this key to get the default, or write `anonymous` with `conditions`."
+        if flags.is_on(settings.get("enable-bootstrap-token-auth")):
+            advice = f"{JOINING}Write `anonymous` with `conditions` for that path, /livez, /readyz and /healthz."
         yield (
             f"{PILLAR}:apiserver:{key}: anonymous requests are not limited to health checks any more, so they get all that RBAC "
-            f"grants to system:unauthenticated. {JOINING if flags.is_on(settings.get('enable-bootstrap-token-auth')) else ''}"
-            "Remove this key to get the default, or write `anonymous` with `conditions`."
+            f"grants to system:unauthenticated. {advice}"
         )
 
 
 def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
     """Braces may mean something else, so these are no errors."""
     words = {**placeholders.values(cfg, None), **dict.fromkeys(("live", "port", "user", "group"))}
-    sections = {"unit": pillar.get("unit", {}), "worker:files": pillar.get("worker", {}).get("files", {})}
+    groups = {
+        "worker": pillar.get("worker", {}),
+        **{f"pools:{name}": pool or {} for name, pool in pillar.get("pools", {}).items()},
+    }
+    sections = {"unit": pillar.get("unit", {})}
+    sections |= {f"{key}:{part}": group.get(part, {}) for key, group in groups.items() for part in ("files", "flags")}
     sections |= {
         f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("settings", "files", "unit")
     }
@@ -221,25 +243,36 @@ def _even(cfg: Shared) -> list[str]:
     return [f"{PILLAR}:controllers: {members} members of etcd {harm}. Use {members + 1}."]
 
 
-def _killed(cfg: Shared) -> list[str]:
-    """Return a sentence, as a list, if nobody waits until an API server has stopped that still serves load balancers."""
-    api, key = cfg["apiserver"], "shutdown-delay-duration"
-    delay = DURATION.fullmatch(str(api["settings"].get(key, "")))
-    if not delay or not api["enabled"]:
-        return []
-    hours, minutes, seconds = (int(part or 0) for part in delay.groups())
-    stops_s = hours * 3600 + minutes * 60 + seconds + AFTER_DELAY_S
+def short_timeouts(cfg: Shared) -> dict[str, int]:
+    """Return the timeouts that end before an API server has stopped, with the least value of each, by key."""
+    if not (stops_s := _stop_s(cfg)):
+        return {}
     known = {"apiserver:unit:Service:TimeoutStopSec": stops_s, "rollout:gate:timeout_s": stops_s + START_S}
-    present = [api["unit"]["Service"].get("TimeoutStopSec"), cfg["rollout"]["gate"]["timeout_s"]]
-    short = [
-        f"{PILLAR}:{place} to {least}"
+    present = [cfg["apiserver"]["unit"]["Service"].get("TimeoutStopSec"), cfg["rollout"]["gate"]["timeout_s"]]
+    return {
+        place: least
         for (place, least), value in zip(known.items(), present, strict=True)
         if isinstance(value, (int, float)) and value < least
-    ]
+    }
+
+
+def _stop_s(cfg: Shared) -> int:
+    delay = DURATION.fullmatch(str(cfg["apiserver"]["settings"].get(DELAY, "")))
+    if not delay or not cfg["apiserver"]["enabled"]:
+        return 0
+    hours, minutes, seconds = (int(part or 0) for part in delay.groups())
+    return hours * 3600 + minutes * 60 + seconds + AFTER_DELAY_S
+
+
+def _killed(cfg: Shared) -> list[str]:
+    """Return a sentence, as a list, if nobody waits until an API server has stopped that still serves load balancers."""
+    if not (short := [f"{PILLAR}:{place} to {least}" for place, least in short_timeouts(cfg).items()]):
+        return []
     return [
-        f"{PILLAR}:apiserver:settings:{key}: {delay[0]}, so an API server takes {stops_s} seconds to stop, and would be killed "
-        f"while it answers requests, or a rollout would time out. Raise {' and '.join(short)}."
-    ] * bool(short)
+        f"{PILLAR}:apiserver:settings:{DELAY}: {cfg['apiserver']['settings'].get(DELAY, '')}, so an API server takes "
+        f"{_stop_s(cfg)} seconds to stop, and would be killed while it answers requests, or a rollout would time out. Raise "
+        f"{' and '.join(short)}."
+    ]
 
 
 def _replaced(cfg: Shared) -> list[str]:

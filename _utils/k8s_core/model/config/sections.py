@@ -488,6 +488,8 @@ class Shared(TypedDict):
     #: Objects that the formula keeps in the cluster by server-side apply. It leaves other fields alone, but a list must have as
     #: many items as here. `null` stops that, and deletes nothing.
     objects: Annotated[dict[str, dict[str, Any]], Table(compounds.kubernetes_object)]
+    #: Keys whose notes no command prints, such as `cluster:pod_cidr`. An adoption lists those that the cluster runs with.
+    accepted_notes: Annotated[list[str], Many(values.word, optional=True), []]
     unsaid: list[str]  # the keys of the releases that the pillar leaves to the formula
 
 

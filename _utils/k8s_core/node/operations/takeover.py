@@ -5,7 +5,7 @@ import json
 import os
 import shutil
 import zlib
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from k8s_core.errors import FormulaError, describe
 from k8s_core.model import sealed
@@ -17,12 +17,11 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.model.pki import contents, pem
 from k8s_core.node.generation import adoption, disk, owners, service, store
 from k8s_core.node.generation.belongings import Belongings
-from k8s_core.node.operations import departure
+from k8s_core.node.operations import departure, leftovers
 from k8s_core.node.preflight import way_back
-from k8s_core.node.probe import installer
+from k8s_core.node.probe import dependents, installer
 from k8s_core.node.rollout import promotion
 from k8s_core.system import files
-from k8s_core.system.pki import kubeconfig
 
 ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"
 OWN_UNIT = "Written by the formula kubernetes_controller"
@@ -53,9 +52,27 @@ def inspect(addresses: Collection[str] = ()) -> Inspection:
         "large": [path for paths in named for path in paths if os.path.isfile(path) and path not in texts],
         "shared": _shared_directories(components[API]) if API in components else [],
         "server": admin.get("server", ""),
-        "admin_expiry": keys.expiry(kubeconfig.certificate(files.text(ADMIN_KUBECONFIG))),
         "errors": errors,
     }
+
+
+def with_surroundings(inspection: Inspection) -> Inspection:
+    """Add what stays beside the components: kubelets, other static pods and certificates."""
+    if not (api := inspection["components"].get(API)):
+        return inspection
+    read = dependents.reader(api["flags"])
+    return {
+        **inspection,
+        "leftovers": leftovers.find(_certificate_directories(inspection["components"].values())),
+        "kubelets": dependents.kubelets(read),
+        "servers": dependents.servers(read),
+        "static_pods": [*installer.static_pods()],
+    }
+
+
+def _certificate_directories(predecessors: Iterable[Predecessor]) -> set[str]:
+    paths = [own["flags"].get(flag, "") for own in predecessors for _, flag, _ in keys.PAIRS.values()]
+    return {os.path.dirname(path) for path in paths if path.startswith("/")}
 
 
 def _shared_directories(api: Predecessor) -> list[str]:
@@ -138,6 +155,7 @@ def finish(authorities: Collection[str]) -> list[str]:
     Returns the paths that were deleted.
     """
     records, deleted = {name: record for name in ORDER if (record := adoption.load(name))}, []
+    leftovers.watch(_certificate_directories(records.values()))
     for name, record in records.items():
         adoption.save(name, {**record, "finishing": True})
     for record in records.values():

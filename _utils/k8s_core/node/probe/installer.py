@@ -17,7 +17,7 @@ from k8s_core.model import guarantees, net
 from k8s_core.model.adoption import inspection
 from k8s_core.model.adoption.inspection import Predecessor, Source
 from k8s_core.model.config import values
-from k8s_core.model.config.schema import API
+from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
 from k8s_core.model.config.types import Settings
 from k8s_core.model.pki import contents, pem
 from k8s_core.node.etcd import datadir
@@ -28,13 +28,7 @@ MANIFESTS = "/etc/kubernetes/manifests"
 MAX_FILE_BYTES = 128 << 10  # all of them have to fit into one of Salt's events
 AUTHORITY_FLAGS = ("client-ca-file", "requestheader-client-ca-file", "etcd-cafile", "trusted-ca-file", "root-ca-file")
 AUTHORITY_KEY = re.compile(r"(^|[-_.])ca[-_.]")  # in a file's name. Loading the keys of all nodes would take long
-# What a unit may need to work. Its account, restarts and sandbox are replaced by the formula's.
-UNIT_OPTIONS = re.compile(
-    r"^\s*(Requires\w*|BindsTo|PartOf|Condition\w+|Exec(?:StartPre|StartPost|Stop\w*)|Memory(?:Max|High|Low|Min|Limit)|CPU\w+|IO\w+"
-    r"|Nice|Slice|SupplementaryGroups|Bind\w*Paths)=",
-    re.M,
-)
-POD_OPTIONS = ("hostAliases", "dnsConfig", "initContainers")
+PORTS: dict[str, int] = {API: 6443, MANAGER: 10257, SCHEDULER: 10259}  # without the flag
 
 
 def running(name: str) -> list[int]:
@@ -58,10 +52,17 @@ def discover(name: str, api: Predecessor | None) -> Predecessor | None:
     if name == "etcd":
         used = {net.place(url)[1] for url in guarantees.split(api["flags"].get("etcd-servers", ""))} if api else set()
         candidates = {pid: flags for pid, flags in candidates.items() if used & _client_ports(flags)}
+    else:
+        further = _further_pods(name, static_pods()).values()
+        candidates = {pid: flags for pid, flags in candidates.items() if _ports(name, flags) not in further}
+        candidates = {pid: flags for pid, flags in candidates.items() if PORTS[name] in _ports(name, flags)} or candidates
     if not candidates:
         return None
     if len(candidates) > 1:
-        raise FormulaError(f"{name} runs more than once (processes {', '.join(map(str, candidates))}). Wait until one has ended.")
+        raise FormulaError(
+            f"{name} runs more than once (processes {', '.join(map(str, candidates))}). If one is ending, run this again. "
+            "Otherwise stop the one that is not to be adopted until the adoption is done."
+        )
     ((pid, flags),) = candidates.items()
     predecessor = _of_unit(name, pid) or _of_pod(name, pid, flags)
     if not predecessor:
@@ -118,7 +119,7 @@ def next_data_directory(etcd: Predecessor) -> str | None:
         variables = {entry["name"]: str(entry.get("value", "")) for entry in container.get("env") or []}
         directory = inspection.parse_flags(_command(container)).get("data-dir") or variables.get("ETCD_DATA_DIR", "")
         if directory.startswith("/") and "$" not in directory:
-            return str(inspection.on_host(_volumes(pod, container), directory))
+            return str(inspection.on_host(inspection.volumes(pod, container), directory))
     return None
 
 
@@ -145,9 +146,8 @@ def _of_unit(name: str, pid: int) -> Predecessor | None:
     if process.unit.startswith("/run/"):
         raise FormulaError(f"{name} runs in the transient unit {unit}, which could not be started again. Give it a unit file.")
     paths = [path for path in process.drop_ins if os.path.dirname(path) == f"{service.UNITS}/{unit}.service.d"]
-    remarks = [f"the options of {path} are not carried over, except flags and variables." for path in paths]
-    if options := sorted({*UNIT_OPTIONS.findall(files.text(process.unit))}):
-        remarks.append(f"{', '.join(options)} of its unit. If you need that, declare it in the component's `unit`.")
+    drop_ins = [path for path in process.drop_ins if "/service.d/" not in path]  # those of all services stay in effect
+    remarks = []
     if processes.needs_reload(f"{unit}.service"):
         remarks.append(f"{process.unit} has changed since systemd read it. A rollback starts what the file says now.")
     version = run.program([str(process.binary), "--version"], account=run.NOBODY).stdout if name not in (API, "etcd") else ""
@@ -155,6 +155,7 @@ def _of_unit(name: str, pid: int) -> Predecessor | None:
         "unit": unit,
         "enabled": process.enabled,
         "sources": _sources([process.unit, *paths] if process.unit.startswith("/etc/") else paths),
+        "unit_files": {path: files.text(path) for path in (process.unit, *drop_ins)},
         "flags": {},
         "mounts": {},
         "environment": {},
@@ -166,38 +167,37 @@ def _of_unit(name: str, pid: int) -> Predecessor | None:
 
 def _of_pod(name: str, pid: int, flags: Settings) -> Predecessor | None:
     """Find all manifests of a process. A kubelet reads every file of its directory, so a copy would start the pod again."""
-    documents = {path: inspection.document(files.text(path)) for path in sorted(glob.glob(f"{manifests()}/*"))}
-    pods = {path: document.get("spec") or {} for path, document in documents.items()}
-    containers = {
+    documents = static_pods()
+    pods, further = {path: document["spec"] for path, document in documents.items()}, _further_pods(name, documents)
+    own = {
         path: container
-        for path, pod in pods.items()
-        for container in pod.get("containers") or []
-        if os.path.basename((container.get("command") or [""])[0]) == name
-        and (name != "etcd" or _client_ports(inspection.parse_flags(_command(container))) in (set(), _client_ports(flags)))
+        for path, container in containers(name, documents).items()
+        if path not in further and (name != "etcd" or ports(name, container) in (set(), _client_ports(flags)))
     }
-    if not containers:
+    if not own:
         return None
 
     def likeness(path: str) -> tuple[bool, bool]:
-        volumes = _volumes(pods[path], containers[path])
+        volumes = inspection.volumes(pods[path], own[path])
         has_mounts = all(namespaces.is_same(f"/proc/{pid}/root{point}", source) for point, source in volumes.items())
-        return has_mounts, inspection.parse_flags(_command(containers[path])).items() <= flags.items()
+        return has_mounts, inspection.parse_flags(_command(own[path])).items() <= flags.items()
 
-    *copies, path = sorted(containers, key=likeness)  # among equals the last name wins, as in the kubelet
-    container, differing = containers[path], [copy for copy in copies if pods[copy] != pods[path]]
+    *copies, path = sorted(own, key=likeness)  # among equals the last name wins, as in the kubelet
+    container, differing = own[path], [copy for copy in copies if pods[copy] != pods[path]]
     for copy in differing:
-        if len({(documents[file].get("metadata") or {}).get("name") for file in (copy, path)}) > 1:
+        if pod_name(documents[copy]) != pod_name(documents[path]):
             raise FormulaError(f"{copy} has a second pod of {name}, which could win a rollback. Move it out of that directory.")
-    if len(pods[path]["containers"]) > 1:
-        raise FormulaError(f"{path} has further containers, which would stop with {name}. Give them a static pod of their own.")
-    remarks = [f"{option} of its manifest are not carried over." for option in POD_OPTIONS if pods[path].get(option)]
-    remarks += [f"{copy} differs from {path}, and does not run. Move it out of that directory." for copy in differing]
-    if (container.get("resources") or {}).get("limits"):
-        remarks.append("its resource limits are not carried over. Declare MemoryMax or CPUQuota in its unit.")
+    if others := ", ".join(str(other.get("name")) for other in pods[path]["containers"] if other is not container):
+        raise FormulaError(
+            f"{path} has further containers ({others}), which would stop with {name}. Give them a static pod of their own."
+        )
+    remarks = [f"{copy} differs from {path}, and does not run. Move it out of that directory." for copy in differing]
+    remarks += [f"{other} has a further one, which stays a static pod. Upgrade it yourself." for other in further]
     return {
         "unit": "",
         "enabled": True,
         "sources": _sources([*copies, path]),
+        "resolver": files.text(f"/proc/{pid}/root/etc/resolv.conf"),
         "flags": {},
         "mounts": {},
         "environment": {},
@@ -207,18 +207,50 @@ def _of_pod(name: str, pid: int, flags: Settings) -> Predecessor | None:
     }
 
 
-def _volumes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
-    """Return the paths of the host that a manifest mounts, by their paths in the container."""
-    paths = {volume["name"]: volume["hostPath"]["path"] for volume in pod.get("volumes") or [] if "hostPath" in volume}
+def static_pods() -> dict[str, dict[str, Any]]:
+    """Return the manifests that the kubelet reads, by path."""
+    paths = filter(os.path.isfile, sorted(glob.glob(f"{manifests()}/*")))
+    documents = {path: inspection.document(files.text(path)) for path in paths}
+    return {path: document for path, document in documents.items() if isinstance(document.get("spec"), dict)}
+
+
+def containers(name: str, documents: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the containers that run a program, by the paths of their manifests."""
     return {
-        mount["mountPath"].rstrip("/"): os.path.join(paths[mount["name"]], mount.get("subPath", "")).rstrip("/")
-        for mount in container.get("volumeMounts") or []
-        if mount["name"] in paths
+        path: container
+        for path, document in documents.items()
+        for container in listed(document["spec"].get("containers") or [])
+        if isinstance(container, dict) and os.path.basename(str(listed(container.get("command") or "-")[0])) == name
     }
 
 
+def pod_name(document: Mapping[str, Any]) -> str:
+    return str((document.get("metadata") or {}).get("name"))
+
+
+def ports(name: str, container: Mapping[str, Any]) -> set[int | None]:
+    """Return the ports at which a container would serve clients, as far as its flags tell."""
+    with suppress(ValueError):  # a variable
+        return _ports(name, inspection.parse_flags(_command(container)))
+    return set()
+
+
+def _ports(name: str, flags: Settings) -> set[int | None]:
+    return _client_ports(flags) if name == "etcd" else {int(flags.get("secure-port", PORTS[name]))}
+
+
+def _further_pods(name: str, documents: Mapping[str, Any]) -> dict[str, set[int | None]]:
+    """Return the pods that can run beside the one that is named as the component, with their ports on the host, by path."""
+    places = {
+        path: ports(name, container) if documents[path]["spec"].get("hostNetwork") else set()
+        for path, container in containers(name, documents).items()
+    }
+    own = {path: place for path, place in places.items() if pod_name(documents[path]) == name and name != "etcd"}
+    return {path: place for path, place in places.items() if own and place not in own.values()}
+
+
 def _command(container: Mapping[str, Any]) -> list[str]:
-    return [*container["command"][1:], *(container.get("args") or [])]
+    return [*map(str, [*listed(container["command"])[1:], *listed(container.get("args") or [])])]
 
 
 def kubelet_flags() -> Settings:
@@ -256,8 +288,7 @@ def _release(text: str) -> str:
 def _ask(name: str, flags: Settings) -> Any:
     """Return the release that a component reports, and etcd's members. An etcd without TLS stays external, so it is not asked."""
     if name == API:
-        address = "127.0.0.1" if flags.get("bind-address", "") in net.WILDCARDS else flags["bind-address"]
-        version = _get(address, int(flags.get("secure-port", 6443)), "/version", live.client_pair(flags))
+        version = _get(*api_place(flags), "/version", live.client_pair(flags))
         return {"release": version["gitVersion"].removeprefix("v")}
     if name != "etcd" or not flags.get("peer-cert-file"):
         return {}
@@ -265,7 +296,15 @@ def _ask(name: str, flags: Settings) -> Any:
     address = net.host(flags["initial-advertise-peer-urls"]) if host in net.WILDCARDS else host
     pair = flags["peer-cert-file"], flags["peer-key-file"]
     version, members = (_get(str(address), port or 2380, path, pair) for path in ("/version", "/members"))
-    return {"release": version["etcdserver"], "members": [member["peerURLs"] for member in members]}
+    facts = {"release": version["etcdserver"], "members": [member["peerURLs"] for member in members]}
+    own = [member for member in members if member.get("name") == flags.get("name", "default")]
+    return {**facts, "member": (f"{own[0]['id']:x}", own[0]["peerURLs"])} if len(own) == 1 else facts
+
+
+def api_place(flags: Settings) -> tuple[str, int]:
+    """Return the address and port at which this machine reaches an API server with these flags."""
+    address = "127.0.0.1" if flags.get("bind-address", "") in net.WILDCARDS else flags["bind-address"]
+    return address, int(flags.get("secure-port", PORTS[API]))
 
 
 def _get(address: str, port: int, path: str, pair: tuple[str, str] | None) -> Any:

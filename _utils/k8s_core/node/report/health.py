@@ -31,6 +31,7 @@ from k8s_core.node.probe import (
     host,
     inherited,
     rbac,
+    rivals,
     space,
     storage,
     vip,
@@ -167,7 +168,9 @@ def _machine(cfg: NodeConfig) -> Results:
 
 def _host(cfg: NodeConfig) -> list[Finding]:
     installed = {name: component for name, component in cfg["components"].items() if disk.is_installed(component)}
-    return host.unfit(installed) + host.masked(installed) + inherited.findings(installed) if installed else []
+    if not installed:
+        return []
+    return host.unfit(installed) + host.masked(installed) + inherited.findings(installed) + rivals.findings(installed)
 
 
 def _objects(cfg: NodeConfig, scan_s: float, on_request: bool) -> Results:

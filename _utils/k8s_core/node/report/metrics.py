@@ -8,19 +8,22 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.model import tasks
+from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.config import workers
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.formats import prometheus
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, STARTUP_TAINT
+from k8s_core.model.pki import pem
 from k8s_core.node.backup import records, scheduled
 from k8s_core.node.cluster import nodes, workloads
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.node.kubelet import layout, vitals
+from k8s_core.node.operations import leftovers
 from k8s_core.node.probe import space, vip
 from k8s_core.node.report import health
-from k8s_core.system import observations, pillar, processes
+from k8s_core.system import files, observations, pillar, processes
 from k8s_core.system.pki import expiry, issue
 
 PREFIX = "kubernetes_controller"
@@ -91,11 +94,21 @@ def _collected(job: Job) -> Iterable[Metric]:
         with suppress(CommandExecutionError, OSError):  # the check of the API server reports it
             yield from _of_nodes(cfg)
     yield from _of_generations(cfg["components"])
-    for component, files in expiry.expiry(cfg["components"]).items():
-        for file, facts in files.items():
+    for component, endings in expiry.expiry(cfg["components"]).items():
+        for file, facts in endings.items():
             days = expiry.days_left(facts)
             if days is not None:
                 yield Metric("certificate_remaining_seconds", {"component": component, "file": file}, days * DAY_S)
+    if API in cfg["components"] and leftovers.is_watched():
+        yield from _of_leftovers(cfg["components"][API])
+
+
+def _of_leftovers(api: Component) -> Iterable[Metric]:
+    authorities = [files.text(f"{api['home']}/live/{name}") for name in ("ca.crt", "etcd-ca.crt", "front-proxy-ca.crt")]
+    for leftover in leftovers.find():
+        if pem.signed_by(leftover["certificate"], authorities):
+            days = (pem.certificates(leftover["certificate"])[0].not_valid_after_utc.timestamp() - time.time()) // DAY_S
+            yield Metric("certificate_remaining_seconds", {"component": COMPONENT, "file": leftover["path"]}, int(days) * DAY_S)
 
 
 def _of_nodes(cfg: NodeConfig) -> Iterable[Metric]:

@@ -21,7 +21,8 @@ from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import nodes, workloads
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import adoption, disk
-from k8s_core.node.probe import checks, triage
+from k8s_core.node.operations import leftovers
+from k8s_core.node.probe import checks, rivals, triage
 from k8s_core.node.report import health
 from k8s_core.node.rollout import decision
 from k8s_core.system import backups, observations, outages, pillar, processes, rendering
@@ -58,7 +59,10 @@ def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
         "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
         "certificates": expiry.expiry(components),
         "restore": hold.last_note(components),
+        "leftovers": leftovers.find(),
     }
+    for path, name in rivals.manifests(components).items():
+        report["drift"][name] = ", ".join(filter(None, [report["drift"].get(name), f"manifest {path}"]))
     findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
     with suppress(CommandExecutionError, OSError):  # the checks report it
         report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}

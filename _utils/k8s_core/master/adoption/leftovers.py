@@ -1,0 +1,165 @@
+"""Watch and renew the certificates that another installer has left on the controllers."""
+
+import glob
+import json
+import math
+import os
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.adoption import steps
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.pki import rotation
+from k8s_core.model import messages
+from k8s_core.model.adoption import keys, leftovers
+from k8s_core.model.adoption.leftovers import Authorities, Verdict
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config.types import Pki
+from k8s_core.model.pki import pem
+from k8s_core.model.result import Result
+from k8s_core.system import files
+from k8s_core.system.pki import expiry, issue
+
+APPROVED = f"{steps.ARCHIVE}/leftovers.json"  # in pki:directory: the identities that may be signed, by controller and path
+MAX_PATHS = 4  # in a finding
+
+
+def authorities(pki: Pki) -> Authorities:
+    """Return the CAs that the master signs with, and their former ones. One that an external etcd still uses is not former."""
+    brought = {key for path in glob.glob(f"{glob.escape(pki['directory'])}/brought/*-ca.crt") for key in _keys(path)}
+    known = {}
+    for name in (name for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]):
+        paths = rotation.paths_of(pki["directory"], name)
+        if current := keys.certificates(files.text(paths["public"]))[:1]:
+            in_use = {*brought, *_keys(paths["public"]), *_keys(paths["next_public"])}
+            known[name] = current + [files.text(path) for path in rotation.halves(pki, name) if in_use.isdisjoint(_keys(path))]
+    return known
+
+
+def _keys(path: str) -> list[str]:
+    return pem.public_keys(files.text(path))
+
+
+def judge(pki: Pki, reports: Mapping[str, Any]) -> list[Verdict]:
+    """Return the verdicts on the lists that controllers have sent."""
+    known = authorities(pki)
+    return [verdict for node, own in reports.items() if isinstance(own, list) for verdict in leftovers.judge(node, own, known)]
+
+
+def survey(run: Run) -> tuple[list[Verdict], list[str]]:
+    """Ask the controllers. Returns the verdicts, and an error for each controller that has sent no list."""
+    nodes = [node for node in run.config["controllers"] if node not in run.cluster.unsynced]
+    responses = run.transport.call(nodes, "k8s_adoption.leftovers")
+    errors = [f"{node}: {error_of(responses.get(node))}" for node in nodes if not isinstance(responses.get(node), list)]
+    return judge(run.config["pki"], responses), errors
+
+
+def due(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
+    return [verdict for verdict in verdicts if verdict.reason(_renewal_days(pki), time.time())]
+
+
+def _renewal_days(pki: Pki) -> float:
+    return min(pki["days_remaining"], pki["days_valid"] / 3)
+
+
+def unapproved(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
+    """Return those with an identity that the operator has not been shown."""
+    approved = files.load(f"{pki['directory']}/{APPROVED}")
+    return [own for own in verdicts if own.certificate and approved.get(own.node, {}).get(own.path) != own.identity]
+
+
+def endings(verdicts: Iterable[Verdict], node: str) -> dict[str, expiry.End]:
+    """Return when the certificates of a controller expire, by path."""
+    return {
+        own.path: {"days": math.floor(own.days_left(time.time())), "until": own.until, "subject": own.identity}
+        for own in verdicts
+        if own.node == node and own.certificate
+    }
+
+
+def findings(pki: Pki, verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Finding]]:
+    """Yield the problems for the status. A scheduled renewal comes first, and a rotation looks after its own."""
+    days, rotating = min(expiry.URGENT_DAYS, _renewal_days(pki) / 2), rotation.marks(pki["directory"])
+    reasons: dict[str, list[str]] = {}
+    for verdict in sorted(verdicts, key=lambda verdict: verdict.days_left(0)):
+        if (reason := verdict.reason(days, time.time())) and not (verdict.defect and verdict.authority in rotating):
+            reasons.setdefault(verdict.node, []).append(f"{verdict.path} {reason}")
+    yield from ((node, Finding(Cause.LEFTOVER, f"{messages.some(own, MAX_PATHS)}.")) for node, own in reasons.items())
+    yield from holders(verdicts)
+
+
+def holders(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Finding]]:
+    """Yield a finding for each container that still has a file from before its renewal."""
+    for verdict in verdicts:
+        for pid, program in verdict.file["holders"].items():
+            detail = f"{program} (process {pid}) still has the former {verdict.path}."
+            yield verdict.node, Finding(Cause.LEFTOVER_IN_USE, detail, f"kill {pid}")
+
+
+@dataclass(frozen=True)
+class ApproveLeftovers(Step):
+    """Records the identities that may be signed. For each controller among them, they replace the earlier ones."""
+
+    verdicts: Sequence[Verdict] = field(repr=False)
+    part = "certificates"
+
+    def execute(self, run: Run) -> Result:
+        directory, identities = run.config["pki"]["directory"], dict[str, dict[str, str]]()
+        for verdict in (verdict for verdict in self.verdicts if verdict.certificate):
+            identities.setdefault(verdict.node, {})[verdict.path] = verdict.identity
+        path = os.path.join(directory, APPROVED)
+        if not run.test:
+            steps.store(directory, {path: json.dumps(files.load(path) | identities, indent=1) + "\n"})
+        return Result(f"They {'would be' if run.test else 'are'} in {path}.", run.changed, changes={path: "written"})
+
+
+@dataclass(frozen=True)
+class RenewLeftovers(Step):
+    """Gives each a new key, as an evicted machine may have had the same one. Within another command, a failure only warns."""
+
+    node: str
+    verdicts: Sequence[Verdict] = field(repr=False)
+    required: bool = True
+    part = "certificates"
+
+    def execute(self, run: Run) -> Result:
+        paths = [verdict.path for verdict in self.verdicts]
+        names = messages.some(paths, steps.MAX_NAMES)
+        if run.test:
+            return Result(f"Would renew {names}.", run.changed, changes={self.node: paths})
+        try:
+            self._renew(run)
+        except FormulaError as exc:
+            if self.required:
+                raise
+            return Result("See the warning.", warnings=[f"The former installer's certificates were not renewed: {exc}"])
+        return Result(f"Renewed {names}.", changes={self.node: paths})
+
+    def _renew(self, run: Run) -> None:
+        pki = run.config["pki"]
+        key_type = {"algorithm": pki["algorithm"], "key_size_bits": pki["key_size_bits"]}
+        paths = [verdict.path for verdict in self.verdicts if verdict.certificate]
+        public = run.call(self.node, "k8s_adoption.new_keys", dict, paths, key_type)
+        renewals = {
+            verdict.path: {"certificate": _sign(pki, verdict, str(public.get(verdict.path))), "authorities": verdict.bundle}
+            for verdict in self.verdicts
+        }
+        run.call(self.node, "k8s_adoption.install", bool, renewals)
+
+
+def _sign(pki: Pki, verdict: Verdict, public_key: str) -> str:
+    if not (former := verdict.certificate):
+        return ""
+    issue.refuse_if_expired(pki, verdict.authority)
+    try:
+        key = serialization.load_pem_public_key(public_key.encode())
+    except pem.UNREADABLE:
+        raise FormulaError(f"{verdict.node}: has sent no key for {verdict.path}.") from None
+    names = x509.SubjectAlternativeName(sans) if (sans := leftovers.alternative_names(former)) else None
+    return issue.leaf(pki, verdict.authority, former.subject, key, leftovers.usages(former), pki["days_valid"], names)

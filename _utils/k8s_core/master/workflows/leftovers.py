@@ -1,0 +1,108 @@
+"""Renew what another installer has left on the controllers: by a command of its own, and within renewals and rotations."""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from k8s_core.master.adoption import leftovers, steps
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, refusal, warning
+from k8s_core.master.nodes.wording import override
+from k8s_core.master.report import summary
+from k8s_core.model.adoption import keys
+from k8s_core.model.adoption.leftovers import Verdict, listing, token
+from k8s_core.model.config.types import Config
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import Request, command
+from k8s_core.model.result import Outcome, Result
+
+TITLE = "Check the former installer's certificates"
+COPIES = "Copies of these files, as in Secrets or home directories, are not renewed."
+
+
+def renew_leftovers(config: Config, request: Request) -> Iterator[Step]:
+    yield Survey(members=False)
+    yield Plan(TITLE, lambda run: () if run.cluster.unsynced else _on_request(run))
+
+
+def _on_request(run: Run) -> Iterator[Step]:
+    pki, request = run.config["pki"], run.request
+    if not steps.was_adopted(pki):
+        yield answer(TITLE, "This cluster was not adopted, so no installer has left certificates.")
+        return
+    if (rotation := operations.find(run, Kind.ROTATION)) and not rotation.paused:  # some servers may lack the new CA
+        yield refusal(TITLE, operations.advice(rotation, request))
+        return
+    verdicts, errors = leftovers.survey(run)
+    if errors:
+        yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
+        return
+    if unknown := leftovers.unapproved(pki, verdicts):
+        if request.token != token(unknown):
+            yield _question(request, unknown)
+            return
+        yield leftovers.ApproveLeftovers("Record the confirmed identities", verdicts)
+    due = [own for own in verdicts if own.certificate or own.defect] if request.force else leftovers.due(pki, verdicts)
+    yield from _renewals(due, required=True)
+    yield Plan(TITLE, lambda run: _conclude(run, due))
+
+
+def _question(request: Request, unknown: Sequence[Verdict]) -> Step:
+    confirmation = command(request, "renew_leftovers", confirm=token(unknown), force=request.force or None)
+    lines = ["confirm: this token is not that of the present list."] if request.token else []
+    lines += ["The master would sign these identities whenever they are due. Delete the files that you do not know or need."]
+    return Report(TITLE, Result("\n".join([*lines, *listing(unknown), f"  Next: {confirmation}"]), Outcome.UNCONFIRMED))
+
+
+def _conclude(run: Run, renewed: Sequence[Verdict]) -> Iterator[Step]:
+    verdicts, errors = leftovers.survey(run)
+    if texts := [*errors, *_restarts(verdicts)]:
+        yield warning(TITLE, *texts)
+    result = f"{'Would renew' if run.test else 'Renewed'} {summary.count(renewed, 'file')}. {COPIES}"
+    yield answer(TITLE, "\n".join([*listing(verdicts), result if renewed else "No certificate of the former installer is due."]))
+
+
+def upkeep(config: Config, authorities: Collection[str] = keys.AUTHORITIES) -> Iterator[Step]:
+    """Renew those of some CAs that are due and confirmed. This never fails the command."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        due = [own for own in leftovers.due(config["pki"], leftovers.survey(run)[0]) if own.authority in authorities]
+        unknown = leftovers.unapproved(config["pki"], due)
+        yield from _renewals([verdict for verdict in due if verdict not in unknown], required=False)
+
+    if _applies(config, authorities):
+        yield Plan(TITLE, expand)
+
+
+def check(config: Config, authorities: Collection[str] = keys.AUTHORITIES, pause: bool = False) -> Iterator[Step]:
+    """Warn of what ``upkeep`` has left to the operator. With ``pause``, a rotation waits for that."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        verdicts, errors = leftovers.survey(run)
+        verdicts = [verdict for verdict in verdicts if verdict.authority in authorities]
+        texts = [*errors, *_restarts(verdicts)]
+        if nodes := ", ".join(dict.fromkeys(verdict.node for verdict in leftovers.due(config["pki"], verdicts))):
+            texts.append(
+                f"{nodes}: the former installer's certificates are due. Next: `{command(run.request, 'renew_leftovers')}`"
+            )
+        if texts and pause and "foreign-nodes" not in config["rollout"]["ignore"]:
+            lines = ["The rotation waits, because these would stop working with the former CA:", *texts]
+            yield Report(TITLE, Result("\n".join([*lines, override(run, "foreign-nodes")]), Outcome.PAUSED))
+        elif texts:
+            yield warning(TITLE, *texts)
+
+    if _applies(config, authorities):
+        yield Plan(TITLE, lambda run: () if run.test else expand(run))
+
+
+def _applies(config: Config, authorities: Collection[str]) -> bool:
+    return bool({*authorities} & {*keys.AUTHORITIES}) and steps.was_adopted(config["pki"])
+
+
+def _renewals(due: Sequence[Verdict], required: bool) -> Iterator[Step]:
+    for node in dict.fromkeys(verdict.node for verdict in due):
+        own = [verdict for verdict in due if verdict.node == node]
+        yield leftovers.RenewLeftovers(f"Renew the former installer's certificates on {node}", node, own, required)
+
+
+def _restarts(verdicts: Sequence[Verdict]) -> list[str]:
+    return [f"{node}: {finding.explain(node)}" for node, finding in leftovers.holders(verdicts)]

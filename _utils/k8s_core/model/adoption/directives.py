@@ -1,0 +1,90 @@
+"""Account for each directive of a unit and its drop-ins. One that no table here knows is named, without its value."""
+
+import re
+from collections.abc import Iterable
+
+from k8s_core.model.adoption.inspection import Predecessor
+from k8s_core.model.adoption.ledger import Ledger, Offer
+from k8s_core.model.config.schema import ORDER, SECTIONS, listed
+from k8s_core.model.config.types import Component
+
+HARMLESS = re.compile(
+    # They describe the unit, or their effect is read from the process.
+    r"Description|Documentation|SyslogIdentifier|\w+Accounting|ExecStart|Environment(File)?|(Pass|Unset)Environment"
+    # The formula's unit starts, stops and protects the process in its own way.
+    r"|Type|NotifyAccess|Restart|RestartSec|StartLimit(Burst|Interval(Sec)?)|Timeout(Start|Stop)?Sec|KillMode|OOMScoreAdjust"
+    # It has its own account, directories and sandbox (docs/security.md).
+    r"|User|Group|UMask|PermissionsStartOnly|WorkingDirectory|ReadOnly(Paths|Directories)|LimitCORE|NoNewPrivileges|RemoveIPC"
+    r"|Protect(Clock|ControlGroups|Home|Hostname|Kernel(Logs|Modules|Tunables)|Proc|System)|Private(Devices|Tmp)|LockPersonality"
+    r"|Restrict(AddressFamilies|Namespaces|Realtime|SUIDSGID)|MemoryDenyWriteExecute|SystemCall(Architectures|Filter)"
+    r"|CapabilityBoundingSet"
+)
+HARMLESS_VALUES = re.compile(r"Standard(Output|Error)=(journal|syslog|inherit)|AmbientCapabilities=CAP_NET_BIND_SERVICE")
+# These mean the same for the formula's unit. Of the first kind the last line counts, and of the second all do.
+LIMITS = re.compile(
+    r"Memory(Max|High|Low|Min|Limit|SwapMax)|CPU(Quota|Weight|Shares|Scheduling(Policy|Priority))|AllowedCPUs|Nice|TasksMax"
+    r"|(Block)?IOWeight|IOScheduling(Class|Priority)|Limit[A-Z]+|LogRateLimit(IntervalSec|Burst)"
+)
+LISTS = re.compile(r"(Requires|Wants)MountsFor|After|Before|Wants|OnFailure|CPUAffinity|IO(Device\w+|\w+Max)")
+# These could keep the formula's unit from starting or working. Their values are no secrets.
+OFFERED = re.compile(
+    r"Requires|Requisite|BindsTo|PartOf|Conflicts|WantedBy|RequiredBy|Alias|(Condition|Assert)(?!Environment)\w+|Slice"
+    r"|SupplementaryGroups|(Bind|BindReadOnly|ReadWrite|Inaccessible)Paths|IPAddress(Allow|Deny)|Standard(Output|Error)"
+    r"|AppArmorProfile|SELinuxContext"
+)
+DEPENDENCIES = ("After", "Before", "Wants", "Requires", "WantedBy")
+USUAL_UNITS = {"network.target", "network-online.target", "multi-user.target", *(f"{name}.service" for name in ORDER)}
+OPEN_FILES = 65536  # that each of the formula's units may have at least
+
+
+def parse(texts: Iterable[str]) -> dict[tuple[str, str], list[str]]:
+    """Return the lines of each directive by section and name. An empty one resets those before it, except dependencies."""
+    directives: dict[tuple[str, str], list[str]] = {}
+    for text in texts:
+        lines = [line for line in map(str.strip, text.splitlines()) if not line.startswith(("#", ";"))]
+        section = ""
+        for line in "\n".join(lines).replace("\\\n", " ").splitlines():
+            if line.startswith("["):
+                section = line.strip("[]")
+            elif match := re.fullmatch(r"([A-Za-z][\w-]*)\s*=\s*(.*)", line):
+                if match[2]:
+                    directives.setdefault((section, match[1]), []).append(match[2])
+                elif match[1] not in DEPENDENCIES:
+                    directives.pop((section, match[1]), None)
+    return directives
+
+
+def account(predecessor: Predecessor, default: Component) -> Ledger:
+    """Judge a unit. ``default`` is the component as the formula would run it."""
+    ledger, unknown = Ledger(), []
+    texts = predecessor.get("unit_files") or {path: source["text"] for path, source in predecessor["sources"].items()}
+    for (section, name), lines in parse(texts.values()).items():
+        path, own = ("unit", section, name), listed(default["unit"].get(section, {}).get(name, []))
+        if HARMLESS.fullmatch(name) or not (values := _additions(name, lines, own)):
+            continue
+        kept = own if name in DEPENDENCIES else []  # the pillar's list replaces the default one
+        if section not in SECTIONS:
+            unknown.append(name)
+        elif LIMITS.fullmatch(name):
+            ledger.carry(name, path, values[-1])
+        elif LISTS.fullmatch(name):
+            ledger.carry(name, path, [*kept, *values])
+        elif OFFERED.fullmatch(name):
+            ledger.offers.append(Offer(f"its unit has {name}={' '.join(values)}.", path, [*kept, *values]))
+        else:
+            unknown.append(name)
+    if unknown:
+        ledger.notes.append(
+            f"nothing replaces these directives of its unit: {', '.join(unknown)}. Copy those that you need from "
+            f"`systemctl cat {predecessor['unit']}` to {default['key']}:unit."
+        )
+    return ledger
+
+
+def _additions(name: str, lines: list[str], own: list[str]) -> list[str]:
+    """Return the values of a directive that the formula's unit does not cover."""
+    if name in (*DEPENDENCIES, "ReadWritePaths"):
+        return [word for word in dict.fromkeys(" ".join(lines).split()) if word not in (*USUAL_UNITS, *own)]
+    if name == "LimitNOFILE" and lines[-1].isdecimal() and int(lines[-1]) <= OPEN_FILES:
+        return []
+    return [line for line in lines if not HARMLESS_VALUES.fullmatch(f"{name}={line}")]

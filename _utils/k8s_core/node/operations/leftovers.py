@@ -1,0 +1,162 @@
+"""Find and renew the certificates and kubeconfigs that another installer has left here. No private key leaves the machine."""
+
+import base64
+import glob
+import json
+import os
+import re
+import stat
+from collections.abc import Collection, Iterable, Mapping
+
+from cryptography.hazmat.primitives import serialization
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import nodes
+from k8s_core.model.adoption import keys
+from k8s_core.model.adoption.inspection import Leftover
+from k8s_core.model.config.certificates import PUBLIC_KEY
+from k8s_core.model.config.sections import KeyType
+from k8s_core.model.pki import contents, pem
+from k8s_core.node.generation import adoption
+from k8s_core.node.probe import installer
+from k8s_core.system import files
+from k8s_core.system.pki import issue
+
+KUBERNETES = "/etc/kubernetes"
+# Of kubeadm, kubespray and the Ansible roles.
+DIRECTORIES = (
+    *(f"{KUBERNETES}/{name}" for name in ("", "pki", "pki/etcd", "ssl", "ssl/etcd", "controller/pki")),
+    *("/etc/ssl/etcd/ssl", "/etc/etcd"),
+)
+COPY = "/root/.kube/config"  # installers copy admin.conf there
+SUFFIXES = (".crt", ".pem", ".conf", "kubeconfig")
+OF_KUBELETS = ("kubelet", "bootstrap")  # beginnings of the names of files that a kubelet or its rotation script renews
+RECORDED, NEW_KEYS = "directories", "new-keys.json"  # in ``adoption.HOME``
+EMBEDDED = ("client-certificate-data", "client-key-data", "certificate-authority-data")
+
+
+def is_watched() -> bool:
+    """Tell whether this machine is known to have had another installer."""
+    return os.path.exists(f"{adoption.HOME}/{RECORDED}")
+
+
+def watch(directories: Iterable[str] = ()) -> None:
+    """Remember further directories with leftovers."""
+    os.makedirs(adoption.HOME, mode=0o700, exist_ok=True)
+    files.write(f"{adoption.HOME}/{RECORDED}", "".join(f"{path}\n" for path in sorted({*_recorded(), *directories})))
+
+
+def _recorded() -> list[str]:
+    return [line for line in files.text(f"{adoption.HOME}/{RECORDED}").splitlines() if line.startswith("/")]
+
+
+def find(directories: Iterable[str] = ()) -> list[Leftover]:
+    """Return the public parts of the files in the usual directories, the recorded ones and these."""
+    places = sorted({*map(os.path.realpath, (*DIRECTORIES, *_recorded(), *directories))})
+    own = {f"{os.path.realpath(KUBERNETES)}/{name}" for name in nodes.CREDENTIALS}
+    paths = [path for place in places for path in sorted(glob.glob(f"{glob.escape(place)}/*")) if path not in own]
+    paths = [path for path in paths if path.endswith(SUFFIXES) and not os.path.basename(path).startswith(OF_KUBELETS)]
+    leftovers = [*filter(None, map(_read, paths))]
+    purposes = {pem.purpose(leftover["certificate"]) for leftover in leftovers} - {""}
+    if purposes and (copy := _read(COPY)) and pem.purpose(copy["certificate"]) in purposes:
+        leftovers.append(copy)
+    mounts = _replaced_mounts() if leftovers else []
+    for leftover in leftovers:
+        ending = "/".join(leftover["path"].split("/")[-2:])  # a mount names its source within the file system
+        leftover["holders"] = {pid: files.text(f"/proc/{pid}/comm").strip() for pid, source in mounts if source.endswith(ending)}
+    return leftovers
+
+
+def _read(path: str) -> Leftover | None:
+    with suppress(OSError, FormulaError, ValueError, TypeError, AttributeError):  # it is something else
+        status = os.lstat(path)
+        if not stat.S_ISREG(status.st_mode) or status.st_size > installer.MAX_FILE_BYTES:
+            return None
+        certificate, key, bundle = _parts(path)
+        if certificate and (not key or "CN=system:node:" in pem.purpose(certificate)):
+            return None
+        leaf, authorities = "".join(keys.certificates(certificate)[:1]), "".join(keys.certificates(bundle))
+        if leaf or authorities:
+            return {"path": path, "certificate": leaf, "authorities": authorities, "has_key": _fits(leaf, key), "holders": {}}
+    return None
+
+
+def _parts(path: str) -> list[str]:
+    """Return the certificate, its key and the trusted CAs of a file; "" for each that it lacks."""
+    text = files.text(path)
+    if not pem.is_file(text):
+        options = keys.current_context(text)
+        return [base64.b64decode(options.get(name, "")).decode() for name in EMBEDDED]
+    if contents.is_authority(pem.certificates(text)[0]):
+        return ["", "", "" if contents.has_private_key(text) else text]
+    return [text, files.text(_key_path(path)), ""]
+
+
+def _key_path(path: str) -> str:
+    stem = os.path.splitext(path)[0]
+    candidates = [file for file in (path, f"{stem}.key", f"{stem}-key.pem") if os.path.isfile(file) and not os.path.islink(file)]
+    return next((file for file in candidates if contents.has_private_key(files.text(file))), "")
+
+
+def _fits(certificate: str, key: str) -> bool:
+    """Compare the public keys. The key is not used, and validating each RSA key would slow the status down."""
+    with suppress(FormulaError, *pem.UNREADABLE):
+        private = serialization.load_pem_private_key(key.encode(), None, unsafe_skip_rsa_key_validation=True)
+        return pem.public_bytes(private.public_key()) == pem.public_bytes(pem.certificates(certificate)[0].public_key())
+    return False
+
+
+def _replaced_mounts() -> list[tuple[str, str]]:
+    """Return the first process of each container that has mounted a file which was replaced since, with that file."""
+    firsts: dict[str, str] = {}
+    for pid in ("self", *sorted(filter(str.isdigit, os.listdir("/proc")), key=int)):
+        with suppress(OSError):
+            firsts.setdefault(os.readlink(f"/proc/{pid}/ns/mnt"), pid)
+    tables = {pid: files.text(f"/proc/{pid}/mountinfo") for pid in firsts.values() if pid not in ("self", "1")}
+    return [(pid, source) for pid, table in tables.items() for source in re.findall(r"^\S+ \S+ \S+ (\S+)//deleted ", table, re.M)]
+
+
+def new_keys(paths: Collection[str], key_type: KeyType) -> dict[str, str]:
+    """Make a key for each of these leftovers, keep it for ``install``, and return the public keys."""
+    watch()
+    private = {path: issue.new_key(key_type) for path in paths}
+    files.write(f"{adoption.HOME}/{NEW_KEYS}", json.dumps(private))
+    return {path: contents.select(key, (PUBLIC_KEY,)) for path, key in private.items()}
+
+
+def install(renewals: Mapping[str, Mapping[str, str]]) -> None:
+    """Give leftovers their new ``certificate`` and ``authorities``, where these are not "". Raises FormulaError."""
+    private = files.load(f"{adoption.HOME}/{NEW_KEYS}")
+    for leftover in (leftover for leftover in find() if leftover["path"] in renewals):
+        path, renewal = leftover["path"], renewals[leftover["path"]]
+        certificate, key = renewal["certificate"], private.get(path, "")
+        if certificate and certificate == leftover["certificate"]:  # Salt has delivered the job twice
+            continue
+        if certificate and not _fits(certificate, key):
+            raise FormulaError(f"the new key of {path} is gone. Run this again.")
+        if not pem.is_file(files.text(path)):
+            _replace(path, _kubeconfig(path, [certificate, key, renewal["authorities"]]))
+        elif not certificate:
+            _replace(path, renewal["authorities"])
+        elif _key_path(path) == path:
+            _replace(path, certificate + key)
+        else:  # after an interruption between the two, the pair does not fit, and is due
+            _replace(_key_path(path), key)
+            _replace(path, certificate)
+    files.remove(f"{adoption.HOME}/{NEW_KEYS}")
+
+
+def _kubeconfig(path: str, parts: list[str]) -> str:
+    """Return a kubeconfig with other ``EMBEDDED`` data in its current context. All else stays as it is written."""
+    text = files.text(path)
+    options = keys.current_context(text)
+    for name, part in zip(EMBEDDED, parts, strict=True):
+        if part and options[name] not in text:
+            raise FormulaError(f"{path} has its {name} on several lines. Write it on one.")
+        if part:
+            text = text.replace(options[name], base64.b64encode(part.encode()).decode())
+    return text
+
+
+def _replace(path: str, text: str) -> None:
+    files.write(path, text, f"{os.stat(path).st_mode & 0o777:04o}")
