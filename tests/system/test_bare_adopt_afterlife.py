@@ -164,3 +164,22 @@ def test_worker_without_the_local_proxy_is_refused(cluster):
     node = cluster.lab.nodes[1]
     cluster.declare(cluster.additions, NO_SHUTDOWN_DELAY, UNREHEARSED, {"workers": {node.name: node.address}})
     assert f"DaemonSet looks for the API at {PROXY}" in cluster.run("deploy", status=1)
+
+
+def test_kubelet_is_taken_over_with_the_printed_settings(cluster):
+    node = cluster.lab.workers[0]
+    node.write(
+        "/etc/systemd/system/kubelet.service.d/site.conf", "[Unit]\nRequiresMountsFor=/var\n[Service]\nEnvironment=A=sesame\n"
+    )
+    script = "echo 'maxPods: 77' >>/var/lib/kubelet/config.yaml; systemctl daemon-reload; systemctl restart kubelet"
+    node.exec(["sh", "-ec", script])
+    layers = [cluster.additions, NO_SHUTDOWN_DELAY, UNREHEARSED, {"workers": {node.name: node.address}, "worker": {"server": ""}}]
+    cluster.declare(*layers)
+    output = cluster.lab.salt_run("k8s_rollout.deploy", check=False).stdout
+    print(output)
+    assert "would lose RequiresMountsFor, $A (" in output and "sesame" not in output and "healthzPort" not in output
+    pasted = yaml.safe_load(re.search(r"^ *kubernetes_controller:\n(.*?)\n *\n", output, re.M | re.S)[1])
+    cluster.declare(*layers, pasted)
+    output = cluster.run("deploy", re.search(r"pillar='(.*?)'", output).expand(r"pillar=\1"))
+    assert "merge this" not in output and "/opt/kubernetes-node/" in node.exec(["pgrep", "-ax", "kubelet"]).stdout
+    assert cluster.kubectl("get", "node", node.name, "--output=jsonpath={.status.capacity.pods}") == "77"
