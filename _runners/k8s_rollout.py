@@ -752,7 +752,7 @@ def adopt(
 
     .. code-block:: bash
 
-        salt-run k8s_rollout.adopt controller-1,controller-2,controller-3 > /srv/pillar/kubernetes_controller.sls
+        salt-run k8s_rollout.adopt controller-1,controller-2,controller-3 > generated.sls
         salt-run k8s_rollout.adopt confirm=True
         salt-run k8s_rollout.adopt finish=True confirm=True
     """

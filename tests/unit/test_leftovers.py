@@ -60,6 +60,14 @@ def test_identity_that_nobody_has_seen_is_not_signed(cluster):
     assert cluster.machines["c2"].leftovers == before
 
 
+def test_deleted_file_loses_its_approval(cluster):
+    cluster.run("renew_leftovers", token=token(cluster))
+    del cluster.machines["c1"].leftovers[ADMIN]
+    cluster.run("renew", scheduled=True)
+    simulated_leftovers.leave(cluster, "c1", days=1)
+    assert cluster.run("renew_leftovers").outcome is Outcome.UNCONFIRMED
+
+
 def test_rotation_waits_for_the_confirmation_and_for_containers(cluster):
     assert cluster.run("rotate_ca", authority=["kubernetes"]).outcome is Outcome.PAUSED
     assert cluster.run("renew_leftovers", token=token(cluster)).errors == []
@@ -120,7 +128,7 @@ def machine(tmp_path, monkeypatch, resolve, new_authority):
         run = SimpleNamespace(config={"pki": pki}, test=False, call=call)
         master.RenewLeftovers("Renew", "c1", master.due(pki, verdicts())).execute(run)
 
-    return SimpleNamespace(texts=texts, verdicts=verdicts, renew=renew, traffic=traffic, bundle=other.crt + current.crt)
+    return SimpleNamespace(pki=pki, texts=texts, verdicts=verdicts, renew=renew, traffic=traffic, bundle=other.crt + current.crt)
 
 
 def test_files_keep_their_identity_layout_and_mode(machine, tmp_path):
@@ -144,4 +152,5 @@ def test_pair_that_was_half_written_is_renewed_again(machine, tmp_path):
 def test_authority_that_an_external_etcd_still_uses_is_left_alone(machine, tmp_path):
     (tmp_path / "brought").mkdir()
     (tmp_path / "brought/etcd-ca.crt").write_text(machine.texts["ca.crt"])
-    assert machine.verdicts() == []
+    machine.pki["authorities"]["etcd"]["managed"] = False
+    assert [Path(verdict.path).name for verdict in machine.verdicts()] == ["admin.conf", "config"]

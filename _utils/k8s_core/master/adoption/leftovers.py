@@ -1,11 +1,10 @@
 """Watch and renew the certificates that another installer has left on the controllers."""
 
-import glob
 import json
 import math
 import os
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -27,12 +26,12 @@ from k8s_core.system import files
 from k8s_core.system.pki import expiry, issue
 
 APPROVED = f"{steps.ARCHIVE}/leftovers.json"  # in pki:directory: the identities that may be signed, by controller and path
+ETCD_CA = "etcd-ca.crt"
 MAX_PATHS = 4  # in a finding
 
 
-def authorities(pki: Pki) -> Authorities:
-    """Return the CAs that the master signs with, and their former ones. One that an external etcd still uses is not former."""
-    brought = {key for path in glob.glob(f"{glob.escape(pki['directory'])}/brought/*-ca.crt") for key in _keys(path)}
+def authorities(pki: Pki, brought: Collection[str] = ()) -> Authorities:
+    """Return the CAs that the master signs with, and their former ones, except those with a ``brought`` key."""
     known = {}
     for name in (name for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]):
         paths = rotation.paths_of(pki["directory"], name)
@@ -48,8 +47,17 @@ def _keys(path: str) -> list[str]:
 
 def judge(pki: Pki, reports: Mapping[str, Any]) -> list[Verdict]:
     """Return the verdicts on the lists that controllers have sent."""
-    known = authorities(pki)
-    return [verdict for node, own in reports.items() if isinstance(own, list) for verdict in leftovers.judge(node, own, known)]
+    # An external etcd may still use a CA that Kubernetes has left. Only a kubeconfig is sure not to be for that etcd.
+    brought = (
+        [] if pki["authorities"]["etcd"]["managed"] else _keys(f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}")
+    )
+    known, verdicts = authorities(pki), []
+    for node, own in ((node, own) for node, own in reports.items() if isinstance(own, list)):
+        others = {verdict.path for verdict in leftovers.judge(node, own, authorities(pki, brought))} if brought else None
+        for verdict in leftovers.judge(node, own, known):
+            if others is None or verdict.path in others or (verdict.certificate and verdict.file["authorities"]):
+                verdicts.append(verdict)
+    return verdicts
 
 
 def survey(run: Run) -> tuple[list[Verdict], list[str]]:
@@ -57,7 +65,19 @@ def survey(run: Run) -> tuple[list[Verdict], list[str]]:
     nodes = [node for node in run.config["controllers"] if node not in run.cluster.unsynced]
     responses = run.transport.call(nodes, "k8s_adoption.leftovers")
     errors = [f"{node}: {error_of(responses.get(node))}" for node in nodes if not isinstance(responses.get(node), list)]
-    return judge(run.config["pki"], responses), errors
+    verdicts = judge(run.config["pki"], responses)
+    if not (run.test or errors or run.cluster.unsynced):
+        _withdraw_approvals(run.config["pki"], verdicts)
+    return verdicts, errors
+
+
+def _withdraw_approvals(pki: Pki, verdicts: Sequence[Verdict]) -> None:
+    """Forget the files and controllers that are gone. Otherwise, an old public certificate would be enough to get a new one."""
+    path, present = f"{pki['directory']}/{APPROVED}", {(verdict.node, verdict.path) for verdict in verdicts}
+    approved = files.load(path)
+    kept = {node: {file: identity for file, identity in own.items() if (node, file) in present} for node, own in approved.items()}
+    if kept != approved:
+        files.write(path, json.dumps(kept, indent=1) + "\n")
 
 
 def due(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:

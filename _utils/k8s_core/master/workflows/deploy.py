@@ -38,7 +38,7 @@ def deploy(config: Config, request: Request) -> Iterator[Step]:
 def renew(config: Config, request: Request) -> Iterator[Step]:
     """With ``force``, all leaf certificates are renewed."""
     yield from _deploy(config, Survey(), request.scheduled, force=True) if request.force else deploy(config, request)
-    yield from (*leftovers.upkeep(config), *leftovers.check(config))
+    yield from (*leftovers.renewal(config), *leftovers.check(config))
 
 
 def rollout(config: Config) -> Iterator[Step]:

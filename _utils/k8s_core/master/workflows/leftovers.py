@@ -73,6 +73,17 @@ def upkeep(config: Config, authorities: Collection[str] = keys.AUTHORITIES) -> I
         yield Plan(TITLE, expand)
 
 
+def renewal(config: Config) -> Iterator[Step]:
+    """Do the ``upkeep`` of a renewal, unless a rotation was interrupted, after which some servers may lack the new CA."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        if not (rotation := operations.find(run, Kind.ROTATION)) or rotation.paused:
+            yield from upkeep(config)
+
+    if _applies(config, keys.AUTHORITIES):
+        yield Plan(TITLE, expand)
+
+
 def check(config: Config, authorities: Collection[str] = keys.AUTHORITIES, pause: bool = False) -> Iterator[Step]:
     """Warn of what ``upkeep`` has left to the operator. With ``pause``, a rotation waits for that."""
 

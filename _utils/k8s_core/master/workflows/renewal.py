@@ -7,6 +7,7 @@ from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine.step import Plan, Run, Step, warning
 from k8s_core.master.nodes import credentials, inventory
 from k8s_core.master.pki import links
+from k8s_core.master.workflows import leftovers
 from k8s_core.model.bootstrap import FOUNDED
 from k8s_core.model.config import workers
 from k8s_core.model.request import Workflow
@@ -44,6 +45,7 @@ def _steps(run: Run) -> Iterator[Step]:
         yield WriteKubeconfig(keep_server=True)
     for node in nodes:
         yield Apply(f"{TITLE} on {node}", [node], ["renewal"], options(run.config, mode="renewals"))
+    yield from leftovers.renewal(run.config)
     if inventory.has_nodes(run.config):
         yield inventory.SurveyNodes()
         yield Plan("Renew the nodes' certificates", lambda run: credentials.due(run, is_deploy=False).renewals.steps(run))

@@ -62,8 +62,9 @@ def find(directories: Iterable[str] = ()) -> list[Leftover]:
         leftovers.append(copy)
     mounts = _replaced_mounts() if leftovers else []
     for leftover in leftovers:
-        ending = "/".join(leftover["path"].split("/")[-2:])  # a mount names its source within the file system
-        leftover["holders"] = {pid: files.text(f"/proc/{pid}/comm").strip() for pid, source in mounts if source.endswith(ending)}
+        path = leftover["path"]  # a mount names its source within the file system, whose root may be above or below ours
+        pids = [pid for pid, source in mounts if source.endswith(path) or (source.count("/") > 1 and path.endswith(source))]
+        leftover["holders"] = {pid: files.text(f"/proc/{pid}/comm").strip() for pid in pids}
     return leftovers
 
 
