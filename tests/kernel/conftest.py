@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import sys
 import tarfile
 from pathlib import Path
@@ -15,7 +14,7 @@ import yaml
 
 sys.path.insert(0, str(Path(__file__).parent))
 
-from machine import ARTIFACTS, INTERFACE, MIRROR, ROOT, LabError, Machine, master  # noqa: E402
+from machine import INTERFACE, MIRROR, ROOT, Machine, master, session  # noqa: E402
 
 APPLY_S = 2400
 CHANGES = "/srv/pillar/changes.sls"
@@ -82,7 +81,7 @@ class Controller:
 
     def finish_apply(self, pid):
         process = self.machine.wait(pid, APPLY_S)
-        with (ARTIFACTS / "salt-call.log").open("a") as log:
+        with (self.machine.artifacts / "salt-call.log").open("a") as log:
             print(os.environ["PYTEST_CURRENT_TEST"], process.stderr, process.stdout, sep="\n", file=log)
         return Applied(process)
 
@@ -111,27 +110,13 @@ class Applied:
         return self
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def machine():
-    machine, keep = Machine(), os.environ.get("KC_KEEP") == "1"
-    if not keep:
-        machine.remove()
-        shutil.rmtree(ARTIFACTS, ignore_errors=True)
-    ARTIFACTS.mkdir(parents=True, exist_ok=True)
-    try:
-        machine.create()
-        machine.power_on()
+    with session(Machine()) as machine:
         yield machine
-        try:
-            (ARTIFACTS / "journal.log").write_text(machine.run("journalctl --output=short-precise | tail -c 15M").stdout)
-        except (OSError, LabError) as error:
-            (ARTIFACTS / "journal.log").write_text(f"The machine did not answer: {error}\n")
-    finally:
-        if not keep:
-            machine.remove()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def controller(machine):
     controller = Controller(machine)
     controller.install()

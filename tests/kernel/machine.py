@@ -1,7 +1,7 @@
 """
 A virtual machine with the lab's root file system, Debian's kernel and the usual services, emulated by QEMU.
 
-Its network leads nowhere. Commands reach it through QEMU's guest agent, on a serial port.
+Its network leads nowhere, or into a lab. Commands reach it through QEMU's guest agent, on a serial port.
 """
 
 import base64
@@ -10,6 +10,7 @@ import fcntl
 import functools
 import hashlib
 import json
+import os
 import secrets
 import shlex
 import shutil
@@ -18,41 +19,46 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "lab"))
 
-from kclab import binaries, host, image, master  # noqa: E402
+from kclab import binaries, host, image, master, network  # noqa: E402
 from kclab.shell import LabError, run, say  # noqa: E402
 
 DIRECTORY = Path("/var/lib/kubernetes-controller-kernel")
 ARTIFACTS = ROOT / "artifacts/kernel"
 NAME, ADDRESS, INTERFACE = "controller-1", "10.8.0.101", "eth0"
 MIRROR = "http://127.0.0.1:8080"
-BOOT_S, COMMAND_S, AGENT_S = 600, 300, 120
+BOOT_S, COMMAND_S, AGENT_S, WAIT_S = 600, 300, 120, 900
 TOOLS = {"qemu-system-x86_64": "qemu-system-x86", "mkfs.ext4": "e2fsprogs"}
 PACKAGES = (
     "linux-image-cloud-amd64", "initramfs-tools", "zstd", "udev", "kmod", "e2fsprogs", "apparmor", "apparmor-profiles", "chrony",
     "cron", "logrotate", "rsyslog", "openssh-server", "libpam-systemd", "qemu-guest-agent",
 )  # fmt: skip
 FILES = {
-    "etc/hostname": f"{NAME}\n",
-    "etc/hosts": f"127.0.0.1 localhost\n{ADDRESS} {NAME}\n",
+    "etc/hostname": "{name}\n",
+    "etc/hosts": "127.0.0.1 localhost\n{address} {name}\n",
     "etc/fstab": "/dev/vda / ext4 errors=remount-ro 0 1\n",
-    "etc/systemd/network/lab.network": f"[Match]\nName={INTERFACE}\n[Network]\nAddress={ADDRESS}/24\nLinkLocalAddressing=no\n",
+    "etc/systemd/network/lab.network": (
+        "[Match]\nName={interface}\n[Network]\nAddress={address}/24\nLinkLocalAddressing=no\n{route}"
+    ),
     "etc/chrony/chrony.conf": "driftfile /var/lib/chrony/chrony.drift\n",  # without servers
 }
 # The lab masks what a container does not need. Only apt's timers stay masked: there is no archive to ask.
 UNMASKED = [unit for unit in image.MASKED if not unit.startswith("apt-")]
-# Runs in a mount namespace of its own. Its arguments are the lower layers, a work directory, the mirror and the disk.
+# Runs in a mount namespace of its own. Its arguments are the lower layers, a work directory, the mirror, the disk,
+# and the releases that the machine serves to itself.
 MAKE_DISK = f"""\
 mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$2/merged"
 cd "$2/merged"
 (cd etc/systemd/system && rm {" ".join(UNMASKED)})
-systemctl --quiet --root=. enable systemd-networkd.service mirror.service
+systemctl --quiet --root=. enable systemd-networkd.service
 systemd-machine-id-setup --root="$PWD"
-for release in v{master.RELEASE} etcd/v{master.ETCD_RELEASE}; do
+for release in $5; do
+  systemctl --quiet --root=. enable mirror.service
   mkdir -p srv/mirror/$release
   mount --bind -o ro "$3/$release" srv/mirror/$release
 done
@@ -61,14 +67,17 @@ mkfs.ext4 -q -d . "$4" 8G
 
 
 class Machine:
-    """The machine in ``DIRECTORY``. It outlives this process until its power is cut."""
+    """A machine that outlives this process until its power is cut. With ``netns``, it is plugged into that lab's bridge."""
 
-    disk = DIRECTORY / "disk.img"
-    pid_file = DIRECTORY / "qemu.pid"
-    agent_socket = DIRECTORY / "agent.sock"
+    def __init__(self, name: str = NAME, address: str = ADDRESS, netns: str = "") -> None:
+        self.name, self.address, self.netns = name, address, netns
+        self.directory, self.artifacts = DIRECTORY / name, ARTIFACTS / name
+        self.disk = self.directory / "disk.img"
+        self.pid_file = self.directory / "qemu.pid"
+        self.agent_socket = self.directory / "agent.sock"
 
-    def create(self) -> None:
-        """Make the disk, unless there is one. Installs and builds what is missing for that."""
+    def create(self, files: Path | None = None) -> None:
+        """Make the disk, with a copy of the tree ``files``, unless there is one. Installs and builds what is missing for that."""
         if self.disk.exists():
             return
         host.check()
@@ -79,22 +88,29 @@ class Machine:
         digest = hashlib.sha256(repr((base.name, PACKAGES)).encode()).hexdigest()[:12]
         layer = image.once(base.with_name(f"kernel-{digest}"), functools.partial(_build_layer, base))
         mirror = binaries.ensure(kubernetes=[master.RELEASE], etcd=[master.ETCD_RELEASE])
-        DIRECTORY.mkdir(mode=0o700, exist_ok=True)
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         for name in ("vmlinuz", "initrd.img"):
-            shutil.copyfile(max(layer.glob(f"boot/{name}-*")), DIRECTORY / name)
-        with tempfile.TemporaryDirectory(dir=DIRECTORY) as temporary:
+            shutil.copyfile(max(layer.glob(f"boot/{name}-*")), self.directory / name)
+        with tempfile.TemporaryDirectory(dir=self.directory) as temporary:
             work = Path(temporary)
             for name in ("upper", "work", "merged"):
                 (work / name).mkdir()
+            if files:
+                shutil.copytree(files, work / "upper", symlinks=True, dirs_exist_ok=True)
+            route = f"Gateway={network.GATEWAY}\n" if self.netns else ""  # or no process of a worker would reach a Service
             for name, text in FILES.items():
                 (work / "upper" / name).parent.mkdir(parents=True, exist_ok=True)
-                (work / "upper" / name).write_text(text)
-            run(["unshare", "--mount", "sh", "-ec", MAKE_DISK, "sh", f"{layer}:{base}", work, mirror, work / "disk.img"])
+                (work / "upper" / name).write_text(
+                    text.format(name=self.name, address=self.address, interface=INTERFACE, route=route)
+                )
+            releases = "" if self.netns else f"v{master.RELEASE} etcd/v{master.ETCD_RELEASE}"
+            arguments = [f"{layer}:{base}", work, mirror, work / "disk.img", releases]
+            run(["unshare", "--mount", "sh", "-ec", MAKE_DISK, "sh", *arguments])
             (work / "disk.img").rename(self.disk)
 
     def remove(self) -> None:
         self.cut_power()
-        shutil.rmtree(DIRECTORY, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     @property
     def running(self) -> bool:
@@ -111,21 +127,29 @@ class Machine:
     def power_on(self) -> None:
         """Start the emulator unless it runs, and wait until the machine takes commands."""
         if not self.running:
-            ARTIFACTS.mkdir(parents=True, exist_ok=True)
+            self.artifacts.mkdir(parents=True, exist_ok=True)
+            launcher, cable = [], "user,restrict=on,ipv6=off,net=10.8.0.0/24"
+            if self.netns:
+                launcher, cable = (
+                    ["nsenter", f"--net={network.NETNS / self.netns}"],
+                    f"tap,ifname={self.name},script=no,downscript=no",
+                )
             run([
-                "qemu-system-x86_64", "-nodefaults", "-display", "none", "-daemonize", "-pidfile", self.pid_file,
+                *launcher, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-daemonize", "-pidfile", self.pid_file,
                 # With ERMS the guest copies and clears memory a byte at a time. A second CPU mostly spins on a busy host.
                 "-machine", "q35", "-accel", "tcg", "-cpu", "max,la57=off,erms=off", "-smp", "1", "-m", "4096",
-                "-kernel", DIRECTORY / "vmlinuz", "-initrd", DIRECTORY / "initrd.img",
+                "-kernel", self.directory / "vmlinuz", "-initrd", self.directory / "initrd.img",
                 # On a busy host the kernel would give up the TSC for a clock that is much slower to emulate.
                 "-append", "root=/dev/vda ro console=ttyS0 net.ifnames=0 tsc=reliable no_timer_check",
                 "-drive", f"file={self.disk},format=raw,if=virtio",
-                "-nic", "user,model=virtio-net-pci,restrict=on,ipv6=off,net=10.8.0.0/24",
+                "-nic", f"{cable},model=virtio-net-pci",
                 "-device", "virtio-rng-pci",
-                "-chardev", f"file,id=console,path={ARTIFACTS}/console.log,append=on", "-serial", "chardev:console",
+                "-chardev", f"file,id=console,path={self.artifacts}/console.log,append=on", "-serial", "chardev:console",
                 "-chardev", f"socket,id=agent,path={self.agent_socket},server=on,wait=off",
                 "-device", "virtio-serial-pci", "-device", "virtserialport,chardev=agent,name=org.qemu.guest_agent.0",
             ])  # fmt: skip
+            if self.netns:
+                run(["ip", "-n", self.netns, "link", "set", self.name, "master", network.BRIDGE, "up"])
         self._wait_for_boot()
 
     def cut_power(self) -> None:
@@ -145,6 +169,11 @@ class Machine:
 
     def boot_id(self) -> str:
         return self.run("cat /proc/sys/kernel/random/boot_id").stdout
+
+    def apparmor_denials(self) -> list[str]:
+        messages = self.run("journalctl _TRANSPORT=kernel _TRANSPORT=audit | grep apparmor=").stdout.splitlines()
+        assert any('operation="profile_load"' in line for line in messages)  # so its messages do reach the journal
+        return [line for line in messages if 'apparmor="DENIED"' in line]
 
     def run(
         self, script: str, stdin: bytes = b"", check: bool = True, timeout_s: float = COMMAND_S
@@ -190,7 +219,7 @@ class Machine:
                 if self.boot_id() != previous:
                     return
             time.sleep(1)
-        raise LabError(f"The machine did not boot; see {ARTIFACTS}/console.log.")
+        raise LabError(f"The machine did not boot; see {self.artifacts}/console.log.")
 
     def _request(self, command: str, arguments: dict, timeout_s: float = AGENT_S) -> dict:
         with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as responses:
@@ -210,6 +239,34 @@ class Machine:
         return response["return"]
 
 
+@contextlib.contextmanager
+def session(machine: Machine, files: Path | None = None) -> Iterator[Machine]:
+    """Boot a new machine, and in the end save its journal and remove it. KC_KEEP=1 reuses and leaves the machine."""
+    keep, journal = os.environ.get("KC_KEEP") == "1", machine.artifacts / "journal.log"
+    if not keep:
+        machine.remove()
+        shutil.rmtree(machine.artifacts, ignore_errors=True)
+    machine.artifacts.mkdir(parents=True, exist_ok=True)
+    try:
+        machine.create(files)
+        machine.power_on()
+        yield machine
+        try:
+            journal.write_text(machine.run("journalctl --output=short-precise | tail -c 15M").stdout)
+        except (OSError, LabError) as error:
+            journal.write_text(f"The machine did not answer: {error}\n")
+    finally:
+        if not keep:
+            machine.remove()
+
+
+def wait_until(condition: Callable[[], object], description: str) -> None:
+    deadline = time.monotonic() + WAIT_S
+    while not condition():
+        assert time.monotonic() < deadline, f"Timed out waiting for {description}."
+        time.sleep(5)
+
+
 def _build_layer(base: Path, layer: Path) -> None:
     """Install ``PACKAGES`` over the lab's image, and keep what that changes as ``layer``."""
     say("installing Debian's kernel and services over the image, once")
@@ -226,7 +283,7 @@ def _build_layer(base: Path, layer: Path) -> None:
 
 
 if __name__ == "__main__":
-    process = Machine().run(" ".join(sys.argv[1:]), check=False)
+    process = Machine(sys.argv[1]).run(" ".join(sys.argv[2:]), check=False)
     print(process.stdout)
     print(process.stderr, end="", file=sys.stderr)
     sys.exit(process.returncode)

@@ -2,11 +2,10 @@
 
 import json
 import re
-import time
 import uuid
 
 import pytest
-from machine import ADDRESS
+from machine import ADDRESS, wait_until
 
 pytestmark = pytest.mark.system
 
@@ -20,14 +19,6 @@ SERVICES = ["apparmor", "chrony", "cron", "dbus", "rsyslog", "ssh", "systemd-log
 SLICE = "/sys/fs/cgroup/kubernetes_rehearsal.slice"
 REHEARSAL = "This node's generations passed their rehearsal"
 MIB = 1 << 20
-WAIT_S = 900
-
-
-def wait_until(condition, description):
-    deadline = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"Timed out waiting for {description}."
-        time.sleep(5)
 
 
 def main_pid(machine, unit):
@@ -185,6 +176,4 @@ def test_power_cut_keeps_what_was_done(controller, machine):
 
 
 def test_apparmor_denied_nothing(machine):
-    messages = machine.run("journalctl _TRANSPORT=kernel _TRANSPORT=audit | grep apparmor=").stdout.splitlines()
-    assert any('operation="profile_load"' in line for line in messages)  # so its messages do reach the journal
-    assert [line for line in messages if 'apparmor="DENIED"' in line] == []
+    assert machine.apparmor_denials() == []

@@ -1,4 +1,5 @@
-# CoreDNS for tests/soak/conformance, which has its image. Elsewhere its Helm chart is the way: docs/workers.md.
+# CoreDNS for tests/soak/conformance and test_bare_addons.py, which have its image.
+# It stops and is probed like that of the Helm chart, which is the way elsewhere: docs/add-ons.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: coredns, namespace: kube-system}
@@ -28,7 +29,9 @@ data:
   Corefile: |
     .:53 {
       errors
-      health
+      health {
+        lameduck 10s
+      }
       ready
       kubernetes cluster.local in-addr.arpa ip6.arpa {
         pods insecure
@@ -54,7 +57,7 @@ spec:
         - name: coredns
           image: lab.local/coredns:1
           args: [-conf, /etc/coredns/Corefile]
-          readinessProbe: {httpGet: {path: /ready, port: 8181}}
+          readinessProbe: {httpGet: {path: /ready, port: 8181}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 1}
           volumeMounts: [{name: configuration, mountPath: /etc/coredns}]
       volumes:
         - name: configuration

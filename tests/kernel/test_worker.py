@@ -1,0 +1,166 @@
+"""
+A worker with the unchanged defaults on a kernel that really boots, with cgroup v2 and AppArmor. The tests run in order.
+
+Only the worker is emulated. Its salt-master and its controller are containers of a lab.
+"""
+
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+from kclab import binaries, host, master, packages, worker
+from kclab.lab import Lab
+from kclab.node import Node
+from machine import Machine, session, wait_until
+
+pytestmark = pytest.mark.system
+
+NAME, ADDRESS = "worker-1", "10.8.0.201"
+PILLAR = "srv/pillar/kubernetes_controller.sls"
+PROFILE = "cri-containerd.apparmor.d (enforce)"
+LIMIT_MIB, COMMAND_S = 64, 3000
+SERVER = "mkdir /www; echo ok >/www/index.html; trap exit TERM; httpd -f -p 8080 -h /www & wait"
+
+
+@pytest.fixture(scope="module")
+def lab():
+    host.check()
+    lab, keep = Lab("kernel"), os.environ.get("KC_KEEP") == "1"
+    if not keep:
+        lab.down()
+    try:
+        lab.fill_mirror(workers=1)
+        lab.boot(1)
+        packages.offer(lab, worker.PACKAGES)
+        declare(lab)
+        yield lab
+    finally:
+        if not keep:
+            lab.down()
+
+
+@pytest.fixture(scope="module")
+def machine(lab):
+    # This node never boots as a container. It only collects the files for the machine's disk.
+    node, keys = Node(lab, NAME, ADDRESS), lab.directory / "keys"
+    master.make_keys(lab.record["image"], keys, [NAME])
+    master.accept(lab.master, keys, [node])
+    master.prepare_minion(node, keys)
+    node.write("/etc/apt/sources.list", (lab.master.root / "etc/apt/sources.list").read_text())
+    worker.ensure(Path(lab.record["image"]))
+    shutil.copyfile(binaries.default_cache() / "pods/images/busybox.tar", node.root / "busybox.tar")
+    with session(Machine(NAME, ADDRESS, lab.netns), node.root) as machine:
+        wait_until(lambda: lab.salt(NAME, "test.ping", "--timeout=20", check=False).returncode == 0, "the minion")
+        yield machine
+        lab.evidence(machine.artifacts)
+
+
+def declare(lab: Lab) -> None:
+    """Declare the worker, and replace all that the lab sets for workers in containers by a longer timeout."""
+    pillar = yaml.safe_load((lab.master.root / PILLAR).read_text())
+    pillar["kubernetes_controller"] |= {"workers": {NAME: ADDRESS}, "worker": {"ready_timeout_s": 600}}
+    pillar["kubernetes_controller"]["rollout"]["rehearsal"] = {"enabled": False}
+    lab.master.write(PILLAR, f"#!yaml\n{yaml.safe_dump(pillar)}")
+    lab.master.write("/etc/salt/master.d/emulated.conf", "timeout: 120\n")
+
+
+def run(lab: Lab, command: str, *arguments: str) -> str:
+    """Run a command of the formula that has to succeed, and return its output."""
+    process = lab.salt_run(f"k8s_rollout.{command}", *arguments, check=False, timeout=COMMAND_S)
+    print(process.stdout, process.stderr)
+    assert process.returncode == 0
+    return process.stdout
+
+
+def field(lab: Lab, name: str, path: str) -> str:
+    return lab.kubectl("get", name, f"--output=jsonpath={{{path}}}").stdout
+
+
+def apply(lab: Lab, version: str, kind: str, name: str, spec: dict) -> None:
+    document = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
+    lab.kubectl("apply", "--filename=-", input=json.dumps(document))
+
+
+def container(script: str) -> dict:
+    resources = {"limits": {"memory": f"{LIMIT_MIB}Mi"}}
+    return {"name": "main", "image": worker.POD_IMAGE, "command": ["sh", "-c", script], "resources": resources}
+
+
+def run_pod(lab: Lab, name: str, script: str) -> tuple[str, str]:
+    """Run a script in a new pod, and return why its container ended, and its log."""
+    apply(lab, "v1", "Pod", name, {"restartPolicy": "Never", "containers": [container(script)]})
+    try:
+        wait_until(lambda: field(lab, f"pod/{name}", ".status.phase") in ("Succeeded", "Failed"), f"the end of the pod {name}")
+        return field(lab, f"pod/{name}", ".status.containerStatuses[0].state.terminated.reason"), lab.kubectl("logs", name).stdout
+    finally:
+        lab.kubectl("delete", "pod", name)
+
+
+def read_in_pod(lab: Lab, path: str) -> str:
+    return lab.kubectl("exec", "deployment/web", "--", "cat", path).stdout.strip()
+
+
+def assert_service_answers(lab: Lab, machine: Machine) -> None:
+    url, port = f"http://{field(lab, 'service/web', '.spec.clusterIP')}/", field(lab, "service/web", ".spec.ports[0].nodePort")
+    wait_until(lambda: machine.succeeds(f"curl -fs -m 10 {url}"), "the Service")
+    assert run_pod(lab, "client", f"timeout 60 wget -qO- {url}") == ("Completed", "ok\n")
+    assert lab.master.exec(["curl", "-fsS", "-m", "60", f"http://{ADDRESS}:{port}/"]).stdout == "ok\n"
+
+
+def test_machine_has_cgroup_v2_and_apparmor(machine):
+    assert machine.run("stat --file-system --format=%T /sys/fs/cgroup").stdout == "cgroup2fs"
+    assert machine.run("aa-enabled").stdout == "Yes"
+
+
+def test_deploy_makes_a_ready_node(lab, machine):
+    run(lab, "deploy")
+    # An import stands in for the registry, and a bridge for the pod network.
+    (sandbox_image,) = re.findall(r"^ *sandbox(?:_image)? = [\"'](.+)[\"']$", machine.run("containerd config dump").stdout, re.M)
+    images = "ctr --namespace k8s.io images"
+    machine.run(f"{images} import /busybox.tar; {images} tag --force {worker.POD_IMAGE} {sandbox_image}")
+    addresses = {"type": "host-local", "subnet": field(lab, f"node/{NAME}", ".spec.podCIDR")}
+    bridge = {"type": "bridge", "bridge": "cni0", "isDefaultGateway": True, "ipam": addresses}
+    machine.write("/etc/cni/net.d/10-pods.conflist", json.dumps({"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]}))
+    lab.kubectl("wait", "--for=condition=Ready", "--timeout=300s", f"node/{NAME}")
+    settings = json.loads(lab.kubectl("get", "--raw", f"/api/v1/nodes/{NAME}/proxy/configz").stdout)["kubeletconfig"]
+    assert (settings["failCgroupV1"], settings["failSwapOn"], settings["cgroupDriver"]) == (True, True, "systemd")
+
+
+def test_pod_is_confined_by_apparmor(lab, machine):
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container(SERVER)]}}
+    apply(lab, "apps/v1", "Deployment", "web", {"selector": {"matchLabels": {"app": "web"}}, "template": template})
+    lab.kubectl("rollout", "status", "deployment/web", "--timeout=400s")
+    assert read_in_pod(lab, "/proc/1/attr/current") == PROFILE
+
+
+def test_pod_is_killed_at_its_memory_limit(lab, machine):
+    assert int(read_in_pod(lab, "/sys/fs/cgroup/memory.max")) == LIMIT_MIB << 20
+    # containerd begins to watch a container's memory events only after its start.
+    reason, _ = run_pod(lab, "greedy", f"sleep 15; dd if=/dev/zero of=/dev/null bs={2 * LIMIT_MIB}M count=1")
+    assert machine.succeeds("dmesg | grep 'CONSTRAINT_MEMCG.*oom_memcg=/kubepods.slice/'")
+    assert reason == "OOMKilled"
+
+
+def test_service_answers(lab, machine):
+    apply(
+        lab, "v1", "Service", "web", {"type": "NodePort", "selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]}
+    )
+    assert_service_answers(lab, machine)
+
+
+def test_reboot_brings_pod_and_service_back(lab, machine):
+    boot_id = machine.boot_id()
+    run(lab, "reboot", NAME, "confirm=True", "timeout_s=1200")
+    assert machine.boot_id() != boot_id
+    assert_service_answers(lab, machine)
+    assert read_in_pod(lab, "/proc/1/attr/current") == PROFILE
+
+
+def test_nothing_is_left_to_do(lab, machine):
+    assert "Nothing to do" in run(lab, "deploy")
+    assert "No problems" in run(lab, "status", "timeout_s=120")
+    assert machine.apparmor_denials() == []

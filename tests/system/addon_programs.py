@@ -1,0 +1,27 @@
+"""CoreDNS and metrics-server, built from their Go modules and kept in the lab's cache."""
+
+import functools
+import tempfile
+from pathlib import Path
+
+from kclab import binaries
+
+PROGRAMS = {
+    "coredns": ("github.com/coredns/coredns", binaries.COREDNS),
+    "metrics-server": ("sigs.k8s.io/metrics-server/cmd/metrics-server", "0.8.1"),
+}
+
+
+def ensure(name: str) -> Path:
+    """Return the path of a program, and build it first if the cache lacks it."""
+    package, version = PROGRAMS[name]
+    cache = binaries.default_cache()
+    target = cache / f"{name}-{version}"
+    if not target.exists():
+        with tempfile.TemporaryDirectory(dir=cache) as temporary:
+            work = Path(temporary)
+            go = functools.partial(binaries._go, binaries._toolchain(cache, work))
+            binaries._fetch(go, work, [package], version)
+            flags = f"-X k8s.io/client-go/pkg/version.gitVersion=v{version}" if name == "metrics-server" else ""
+            binaries._compile(go, package, work / name, version, work, flags).rename(target)
+    return target
