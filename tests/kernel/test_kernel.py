@@ -101,7 +101,7 @@ def test_unit_limits_are_in_effect(machine, unit):
     assert hard_limits["core file size"] == "0"
     if unit in ("etcd", "kube-apiserver"):
         assert hard_limits["open files"] == "65536"
-    assert machine.run(f"cat /proc/{pid}/oom_score_adj").stdout == ("-500" if unit == "etcd" else "0")
+    assert machine.run(f"cat /proc/{pid}/oom_score_adj").stdout == ("-999" if unit == "etcd" else "-998")
 
 
 def test_flag_change_is_rehearsed_within_limits(controller, machine):
