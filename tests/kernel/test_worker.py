@@ -160,6 +160,11 @@ def test_reboot_brings_pod_and_service_back(lab, machine):
     assert read_in_pod(lab, "/proc/1/attr/current") == PROFILE
 
 
+def test_limits_hold_after_the_reboot(lab, machine):
+    assert machine.run("sysctl --values fs.inotify.max_user_instances").stdout == "8192"
+    assert re.search(r"Max open files +\d+ +1048576 ", read_in_pod(lab, "/proc/1/limits"))
+
+
 def test_nothing_is_left_to_do(lab, machine):
     assert "Nothing to do" in run(lab, "deploy")
     assert "No problems" in run(lab, "status", "timeout_s=120")
