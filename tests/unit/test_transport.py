@@ -137,6 +137,13 @@ def test_busy_minion_has_no_time_limit(salt, transport):
     assert ("b", "sleeping") in waits
 
 
+@pytest.mark.parametrize(("setting", "probes"), [(5, range(25, 31)), (180, [2])])
+def test_longer_timeout_spares_a_slow_minion_most_probes(salt, transport, setting, probes):
+    salt.opts["timeout"], salt.minions = setting, {"a": salt.working(150)}
+    assert transport.call(["a"], "test.sleep") == {"a": "done"}
+    assert sum(job.function == FIND_JOB for job in salt.jobs) in probes
+
+
 def test_caller_can_give_up_on_a_busy_minion(salt, transport):
     salt.minions = {"a": salt.working(), "b": salt.working(900)}
     assert transport.call(["a", "b"], "test.sleep", give_up=lambda: salt.now > 30) == {"a": "done"}

@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 CONNECT_S = 10
 FIRST_CONTACT_S = 11  # for a minion that has given no sign of life in this run; the master's ``timeout`` raises it
 BUSY_S = 20  # for one that has; the master's ``timeout`` plus ``gather_job_timeout`` raises it
-PROBE_S = 5  # without a sign of a job, until its minion is asked whether it still runs
+PROBE_S = 5  # without a sign of a job, until its minion is asked whether it still runs; the master's ``timeout`` raises it
 POLL_S = 0.2
 QUEUE = 9  # state runs of a minion, such as a scheduled highstate, for which ours waits. With True, Salt would not wait.
 Event = tuple[str, Mapping[str, Any]]
@@ -34,7 +34,7 @@ class _Wait:
     """A response that has not come yet."""
 
     idle_s: float = 0  # since the last sign that the job runs
-    next_probe_s: float = PROBE_S
+    probes: int = 0  # since that sign
     denials: int = 0  # probes that found no such job
 
 
@@ -171,7 +171,7 @@ class Transport:
                 elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > self.limit_s:
                     self.silent.add(node)
                     del waits[node]
-            probes.update(self._probe(waits, jids))
+            probes.update(self._probe(waits, jids, timeout_s))
             self.on_wait(list(waits), activity)
         return {node: responses[node] for node in targets if node in responses}
 
@@ -189,12 +189,14 @@ class Transport:
             return float(max(BUSY_S, settings["timeout"] + settings["gather_job_timeout"]))
         return first_contact_s or float(max(FIRST_CONTACT_S, settings["timeout"]))
 
-    def _probe(self, waits: Mapping[str, _Wait], jids: Mapping[str, str]) -> list[str]:
+    def _probe(self, waits: Mapping[str, _Wait], jids: Mapping[str, str], first_contact_s: float) -> list[str]:
         """Ask the minions that have been quiet whether their job still runs. Returns the ids of these questions."""
         quiet: dict[str, list[str]] = {}
         for node, wait in waits.items():
-            if wait.idle_s > wait.next_probe_s:
-                wait.next_probe_s += PROBE_S
+            # Each question is a process on the minion. One that gets them faster than it answers never finishes its job.
+            interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(node, first_contact_s), self.limit_s) / 3)
+            if wait.idle_s > (wait.probes + 1) * interval_s:
+                wait.probes += 1
                 quiet.setdefault(jids[node], []).append(node)
         return [self._publish(nodes, "saltutil.find_job", [jid], {}) for jid, nodes in quiet.items()]
 
