@@ -140,7 +140,8 @@ class Machine:
                 "-machine", "q35", "-accel", "tcg", "-cpu", "max,la57=off,erms=off", "-smp", "1", "-m", "4096",
                 "-kernel", self.directory / "vmlinuz", "-initrd", self.directory / "initrd.img",
                 # On a busy host the kernel would give up the TSC for a clock that is much slower to emulate.
-                "-append", "root=/dev/vda ro console=ttyS0 net.ifnames=0 tsc=reliable no_timer_check",
+                # Its defences against speculative execution only cost time on an emulated processor.
+                "-append", "root=/dev/vda ro console=ttyS0 net.ifnames=0 tsc=reliable no_timer_check mitigations=off",
                 "-drive", f"file={self.disk},format=raw,if=virtio",
                 "-nic", f"{cable},model=virtio-net-pci",
                 "-device", "virtio-rng-pci",

@@ -65,7 +65,7 @@ def declare(lab: Lab) -> None:
     pillar["kubernetes_controller"] |= {"workers": {NAME: ADDRESS}, "worker": {"ready_timeout_s": 600}}
     pillar["kubernetes_controller"]["rollout"]["rehearsal"] = {"enabled": False}
     lab.master.write(PILLAR, f"#!yaml\n{yaml.safe_dump(pillar)}")
-    lab.master.write("/etc/salt/master.d/emulated.conf", "timeout: 120\n")
+    lab.master.write("/etc/salt/master.d/emulated.conf", "timeout: 180\n")
 
 
 def run(lab: Lab, command: str, *arguments: str) -> str:
@@ -117,7 +117,7 @@ def test_machine_has_cgroup_v2_and_apparmor(machine):
 
 
 def test_deploy_makes_a_ready_node(lab, machine):
-    run(lab, "deploy")
+    assert "all nodes but" not in run(lab, "deploy")
     # An import stands in for the registry, and a bridge for the pod network.
     (sandbox_image,) = re.findall(r"^ *sandbox(?:_image)? = [\"'](.+)[\"']$", machine.run("containerd config dump").stdout, re.M)
     images = "ctr --namespace k8s.io images"
