@@ -50,11 +50,12 @@ def machine(lab):
     master.make_keys(lab.record["image"], keys, [NAME])
     master.accept(lab.master, keys, [node])
     master.prepare_minion(node, keys)
+    node.write("/etc/salt/minion.d/emulated.conf", "loop_interval: 60\n")  # even its idle loop is costly under emulation
     node.write("/etc/apt/sources.list", (lab.master.root / "etc/apt/sources.list").read_text())
     worker.ensure(Path(lab.record["image"]))
     shutil.copyfile(binaries.default_cache() / "pods/images/busybox.tar", node.root / "busybox.tar")
     with session(Machine(NAME, ADDRESS, lab.netns), node.root) as machine:
-        wait_until(lambda: lab.salt(NAME, "test.ping", "--timeout=20", check=False).returncode == 0, "the minion")
+        wait_until(lambda: machine.succeeds("grep 'Minion is ready' /var/log/salt/minion"), "the minion")
         yield machine
         lab.evidence(machine.artifacts)
 
@@ -65,7 +66,7 @@ def declare(lab: Lab) -> None:
     pillar["kubernetes_controller"] |= {"workers": {NAME: ADDRESS}, "worker": {"ready_timeout_s": 600}}
     pillar["kubernetes_controller"]["rollout"]["rehearsal"] = {"enabled": False}
     lab.master.write(PILLAR, f"#!yaml\n{yaml.safe_dump(pillar)}")
-    lab.master.write("/etc/salt/master.d/emulated.conf", "timeout: 180\n")
+    lab.master.write("/etc/salt/master.d/emulated.conf", "timeout: 360\ngather_job_timeout: 540\n")
 
 
 def run(lab: Lab, command: str, *arguments: str) -> str:
