@@ -104,7 +104,7 @@ class Transport:
 
     @contextlib.contextmanager
     def limited(self, seconds: float) -> Iterator[None]:
-        """Do not wait longer for any job, even if its minion says that it still runs."""
+        """Do not wait longer for any job, even if its minion says that it still runs. The master's ``timeout`` raises this."""
         previous, self.limit_s = self.limit_s, seconds
         try:
             yield
@@ -168,7 +168,7 @@ class Transport:
                 wait.idle_s += elapsed_s
                 if repeatable and wait.denials == 2 and jids[node] == jid:  # it missed the job, as after a restart of the master
                     jids[node], waits[node] = self._publish([node], function, arguments, keywords), _Wait()
-                elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > self.limit_s:
+                elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > max(self.limit_s, self._client.opts["timeout"]):
                     self.silent.add(node)
                     del waits[node]
             probes.update(self._probe(waits, jids, timeout_s))

@@ -102,7 +102,8 @@ class NodeStep(Step):
             # The transport would not ask a silent minion again, and would wait long for one that was alive.
             transport.silent.discard(self.node)
             transport.alive.discard(self.node)
-            responses = transport.call([self.node], "k8s_reboot.status", activity="boot", timeout_s=CONTACT_S, give_up=give_up)
+            contact_s = max(CONTACT_S, transport.opts.get("timeout", 0) / 3)  # or a slow minion would never count as back
+            responses = transport.call([self.node], "k8s_reboot.status", activity="boot", timeout_s=contact_s, give_up=give_up)
             response = responses.get(self.node)
             if isinstance(response, dict) and not response["pending"]:
                 break
