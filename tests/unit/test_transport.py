@@ -231,3 +231,10 @@ def test_unpublished_job_is_an_error(salt, transport, outcome):
     salt.run_job = mock.Mock(side_effect=[outcome])
     with pytest.raises(FormulaError, match="salt-master"):
         transport.call(["a"], "test.ping")
+
+
+@pytest.mark.parametrize(("setting", "responses"), [(5, {}), (180, {"a": "done"})])
+def test_longer_timeout_raises_the_limit_of_a_job(salt, transport, setting, responses):
+    salt.opts["timeout"], salt.minions = setting, {"a": salt.working(150)}
+    with transport.limited(60):
+        assert transport.call(["a"], "test.sleep") == responses

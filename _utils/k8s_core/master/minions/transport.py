@@ -194,7 +194,7 @@ class Transport:
         quiet: dict[str, list[str]] = {}
         for node, wait in waits.items():
             # Each question is a process on the minion. One that gets them faster than it answers never finishes its job.
-            interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(node, first_contact_s), self.limit_s) / 3)
+            interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(node, first_contact_s)) / 3)
             if wait.idle_s > (wait.probes + 1) * interval_s:
                 wait.probes += 1
                 quiet.setdefault(jids[node], []).append(node)
