@@ -134,6 +134,7 @@ def test_every_sls_and_state_module_is_covered(compile_all):
     chunks = [chunk for chunks in states.values() for chunk in chunks]
     assert {chunk["__sls__"].partition(".")[2] or "init" for chunk in chunks} == {path.stem for path in FORMULA.glob("*.sls")}
     masterless, of_workers = {"k8s_pki", "k8s_kubeconfig"}, {"cmd", "sysctl"}
+    of_workers |= {"k8s_cni"}
     assert {chunk["state"] for chunk in chunks} - masterless - of_workers == {*salt_settings.SALT_STATES, *salt_settings.STATES}
     used = {key for chunk in chunks for key in chunk if key.startswith(("require", "watch", "on", "prereq", "listen"))}
     assert used - {"onfail"} == set(salt_settings.REQUISITES)  # without onfail, the renewal finds nothing left to do
