@@ -110,7 +110,7 @@ def test_deploy_repairs_what_release_1_1_0_did(old, new):
 
 def test_timer_spares_a_cluster_that_the_fleet_has_not_reached(old, monkeypatch):
     monkeypatch.setattr(fleet, "roll", lambda *_: {"staging": (False, "failed")})
-    declaration = SimpleNamespace(opts={}, declared=lambda name: {}, record_dir=lambda name: str(old.state))
+    declaration = SimpleNamespace(opts={}, stored={}, declared=lambda name: {}, record_dir=lambda name: str(old.state))
     old.declare(scheduler={"settings": {"v": 3}})
     fleet.deploy(["staging", "old"], 1, Request(Workflow.DEPLOY), declaration)
     assert (old.run("renew", scheduled=True).errors, [*old.pending("c1")]) == ([], ["kube-scheduler"])

@@ -35,8 +35,7 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
     chosen = clusters.names(declaration.stored) if names in ("all", ["all"]) else list(names)
     if not chosen:
         raise FormulaError("This master has a single cluster, without a name: `salt-run k8s_rollout.deploy`.")
-    has_globs = any({*name} & {*"*?["} for name in chosen)
-    if has_globs and {*(matches := globs.expand(chosen, clusters.names(declaration.stored)))} != {*chosen}:
+    if {*(matches := globs.expand(chosen, clusters.names(declaration.stored)))} != {*chosen}:
         raise FormulaError(f"names: takes no globs, as nothing asks before the rollouts. Write names={','.join(matches)}")
     for name in chosen:
         declaration.declared(name)

@@ -3,7 +3,7 @@
 import functools
 import itertools
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -47,16 +47,16 @@ def _secrets(run: Run) -> dict[str, Any]:
     return {key: salt.utils.data.traverse_dict_and_list(run.declaration.stored, key) for key in keys}
 
 
-def _issued_names(config: Config) -> dict[str, str]:
+def _issued_names(config: Config, issued: Iterable[str], managed: Iterable[str]) -> dict[str, str]:
     """Return the name of the Node for each minion that has files on the master. Without a certificate, the pillar's counts."""
     pki = config["pki"]
-    minions = {*shares.names(pki), *(minion for minion in shares.managed(pki) if minion not in config["workers"])}
+    minions = {*issued, *(minion for minion in managed if minion not in config["workers"])}
     return {minion: shares.node_name(pki, minion) for minion in sorted(minions)}
 
 
 def name_errors(config: Config) -> Iterator[str]:
     """Yield an error for each declared name of a Node that the master's files contradict."""
-    issued = _issued_names(config)
+    issued = _issued_names(config, shares.names(config["pki"]), shares.managed(config["pki"]))
     owners = {name: minion for minion, name in issued.items()}
     for minion, node in workers.declared(config).items():
         key, advice = f"{PILLAR}:workers:{minion}:node_name", 'first (docs/workers.md, "Remove a worker").'
@@ -71,7 +71,7 @@ def read(run: Run) -> Inventory:
     config, pki, directory = run.config, run.config["pki"], run.declaration.record_dir(run.request.cluster)
     declared, managed, issued = workers.declared(config), {*shares.managed(pki)}, {*shares.names(pki)}
     accepted = {*minion_keys.known(run.transport.opts).get("minions", ())} if issued - managed else set()
-    inventory, wanted, secrets, names = Inventory(), release(run), _secrets(run), _issued_names(config)
+    inventory, wanted, secrets, names = Inventory(), release(run), _secrets(run), _issued_names(config, issued, managed)
     taken = {*names.values()}
     for worker in dict.fromkeys([*declared, *names]):
         # Where the pillar contradicts the files, these count. A deploy refuses that.
