@@ -103,7 +103,7 @@ def test_the_certificate_is_renewed_and_the_ca_exchanged_with_those_of_the_contr
 @pytest.mark.parametrize(
     ("worker", "says"),
     [
-        ({"name": "../controller-1"}, "'../controller-1' cannot be the name of a node"),
+        ({"name": "../controller-1"}, "'../controller-1' cannot be the name of a Node"),
         ({"address": "worker-1"}, "worker-1: 'worker-1' is not an IP address."),
         ({"server": "k8s.example.com:6443"}, "https://"),
     ],

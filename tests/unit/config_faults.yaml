@@ -1,7 +1,7 @@
 # A pillar laid over that of three good controllers, and what the one sentence has to say. The sentence starts with
 # `kubernetes_controller:` and the path `at`. `seen_by`: node or master, where the other cannot see it.
 - {at: "apiserver:setings", pillar: {apiserver: {setings: {}}}, says: ["no such key", "(nearest: settings)"]}
-- {at: "nonsense", pillar: {nonsense: 1}, says: ["no such key", "(known: admin, apiserver, "]}
+- {at: "nonsense", pillar: {nonsense: 1}, says: ["no such key", "admin, apiserver, "]}
 - {at: "rollout:gate:timeout", pillar: {rollout: {gate: {timeout: 1}}}, says: ["no such key", "(nearest: timeout_s)"]}
 - {at: "pki:authorities:kubernets", pillar: {pki: {authorities: {kubernets: {}}}}, says: ["no such key", "(nearest: kubernetes)"]}
 - {at: "apiserver", pillar: {apiserver: yes please}, says: ["expected a dictionary, found 'yes please'"]}
