@@ -157,10 +157,14 @@ def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief:
     """Return the responses to a survey. A brief one tries no server, looks for no download, and waits for no change."""
     groups: dict[object, list[Node]] = {}
     asked, responses = {*names}, dict[str, Any]()
+    pools: dict[str | None, list[Node]] = {}
     for node in (node for node in inventory if node.minion in asked):
-        own = node.target.settings if node.target else run.config["worker"]
-        socket = node.target.question["socket"] if node.target else nodes.CONTAINERD
-        groups.setdefault((socket, *own["runtime"].values(), *workers.programs(own)), []).append(node)
+        pools.setdefault(node.pool if node.target else None, []).append(node)
+    for members in pools.values():
+        target = members[0].target  # its question renders all of a node's files, so one node stands for its pool
+        own = target.settings if target else run.config["worker"]
+        socket = target.question["socket"] if target else nodes.CONTAINERD
+        groups.setdefault((socket, *own["runtime"].values(), *workers.programs(own)), []).extend(members)
 
     def ask(members: Sequence[Node], meanwhile: Callable[[], object]) -> None:
         arguments = run.declaration.formula.node_digests, *_survey_arguments(run, members, is_brief)

@@ -4,10 +4,10 @@ import json
 import re
 
 from k8s_core.model import node_files, nodes
+from k8s_core.model.adoption import directives
 from k8s_core.node.probe import installer
 from k8s_core.system import files, processes
 
-OPTION = re.compile(r"^[ \t]*(\w+)[ \t]*=[ \t]*((?:.*\\\n)*.*)", re.M)
 VARIABLE = re.compile(r"""(?:^|\s)["']?([A-Za-z_]\w*)=(?:"[^"]*"|'[^']*'|\S*)""")
 
 
@@ -31,13 +31,14 @@ def options() -> dict[str, list[str]]:
     arguments = re.findall(r"\$\{?(\w+)", " ".join(nodes.COMMAND.findall("\n".join(texts.values()))))
     result: dict[str, list[str]] = {}
     for path, text in texts.items():
-        for option, value in OPTION.findall(text):
+        lines = [(option, value) for (_, option), values in directives.parse([text]).items() for value in values]
+        for option, value in lines:
             if option in ("Environment", "EnvironmentFile"):
-                source = path if option == "Environment" else value.strip().lstrip("-")
+                source = path if option == "Environment" else value.lstrip("-")
                 content = value if option == "Environment" else re.sub(r"(?m)^\s*[#;].*", "", files.text(source))
                 result.setdefault(source, []).extend(f"${name}" for name in VARIABLE.findall(content) if name not in arguments)
             elif option in ("After", "Wants", "Requires"):
-                result.setdefault(path, []).extend(f"{option}={name}" for name in value.replace("\\", "").split())
-            elif value.strip():
+                result.setdefault(path, []).extend(f"{option}={name}" for name in value.split())
+            else:
                 result.setdefault(path, []).append(option)
     return result

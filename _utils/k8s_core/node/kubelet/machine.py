@@ -38,7 +38,8 @@ class Needs(TypedDict):
 @observations.once()
 def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]) -> Machine:
     """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
-    live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"], question["adopts_runtime"])
+    live, links = layout.read("live"), disk.links(layout.HOME)
+    own = runtime(question["socket"], question.get("adopts_runtime", False))  # a question of release 1.1 lacks that
     arch, lacking = pillar.architecture(job), needs(job, question)
     rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in nodes.RUNTIME_PROGRAMS]
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
