@@ -97,6 +97,20 @@ def conclude(errors: dict[str, str], timeout_s: float, ready: list[str], keep: d
         return lifecycle.conclude(JOB, errors[JOB.minion], JOB.minion in ready, timeout_s, keep)
 
 
+def update_plugins() -> bool:
+    """Internal. Replace the copies of the CNI plugins whose package has changed."""
+    with layout.locked():
+        plugins.update()
+    return True
+
+
+def conclude_plugins(failed: list[str]) -> bool:
+    """Internal. Keep the change of ``update_plugins``, or roll it back if this node is among the ``failed``."""
+    with layout.locked():
+        plugins.conclude(JOB.minion in failed)
+    return True
+
+
 def renew(expected: dict[str, dict[str, str]], timeout_s: float, servers: dict[str, str] | None = None) -> bool:
     """Internal. Install the credentials whose fingerprints ``expected`` has by node. Those in ``servers`` register there."""
     with layout.locked():

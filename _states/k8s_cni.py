@@ -12,7 +12,7 @@ from k8s_core.system.loader import JOB, Outcome, state
 @state()
 def installed(name: str) -> Outcome:
     """
-    Ensure that ``/opt/cni/bin`` has current copies of the distribution's CNI plugins. Plugins from other sources stay.
+    Ensure that ``/opt/cni/bin`` has the standard CNI plugins. Missing ones are copied from the distribution's package.
 
     name
         Any name.
@@ -22,9 +22,9 @@ def installed(name: str) -> Outcome:
         The CNI plugins are where pod networks expect them:
           k8s_cni.installed: []
     """
-    names = (plugins.outdated() or plugins.missing()) if JOB.test else plugins.install()
+    names = (plugins.lacking() or plugins.missing()) if JOB.test else plugins.install()
     if not names:
-        return {"comment": f"The plugins in {plugins.DIRECTORY} are current."}
+        return {"comment": f"{plugins.DIRECTORY} has the plugins."}
     return {
         "changes": {"copied": names},
         "comment": f"Plugins {'would be' if JOB.test else 'were'} copied to {plugins.DIRECTORY}.",

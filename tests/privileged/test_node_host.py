@@ -23,6 +23,17 @@ def directories(tmp_path, monkeypatch):
     return packaged, installed
 
 
+def test_rollback_after_interrupted_updates_restores_the_plugins_that_worked(directories):
+    packaged, installed = directories
+    plugins.install()
+    for text in ("the second", "and the third", "and the third"):
+        (packaged / "bridge").write_text(text)
+        plugins.update()
+        assert (installed / "bridge").read_text() == text and plugins.has_update()
+    plugins.conclude(has_failed=True)
+    assert {path.read_text() for path in installed.iterdir()} == {"first"} and plugins.has_update()
+
+
 def test_copies_follow_their_package_and_other_plugins_stay(directories):
     packaged, installed = directories
     (installed / "bridge").write_text("theirs")
@@ -31,7 +42,15 @@ def test_copies_follow_their_package_and_other_plugins_stay(directories):
     (installed / "portmap").write_text("theirs")
     for path in packaged.iterdir():
         path.write_text("the second")
-    assert plugins.is_due() and plugins.install() == ["host-local", "loopback", "vlan"] and not plugins.is_due()
+    assert plugins.install() == [] and plugins.has_update()
+    plugins.update()
+    plugins.conclude(has_failed=False)
+    assert not plugins.has_update()
+    assert sorted(path.name for path in installed.iterdir() if path.read_text() == "the second") == [
+        "host-local",
+        "loopback",
+        "vlan",
+    ]
     assert sorted(path.name for path in installed.iterdir() if path.read_text() == "theirs") == ["bridge", "portmap"]
 
 

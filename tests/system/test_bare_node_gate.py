@@ -160,6 +160,24 @@ def test_bad_patch_reaches_one_node(cluster):
     assert problems(cluster) == set()
 
 
+def test_bad_cni_plugin_is_rolled_back_and_a_good_one_reaches_all(cluster):
+    before = started(cluster)
+    for name in WORKERS:
+        shell(cluster, name, "cp /usr/lib/cni/bridge /root; cp /bin/false /usr/lib/cni/bridge")
+    try:
+        assert "would get the CNI plugins" in run(cluster, "plan", status=2)
+        assert re.search(r"worker-1: .*containernetworking-plugins.* It was rolled back\.", run(cluster, "deploy", status=1))
+        assert_runs_a_pod(cluster, "worker-1")
+        shell(cluster, "worker-2", "cmp /root/bridge /opt/cni/bin/bridge")
+    finally:
+        for name in WORKERS:
+            shell(cluster, name, "echo >>/root/bridge; mv /root/bridge /usr/lib/cni")
+    run(cluster, "deploy")
+    for name in WORKERS:
+        shell(cluster, name, "cmp /usr/lib/cni/bridge /opt/cni/bin/bridge")
+    assert "Nothing to do" in run(cluster, "deploy") and started(cluster) == before
+
+
 def test_reboot_stops_at_a_node_that_runs_no_pod(cluster):
     before, arguments = started(cluster), [",".join(WORKERS), "confirm=True"]
     shell(cluster, "worker-1", "sed -i s/busybox:1/busybox:typo/ /etc/containerd/config.toml")  # read at the next boot

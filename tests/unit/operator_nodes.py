@@ -115,9 +115,30 @@ class NodeOperator(Operator):
     @rule(release=st.sampled_from(["", "2.3.7"]), has_registry=st.booleans(), interruption=INTERRUPTIONS)
     def change_the_runtime_of_a_pool(self, release, has_registry, interruption):
         login = {"username": "nodes", "password": {"pillar": "site:password"}} if has_registry else None
-        self.cluster.declare(pools={"gpu": {"runtime": {"release": release}, "registries": {"registry.example.com": login}}})
+        proxy = {"url": "http://proxy.example.com:3128", **login} if login else None
+        pool = {"runtime": {"release": release}, "registries": {"registry.example.com": login}, "proxy": proxy}
+        self.cluster.declare(pools={"gpu": pool})
         assert "sesame" not in self.run("deploy", interruption).text
         self.cluster.machines["w1"].responds = True
+
+    @rule(pool=st.sampled_from([None, "gpu"]), interruption=INTERRUPTIONS)
+    def move_a_node_between_pools(self, pool, interruption):
+        self.cluster.declare(workers={"w1": {"address": address("w1"), "pool": pool}})
+        self.run("deploy", interruption)
+        self.cluster.machines["w1"].responds = True
+
+    @rule(is_bad=st.booleans(), interruption=INTERRUPTIONS, pause_s=st.sampled_from([0, MONTH_S]))
+    def update_the_package_of_plugins(self, is_bad, interruption, pause_s):
+        if self._settle():
+            kubelets = [self.cluster.machines[name].kubelet for name in workers.declared(self.cluster.config)]
+            version = "no-sandbox" if is_bad else str(next(self.names))
+            for kubelet in kubelets:
+                kubelet.packaged_plugins = version
+            self._retry("deploy", interruption, pause_s)
+            assert not any(kubelet.harms for kubelet in kubelets), "bad CNI plugins were not rolled back"
+            assert is_bad or kubelets[0].good_plugins == version, "the CNI plugins were not updated"
+            for kubelet in kubelets:
+                kubelet.packaged_plugins = kubelet.plugins
 
     @rule(pause_s=st.sampled_from([0, MONTH_S]))
     def mistype_a_field(self, pause_s):

@@ -20,6 +20,7 @@ WORKLOAD, REPLICAS = "shop/ReplicaSet/web", 9
 BLANK = nodes.summarize({"metadata": {}})
 public_keys = functools.cache(pem.public_keys)
 ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
+ON_NODES += ("update_plugins", "conclude_plugins")
 
 
 def swapped(value, names):
@@ -43,6 +44,9 @@ class Kubelet:
     started: float = 0
     facts: dict = field(default_factory=dict)  # that differ from those of a sound machine
     prepared: bool = False
+    packaged_plugins: str = ""  # a version, or one of HARMS
+    plugins: str = ""
+    good_plugins: str = ""
     fails: bool = False  # its next changes
     is_fragile: bool = False  # it will not survive a restart
     is_crashing: bool = False
@@ -69,7 +73,9 @@ class Kubelet:
 
     @property
     def harms(self):
-        harms = {harm for harm in HARMS if harm == self.damage or any(harm in text for text in self.live.values())}
+        harms = {
+            harm for harm in HARMS if harm in (self.damage, self.plugins) or any(harm in text for text in self.live.values())
+        }
         return harms | ({"no-sandbox"} if self.bridge not in (0, self.pod_range) else set())
 
 
@@ -180,13 +186,14 @@ class Nodes:
         return {
             **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [self.address(name)], "swap": []},
             **{"cgroup_v1": False, "server_error": "", "advertised": [], "downloads": [], "stopped": [], "tolerated": []},
-            **{"foreign_settings": {}, "static_pods": [], "untrusted": "", "server": own.server},
+            **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
             **{"foreign_server": "", "foreign_options": {}, "overridden": {}},
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
             "container_settings": nodes.container_settings(own.live, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
+            "has_plugin_update": len({own.packaged_plugins, own.plugins, own.good_plugins}) > 1,
             "unprepared": [] if own.prepared else ["containerd"],
             "releases": [json.loads(texts[nodes.MANIFEST])["release"] for texts in (own.live, own.good) if texts],
             "installed": bool(own.credentials),
@@ -238,6 +245,15 @@ class Nodes:
         if own.fails or error or name not in trials:
             return self.conclude(name, {name: "kubelet keeps exiting" if own.fails else error})
         return {"result": "new serving", "error": "", "seconds": 1}
+
+    def update_plugins(self, name):
+        self.kubelet(name).plugins = self.kubelet(name).packaged_plugins
+        return True
+
+    def conclude_plugins(self, name, failed):
+        own = self.kubelet(name)
+        own.plugins = own.good_plugins = own.good_plugins if name in failed else own.plugins
+        return True
 
     def conclude(self, name, errors, *_):
         own, result = self.kubelet(name), "not serving"

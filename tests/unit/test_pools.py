@@ -10,11 +10,14 @@ import pytest
 import yaml
 
 sys.path.append(str(Path(__file__).parent))
-from simulation import Machine, address
+from simulation import Interruption, Machine, address
 from test_nodes import MORE_PODS, batches, founded, of_kubelets
 
+from k8s_core.master.backup import part
+from k8s_core.master.nodes import references
 from k8s_core.model import node_check, node_files, nodes
-from k8s_core.model.request import Reboot
+from k8s_core.model.config import clusters
+from k8s_core.model.request import Reboot, Worker
 
 LOGIN = {"username": "nodes", "password": {"pillar": "site:password"}}
 GPU = {"labels": {"gpu": "a100", "zone": "a"}, "taints": ["gpu=yes:PreferNoSchedule"], "flags": {"v": 2}}
@@ -191,3 +194,46 @@ def test_takeover_prints_the_pillar_that_keeps_a_kubelet_as_it_is(cluster):
     text = cluster.run("deploy").text
     assert pasted[2]["workers"]["w6"]["labels"] == {"rack": "1"} and "would lose providerID, staticPodURL" in text
     assert "merge this" not in text and "would lose RequiresMountsFor, $HTTP_PROXY (/etc/own.conf)" in text
+
+
+def test_backup_has_the_password_that_the_nodes_get(cluster):
+    cluster.declare(pools={"gpu": {"registries": {"mirror.example": LOGIN}}})
+    run = cluster.run("deploy", test=True).runs[0]
+    assert yaml.safe_load(part.collect(run, {}).pillar)["site"] == {"password": "open-sesame"}
+    for own, expected in (({}, "open-sesame"), ({"site": {"password": "its own"}}, "its own")):
+        run.declaration.stored[clusters.CLUSTERS] = {"east": own}
+        assert references.values(run) == {"site:password": expected}
+
+
+def test_nodes_that_a_refused_run_has_not_taken_over_stay_as_they_were(cluster):
+    def shares():
+        return {path: path.read_text() for path in cluster.directory.glob("hosts/w[67]/*/*")}
+
+    cluster.machines |= {"w6": Machine(), "w7": Machine()}
+    cluster.kubelets.join_foreign("w6")
+    cluster.run("worker", worker=Worker("w7", address("w7")))
+    cluster.kubelets.copy_files("w7")
+    before = shares(), of_kubelets(cluster, "restarts")
+    cluster.declare(workers=entry("w6") | entry("w7"), rollout={"adopt": True}, worker={"files": {"kubelet.yaml": {"maxPod": 1}}})
+    assert "no such field" in cluster.run("deploy").errors[0][0]
+    cluster.declare(workers={"w6": None, "w7": None}, worker={"files": {"kubelet.yaml": {"maxPod": None}}})
+    assert "w7 was never taken over" in cluster.run("deploy", test=True).text and shares() != before[0]
+    assert cluster.run("deploy", confirm=True).errors == []
+    assert (shares(), of_kubelets(cluster, "restarts")) == before and all(map(cluster.kubelets.works, ("w6", "w7")))
+
+
+@pytest.mark.parametrize("interruption", [None, Interruption("kill", "PassGate", "w1")])
+def test_cni_plugins_pass_the_gate_and_restart_nothing(cluster, interruption):
+    def deploy(version, interruption=None, **arguments):
+        for machine in cluster.machines.values():
+            machine.kubelet.packaged_plugins = version
+        trace = cluster.run("renew" if "scheduled" in arguments else "deploy", interruption, **arguments)
+        return trace.errors, {machine.kubelet.plugins for machine in cluster.machines.values()}
+
+    before = of_kubelets(cluster, "restarts")
+    assert deploy("2", test=True) == deploy("2", scheduled=True) == ([], {""})
+    deploy("no-sandbox", interruption)
+    errors, versions = deploy("no-sandbox")
+    assert re.search("w1: .*containernetworking-plugins.* It was rolled back", errors[0][0]) and versions == {""}
+    assert deploy("2") == ([], {"2"}) and of_kubelets(cluster, "restarts") == before
+    assert cluster.run("status", test=True).results[-1].fields["problems"] == []

@@ -88,6 +88,7 @@ class Machine(TypedDict):
     static_pods: list[str]  # the manifests that it runs
     overridden: dict[str, str]  # the files that undo a kernel setting of the formula at the next boot, by setting
     unprepared: list[str]  # what ``runtime.sls`` would change
+    has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate
     downloads: list[str]  # programs that are to be fetched
     releases: list[str]  # of the live and the good generation
     installed: bool  # it has a generation, or the files of ``k8s_rollout.worker``

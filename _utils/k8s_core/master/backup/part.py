@@ -19,6 +19,7 @@ import yaml
 from k8s_core.master.backup import signing
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions.declaration import is_deployed
+from k8s_core.master.nodes import references
 from k8s_core.model import backup, clock, encoding
 from k8s_core.model.backup import File
 from k8s_core.model.config import clusters, schedule
@@ -61,11 +62,12 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
     if pinned["release"] != config["release"] and "binaries" in values[PILLAR]:  # the pins are those of the next release
         values[PILLAR]["binaries"] = {**values[PILLAR]["binaries"], "checksums": {}}
     warnings = []
-    for reference in _references(config):
-        if (value := _lookup(clusters.pillar_of(stored, run.request.cluster), reference)) is None:
-            warnings.append(f"Backups lack the pillar key {':'.join(reference)}, because the master's own id does not have it.")
+    own = clusters.pillar_of(stored, run.request.cluster)
+    for key, value in ({":".join(path): _lookup(own, path) for path in _references(config)} | references.values(run)).items():
+        if value is None:
+            warnings.append(f"Backups lack the pillar key {key}, because the master's own id does not have it.")
         else:
-            values = with_overrides(values, value)
+            values = with_overrides(values, _nested(key.split(":"), value))
     foreign = clusters.foreign_paths(stored, run.request.cluster) if run.request.cluster else ()
     text = "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps(values, default=_plain)), sort_keys=False)
     return Part(archives.read_directory(config["pki"]["directory"], foreign), text, warnings)
@@ -109,11 +111,14 @@ def _references(config: Config) -> list[list[str]]:
 
 
 def _lookup(values: Any, path: list[str]) -> Any:
-    """Return the part of a pillar that has only this path; None if there is nothing."""
-    if not path:
-        return values
-    value = _lookup(values.get(path[0]), path[1:]) if isinstance(values, Mapping) else None
-    return None if value is None else {path[0]: value}
+    """Return the value at a path of a pillar; None if there is nothing."""
+    for key in path:
+        values = values.get(key) if isinstance(values, Mapping) else None
+    return values
+
+
+def _nested(path: list[str], value: Any) -> Any:
+    return {path[0]: _nested(path[1:], value)} if path else value
 
 
 def _plain(value: object) -> str:

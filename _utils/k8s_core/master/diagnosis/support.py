@@ -14,6 +14,7 @@ import yaml
 from k8s_core.errors import FormulaError, origin
 from k8s_core.master.diagnosis.status import ShowStatus
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.nodes import references
 from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.report import store
 from k8s_core.model import masking
@@ -62,6 +63,7 @@ class WriteArchive(Step):
         keys = {
             files.text(row["target"]) for row in run.config["pki"]["deliveries"] if certificates.SECRET in row.get("kinds", ())
         }
+        keys |= {value for value in references.values(run).values() if isinstance(value, str)}
         secrets = masking.secrets(declared, defaults, clusters.pillar_of(declaration.stored, cluster), keys)
         _write(path, name, {member: masking.redact(content, secrets) for member, content in members.items()})
         missing = masking.redact(missing, secrets)

@@ -7,20 +7,18 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
 
-import salt.utils.data
-
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes import jobs, references
 from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model import node_gate, nodes
-from k8s_core.model.config import runtime, workers
+from k8s_core.model.config import workers
 from k8s_core.model.config.schema import API, ARCHITECTURES, PILLAR
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.inventory import Inventory, Kind, Node, Target, Trial
@@ -41,12 +39,6 @@ def release(run: Run) -> str:
     return run.config["worker"]["release"] or str(planning.target_releases(run.config, run.cluster)[API])
 
 
-def _secrets(run: Run) -> dict[str, Any]:
-    """Return the values of the master's pillar that the nodes' settings refer to."""
-    keys = {key for own in (run.config["worker"], *run.config["pools"].values()) for key in runtime.references(own).values()}
-    return {key: salt.utils.data.traverse_dict_and_list(run.declaration.stored, key) for key in keys}
-
-
 def _issued_names(config: Config, issued: Iterable[str], managed: Iterable[str]) -> dict[str, str]:
     """Return the name of the Node for each minion that has files on the master. Without a certificate, the pillar's counts."""
     pki = config["pki"]
@@ -63,7 +55,10 @@ def name_errors(config: Config) -> Iterator[str]:
         if issued.get(minion, node.name) != node.name:
             yield f"{key}: its Node is {issued[minion]}, and cannot be renamed. Write that name, or remove this node {advice}"
         elif owners.get(node.name, minion) != minion:
-            yield f"{key}: {node.name} is the Node of {owners[node.name]}. Remove that one {advice}"
+            yield (
+                f"{key}: {node.name} is the Node of {owners[node.name]}. Remove that one {advice} If it is the same machine with "
+                "a new minion ID, choose another name for its Node."
+            )
 
 
 def read(run: Run) -> Inventory:
@@ -71,7 +66,8 @@ def read(run: Run) -> Inventory:
     config, pki, directory = run.config, run.config["pki"], run.declaration.record_dir(run.request.cluster)
     declared, managed, issued = workers.declared(config), {*shares.managed(pki)}, {*shares.names(pki)}
     accepted = {*minion_keys.known(run.transport.opts).get("minions", ())} if issued - managed else set()
-    inventory, wanted, secrets, names = Inventory(), release(run), _secrets(run), _issued_names(config, issued, managed)
+    inventory, wanted, secrets = Inventory(), release(run), references.values(run)
+    names = _issued_names(config, issued, managed)
     taken = {*names.values()}
     for worker in dict.fromkeys([*declared, *names]):
         # Where the pillar contradicts the files, these count. A deploy refuses that.

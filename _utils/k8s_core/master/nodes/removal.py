@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Report, Run, Step
-from k8s_core.master.nodes import drain, inventory, jobs
+from k8s_core.master.nodes import drain, handback, inventory, jobs
 from k8s_core.master.nodes.action import Action, Batch, Task
 from k8s_core.master.nodes.roll import Errors, Roll
 from k8s_core.master.nodes.wording import some
@@ -21,8 +21,13 @@ from k8s_core.system import pillar
 TITLE = "Remove the nodes that are no longer declared"
 
 
+def _leaving(run: Run) -> list[Node]:
+    untouched = handback.due(run)
+    return [node for node in run.nodes.of(Kind.LEAVING) if node not in untouched]
+
+
 def _undeclared(run: Run) -> list[str]:
-    return [node.id for node in run.nodes.of(Kind.LEAVING)]
+    return [node.id for node in _leaving(run)]
 
 
 def confirmed(run: Run) -> list[Node]:
@@ -30,7 +35,7 @@ def confirmed(run: Run) -> list[Node]:
     request = run.request
     if request.scheduled or not (request.remove or request.confirm):
         return []
-    return [node for node in run.nodes.of(Kind.LEAVING) if not request.remove or node.id in request.remove]
+    return [node for node in _leaving(run) if not request.remove or node.id in request.remove]
 
 
 def argument_errors(run: Run) -> Iterator[str]:
@@ -141,6 +146,7 @@ class RemoveNode(Step):
 
 def steps(run: Run) -> Iterator[Step]:
     """Remove the confirmed nodes, and name the others."""
+    yield from [handback.HandBack(f"Cancel the takeover of {node.name}", node) for node in handback.due(run)]
     members = confirmed(run)
     leaving = [node.id for node in members]
     yield from roll(run, members).steps(run)

@@ -8,7 +8,7 @@ import glob
 import json
 import os
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, links, rotation
@@ -67,9 +67,9 @@ def renewal_by_hand(pki: Pki, names: Collection[str]) -> str:
     return "\n".join(f"  scp {share(pki, worker)}/kubelet.{{crt,key}} {_target(known[worker])}" for worker in names)
 
 
-def addresses(pki: Pki) -> dict[str, str]:
-    """Return the address of each worker of ``k8s_rollout.worker`` whose certificate the master renews, by name."""
-    sans = {str(row["minion"]): row["sans"] for row in certificates(pki, unmanaged(pki))}
+def addresses(pki: Pki, workers: Collection[str] = ()) -> dict[str, str]:
+    """Return the address of each worker whose certificate the master renews; by default, of those of ``k8s_rollout.worker``."""
+    sans = {str(row["minion"]): row["sans"] for row in certificates(pki, workers or unmanaged(pki))}
     return {worker: next((san[3:] for san in own if san.startswith("IP:")), worker) for worker, own in sans.items()}
 
 
@@ -174,6 +174,16 @@ def set_server(pki: Pki, worker: str, url: str) -> None:
     path, former = f"{share(pki, worker)}/bootstrap.kubeconfig", server(pki, worker)
     if former not in ("", url):
         files.write(path, files.text(path).replace(former, url))
+
+
+def make_manual(pki: Pki, worker: str, contents: Mapping[str, str]) -> None:
+    """Replace a managed node's files with those of a manual worker. The manifest goes last, so this can be repeated."""
+    directory = share(pki, worker)
+    with archive.locked(pki["directory"]):
+        for name in contents.keys() - {*nodes.CREDENTIALS}:
+            files.write(f"{directory}/{name}", contents[name])
+        for name in [*({*os.listdir(directory)} - {*contents, *nodes.CREDENTIALS, nodes.MANIFEST}), nodes.MANIFEST]:
+            files.remove(f"{directory}/{name}")
 
 
 def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:

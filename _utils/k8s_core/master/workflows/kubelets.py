@@ -12,6 +12,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
 from k8s_core.master.nodes import (
     changes,
+    cni,
     credentials,
     drain,
     endpoint,
@@ -341,6 +342,7 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
         )
     yield Plan(removal.TITLE, removal.steps)
     yield from _refresh_backup_keys(run)
+    yield Plan("Update the CNI plugins", cni.steps)  # last, as no change of the pillar gets past a bad package
     yield Plan("Check that all nodes were reached", functools.partial(_gaps, registering))
 
 
@@ -359,7 +361,7 @@ def _name_lost_settings(work: _Work) -> Iterator[Step]:
 def _recheck(run: Run) -> Iterator[Step]:
     if any(node.trials and not node.minion for node in run.nodes):
         inventory.find_controllers(run)
-    return roll.recheck_all(run, run.nodes)
+    return roll.recheck_all(run, run.nodes, but=cni.PluginUpdate.name)
 
 
 def _refresh_backup_keys(run: Run) -> Iterator[Step]:

@@ -73,6 +73,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "overridden": kernel.overridden(question["ipv6"]),
         "unprepared": _unprepared(own, lacking, question["ipv6"]),
+        "has_plugin_update": plugins.has_update(),
         "downloads": [row["name"] for row in rows if _needs_fetch(row)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,

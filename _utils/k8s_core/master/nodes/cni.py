@@ -1,0 +1,55 @@
+"""Replace the nodes' copies of the CNI plugins after an update of their package. Nothing restarts, but each new pod runs them."""
+
+from collections.abc import Iterator, Mapping
+
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes.wording import some
+from k8s_core.model.nodes import Update
+from k8s_core.model.result import Outcome, Result
+
+
+class PluginUpdate(Action):
+    name = "update of CNI plugins"
+    can_roll_back = True
+
+    def title(self, batch: Batch) -> str:
+        return f"Update the CNI plugins on {some(task.name for task in batch)}"
+
+    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
+        responses = jobs.call(run, [task.node for task in batch], jobs.change_s(run), "update_plugins")
+        return {name: outcome("" if response is True else error_of(response)) for name, response in responses.items()}
+
+    def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
+        members, outcomes = [run.nodes[name] for name in errors], {}
+        failed = [node.minion for node in members if errors[node.name]]
+        for name, response in jobs.call(run, members, jobs.change_s(run), "conclude_plugins", failed).items():
+            if response is not True:
+                outcomes[name] = outcome(errors[name] or error_of(response))
+            elif errors[name]:
+                error = f"with the new version of the package containernetworking-plugins, {errors[name]}"
+                outcomes[name] = Update(result="old serving", error=error, seconds=0)
+            else:
+                outcomes[name] = outcome()
+        return outcomes
+
+    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
+        changes = {task.name: "CNI plugins" for task in batch if run.test or not outcomes[task.name]["error"]}
+        if run.test:
+            return Result(f"{some(changes)} would get the CNI plugins of the updated package.", Outcome.PLANNED, changes)
+        return Result("It works as before.", changes=changes)
+
+
+def steps(run: Run) -> Iterator[Step]:
+    """Yield the update for the nodes that work, and so can show a loss. A scheduled run only ends an interrupted one."""
+    is_watched = not run.request.scheduled
+    tasks = [
+        Task(node)
+        for node in run.nodes
+        if node.api and node.machine and node.machine["has_plugin_update"]
+        if PluginUpdate.name in node.trials or (is_watched and node.target and node.works)
+    ]
+    if tasks or any(PluginUpdate.name in node.trials for node in run.nodes):
+        yield from Roll(PluginUpdate(), tasks, is_required=is_watched).steps(run)

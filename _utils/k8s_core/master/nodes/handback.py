@@ -1,0 +1,49 @@
+"""
+End a takeover that has never reached its node.
+
+A node gets its files on the master before its turn, and the run may be refused or stop in between. Whoever takes it out of the
+pillar again wants to keep it as it is.
+"""
+
+from dataclasses import dataclass
+
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.pki import workers as shares
+from k8s_core.model.config import workers
+from k8s_core.model.inventory import Kind, Node
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar
+
+
+def due(run: Run) -> list[Node]:
+    """Return the undeclared nodes that still run their former kubelet, unless their removal is named or has begun."""
+    return [
+        node
+        for node in run.nodes.of(Kind.LEAVING)
+        if node.machine and (node.machine["foreign"] or node.machine["installed"]) and not node.machine["files"]
+        if node.reports and node.cordon != "formula" and node.id not in run.request.remove
+    ]
+
+
+@dataclass(frozen=True)
+class HandBack(Step):
+    """Makes a node a manual or a foreign one again. Only the master's files change."""
+
+    node: Node
+    part = "nodes"
+
+    def execute(self, run: Run) -> Result:
+        node, pki = self.node, run.config["pki"]
+        assert node.machine
+        node.kind = Kind.FOREIGN if node.machine["foreign"] else Kind.MANUAL
+        message, changes = f"{node.name} was never taken over, and keeps its kubelet.", {node.name: node.kind.value}
+        if run.test:
+            return Result(message, Outcome.PLANNED, changes)
+        if node.kind is Kind.FOREIGN:
+            shares.withdraw(pki, node.id)
+            node.has_files = False
+        else:
+            address = shares.addresses(pki, [node.id])[node.id]
+            shares.make_manual(pki, node.id, workers.texts(run.config, node.name, address, node.machine["server"]))
+        pillar.forget(run.transport.opts, [node.id])
+        return Result(message, changes=changes)
