@@ -518,3 +518,21 @@ def test_member_that_was_restored_by_hand_gets_its_command(cluster):
     change(cluster, "etcd", members=[["http://localhost:2380"]], member=["8e9e", ["http://localhost:2380"]])
     note = propose({"controller-1": cluster["controller-1"]}).notes[0]
     assert "member update 8e9e --peer-urls=https://10.8.0.101:2380`" in note and "renew its own certificates" in note
+
+
+@pytest.mark.parametrize("unit", ["etcd", "etcd3"])
+def test_dependency_on_etcd_stays_only_if_it_is_external(cluster, unit):
+    change(cluster, "etcd", unit=unit, unit_files={"/etcd": "[Install]\nAlias=etcd2.service"})
+    lines = [f"{name}={unit}.service etcd2.service" for name in ("Wants", "After", "Requires", "BindsTo")]
+    change(cluster, API, unit_files={"/api": "\n".join(["[Unit]", *lines])})
+    proposed = propose(cluster)
+    assert "unit" not in proposed.pillar["apiserver"] and [offer.path[-1] for offer in proposed.offers] == ["Alias"]
+    change(cluster, "etcd", members=[])
+    assert f"{unit}.service" in propose(cluster).pillar["apiserver"]["unit"]["Unit"]["Wants"]
+
+
+def test_directive_of_a_minority_is_not_listed_as_kept(cluster):
+    change(cluster, "etcd", unit_files={"/etcd": "[Service]\nNice=-5"})
+    change(cluster, "etcd", unit_files={"/etcd": "[Service]\nNice=-5\n[Unit]\nRequiresMountsFor=/data"}, nodes=["controller-1"])
+    proposed = propose(cluster)
+    assert proposed.carried == ["etcd: Nice."] and ("etcd", "unit", "Unit", "RequiresMountsFor") in proposed.differences

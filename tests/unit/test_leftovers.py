@@ -1,7 +1,10 @@
 """After an adoption: the former installer's certificates and kube-proxy, on real files and on the simulated cluster."""
 
 import copy
+import os
 import re
+import shutil
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -15,9 +18,11 @@ from simulated_leftovers import ADMIN
 from simulation import Cluster, Machine, address
 
 from k8s_core.master.adoption import leftovers as master
+from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.pki import pem
 from k8s_core.model.result import Outcome
 from k8s_core.node.operations import leftovers as node
+from k8s_core.node.report import metrics
 from k8s_core.system.pki import kubeconfig
 
 
@@ -154,3 +159,63 @@ def test_authority_that_an_external_etcd_still_uses_is_left_alone(machine, tmp_p
     (tmp_path / "brought/etcd-ca.crt").write_text(machine.texts["ca.crt"])
     machine.pki["authorities"]["etcd"]["managed"] = False
     assert [Path(verdict.path).name for verdict in machine.verdicts()] == ["admin.conf", "config"]
+
+
+def test_kubeconfigs_of_any_usual_name_are_found_except_the_formulas(machine, tmp_path, monkeypatch):
+    before, names = [file["path"] for file in node.find()], ["vip.yaml", "job.yml", "backup.config"]
+    for name in (*names, "declared.yaml"):
+        (tmp_path / name).write_text(machine.texts["admin.conf"])
+    (tmp_path / "map.yaml").write_text("# certificate-authority-data\nca: |\n  " + machine.texts["ca.crt"].replace("\n", "\n  "))
+    monkeypatch.setattr(node, "KUBERNETES", str(tmp_path))
+    monkeypatch.setattr(node.layout, "read", lambda link: {"declared.yaml": ""})
+    assert {Path(file["path"]).name for file in node.find() if file["path"] not in before} == {*names}
+
+
+@pytest.mark.parametrize("name", ["admin.conf", "member.pem"])
+def test_metric_counts_the_days_of_the_copy_that_a_container_holds(machine, tmp_path, monkeypatch, name):
+    def remaining():
+        return {row.labels["file"]: row.value for row in metrics._of_leftovers({"home": tmp_path})}[path] // metrics.DAY_S
+
+    path, held = str(tmp_path / name), str(tmp_path / "held")
+    (tmp_path / "live").mkdir()
+    (tmp_path / "live/ca.crt").write_text(machine.bundle)
+    machine.pki["days_valid"] = 3
+    machine.renew()
+    shutil.copy(path, held)
+    machine.pki["days_valid"] = 300
+    machine.renew()
+    assert remaining() > 3
+    monkeypatch.setattr(node, "_replaced_mounts", lambda: [(str(os.getpid()), path)])
+    monkeypatch.setattr(node.namespaces, "table", lambda pid: [node.namespaces.Mount("", path, held)])
+    assert remaining() <= 3
+
+
+def test_second_etcd_holds_the_former_ca_until_it_restarts(machine, tmp_path, monkeypatch):
+    monkeypatch.setattr(node.installer, "unit_of", lambda pid: "etcd-events")
+    for expected in (["systemctl restart etcd-events.service"], []):
+        with subprocess.Popen(["/bin/cat"], stdin=subprocess.PIPE, env={"ETCD_TRUSTED_CA_FILE": f"{tmp_path}/ca.crt"}) as etcd:
+            monkeypatch.setattr(node.installer, "running", lambda name: [etcd.pid])
+            time.sleep(0.05)
+            machine.renew()
+            assert [finding.subject for _, finding in master.holders(machine.verdicts())] == expected
+
+
+def test_adoption_is_known_while_it_is_open_and_from_its_last_backup(cluster, tmp_path, monkeypatch):
+    def back_up(step, run):
+        shutil.copytree(archive, tmp_path / "saved")
+        return master.Result("Saved.")
+
+    shutil.rmtree(archive := cluster.directory / "adopted")
+    for name in cluster.nodes:
+        cluster.machines[name].is_adopted = True
+    assert all("finish=True" in cluster.run("renew_leftovers", test=test).text for test in (True, False))
+    monkeypatch.setattr("k8s_core.master.backup.steps.BackUpFirst.execute", back_up)
+    assert cluster.run("adopt", finish=True, confirm=True).errors == []
+    shutil.rmtree(archive)
+    (tmp_path / "saved").rename(archive)
+    assert advice(cluster) == {"salt-run k8s_rollout.renew_leftovers"} and token(cluster)
+    for name in cluster.nodes:
+        cluster.machines[name].is_adopted = True
+    assert "renew_leftovers" not in cluster.run("renew").text
+    monkeypatch.setattr(master.steps.operations, "_load", lambda run: [Operation(Kind.ADOPTION, "adoption", "", paused=True)])
+    assert "salt-run k8s_rollout.renew_leftovers" not in advice(cluster)

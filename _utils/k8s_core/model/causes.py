@@ -224,7 +224,7 @@ TABLE = {
     ),
     Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
     Cause.LEFTOVER: Advice("Renew these files of the former installer, or delete them:", RUN + "renew_leftovers", LEFT),
-    Cause.LEFTOVER_IN_USE: Advice("A container needs a restart:", "salt {node} cmd.run {subject}", LEFT),
+    Cause.LEFTOVER_IN_USE: Advice("It needs a restart:", "salt {node} cmd.run {subject}", LEFT),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
     Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),

@@ -1,5 +1,5 @@
 """
-What a kubelet would lose when the formula replaces that of another installer.
+What a kubelet would lose or gain when the formula replaces that of another installer.
 
 Each of its settings, flags and unit options is declared alike, known to be harmless, or named.
 """
@@ -13,18 +13,23 @@ import yaml
 
 from k8s_core.errors import suppress
 from k8s_core.model import net, node_check, node_files
+from k8s_core.model.adoption import inspection
 from k8s_core.model.config import election, fields, flags, workers
 from k8s_core.model.config.kinds import Path
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.inventory import Target
-from k8s_core.model.nodes import CONTAINERD, Machine
+from k8s_core.model.nodes import CONTAINER_FLAG, CONTAINER_SETTING, CONTAINERD, Machine
+
+RESOLVER, UPSTREAM_RESOLVER = "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"
+DETECTED_RESOLVER = "$RESOLV_CONF"  # beside a kubelet's settings: which of the two the formula's unit would choose there
+UNKNOWN = "It does not run, so its settings are unknown, and would be lost. Start it first to have them compared."
 
 # The formula has its own credentials and paths. Registration is over, and the runtime chooses the sandbox image.
 REPLACED = {
     *("apiVersion", "kind", "authentication:x509:clientCAFile", "tlsCertFile", "tlsPrivateKeyFile", "rotateCertificates"),
     *("registerWithTaints", "--bootstrap-kubeconfig", "--config", "--kubeconfig", "--hostname-override", "--node-ip"),
     *("--client-ca-file", "--tls-cert-file", "--tls-private-key-file", "--rotate-certificates", "--register-with-taints"),
-    *("--pod-infra-container-image", "--pod-manifest-path"),
+    *("--pod-infra-container-image", "--pod-manifest-path", "--cert-dir", DETECTED_RESOLVER),
 }
 # What a declared kubelet has if its files do not say: its own defaults that installers spell out, and what its unit detects.
 IMPLIED: dict[str, tuple[object, ...]] = {
@@ -33,6 +38,8 @@ IMPLIED: dict[str, tuple[object, ...]] = {
     "authentication:webhook:enabled": (True,),
     "authorization:mode": ("Webhook",),
     "cgroupDriver": ("systemd",),
+    "cgroupsPerQOS": (True,),
+    "--cgroups-per-qos": ("true",),
     "containerLogMaxFiles": (5,),
     "containerLogMaxSize": ("10Mi",),
     "containerRuntimeEndpoint": (CONTAINERD, "unix:///var/run/containerd/containerd.sock"),
@@ -50,7 +57,7 @@ IMPLIED: dict[str, tuple[object, ...]] = {
     "nodeStatusUpdateFrequency": ("10s",),
     "podPidsLimit": (-1,),
     "port": (10250,),
-    "resolvConf": ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"),
+    "--root-dir": ("/var/lib/kubelet",),
 }
 # Elsewhere, a zero value stands for the default. kubeadm writes many.
 MEANINGFUL_ZERO = {
@@ -85,15 +92,20 @@ def _is_unset(name: str, value: object) -> bool:
     return value is None or (is_zero and name not in MEANINGFUL_ZERO and not name.startswith("--"))
 
 
-def differences(target: Target, machine: Machine) -> Iterator[tuple[Path, Any, Any]]:
-    """Yield path, running value and declared value of each setting that would change. A flag's path is ``--NAME``."""
+def _declared(target: Target) -> dict[str, Any]:
     document = election.parsed(target.texts["kubelet.yaml"])
     declared = dict(document) if isinstance(document, Mapping) else {}
     with suppress(ValueError):
-        declared |= {
-            word.partition("=")[0]: word.partition("=")[2] for word in node_check.arguments(target.texts["kubelet.service"])
-        }
-    for path, value in _leaves(_running(machine), fields.schema("kubelet.yaml")):
+        words = node_check.arguments(target.texts["kubelet.service"])
+        declared |= {f"--{flag}": value for flag, value in inspection.parse_flags(words[1:]).items()}
+    return declared
+
+
+def differences(target: Target, machine: Machine) -> Iterator[tuple[Path, Any, Any]]:
+    """Yield path, running value and declared value of each setting that would change. A flag's path is ``--NAME``."""
+    running, declared = _running(machine), _declared(target)
+    declared.setdefault("resolvConf", running.get(DETECTED_RESOLVER, RESOLVER))
+    for path, value in _leaves(running, fields.schema("kubelet.yaml")):
         name, new = ":".join(path), fields.value_at(declared, *path)
         is_same = (
             value == new
@@ -104,11 +116,53 @@ def differences(target: Target, machine: Machine) -> Iterator[tuple[Path, Any, A
             yield path, value, new
 
 
+def _gains(target: Target, machine: Machine) -> Iterator[str]:
+    """Yield the names of the declared settings that the kubelet leaves at their defaults now."""
+    running, declared = _running(machine), _declared(target)
+    if running.get(DETECTED_RESOLVER) == UPSTREAM_RESOLVER and "--resolv-conf" not in running:
+        declared.setdefault("resolvConf", UPSTREAM_RESOLVER)
+    for path, value in _leaves(declared, fields.schema("kubelet.yaml")):
+        name = ":".join(map(str, path))
+        is_default = _is_unset(name, value) or value in IMPLIED.get(name, ())
+        if not is_default and name not in REPLACED and _is_unset(name, fields.value_at(running, *path)):
+            yield name
+
+
+def needs_drain(target: Target, machine: Machine) -> bool:
+    """Tell whether a setting would change that running containers depend on. A stopped kubelet could end no pod."""
+    running, declared = _container_settings(_running(machine)), _container_settings(_declared(target))
+    if "cgroupdriver" not in declared:  # the formula's unit follows the runtime
+        running.pop("cgroupdriver", None)
+    return bool(machine["foreign_settings"]) and running != declared
+
+
+def _container_settings(settings: Mapping[str, Any]) -> dict[str, str]:
+    """Return those that are not implied, with one spelling for a field and its flag. The flag wins."""
+    values = {}
+    for name in sorted(map(str, settings), key=lambda name: name.startswith("--")):
+        if CONTAINER_SETTING.match(f"{name}: _") or CONTAINER_FLAG.match(f"{name}=_"):
+            value = settings[name]
+            is_implied = value is None or (name != "cgroupDriver" and value in IMPLIED.get(name, ()))
+            values[name.replace("-", "").lower()] = "" if is_implied else flags.as_text(value).rstrip("/")
+    return {name: value for name, value in values.items() if value}
+
+
+def _undeclared_addresses(target: Target, machine: Machine) -> list[str]:
+    declared = [*map(net.parse_ip, target.node.addresses)]
+    addresses = map(net.parse_ip, str(_running(machine).get("--node-ip", "")).split(","))
+    return [str(ip) for ip in addresses if ip and not ip.is_unspecified and ip not in declared]
+
+
 def lost_addresses(target: Target, machine: Machine) -> list[str]:
     """Return the Node's address of the other IP family, if the pillar lacks it."""
     families = {":" in address for address in target.node.addresses}
-    addresses = map(net.parse_ip, str(_running(machine).get("--node-ip", "")).split(","))
-    return [str(ip) for ip in addresses if ip and not ip.is_unspecified and (ip.version == 6) not in families]
+    return [address for address in _undeclared_addresses(target, machine) if (":" in address) not in families]
+
+
+def _pool(target: Target, minion: str) -> str:
+    """Return the pool of a declared node, also if that is the controllers' and has no entry in ``pools``."""
+    listed = target.config["workers"].get(minion)
+    return listed.get("pool", "") if listed else workers.CONTROLLERS
 
 
 def entry(target: Target, **keys: object) -> dict[str, Any]:
@@ -124,6 +178,8 @@ def pasted(pillar: Mapping[str, Any]) -> str:
 
 def report(target: Target, machine: Machine) -> str:
     """Describe what would change: first the pillar that keeps it, then what no key can keep. "" if nothing would."""
+    if not machine["foreign_settings"]:
+        return " ".join([UNKNOWN, *_other_changes(target, machine)])
     settings: dict[str, Any] = {}
     replaced, unlisted, own = [], [], dict[str, Any]()
     for path, value, new in differences(target, machine):
@@ -140,20 +196,36 @@ def report(target: Target, machine: Machine) -> str:
         table[path[-1].removeprefix("--")] = "{address}" if value == target.node.address else value
         if new is not None:
             replaced.append(f"{':'.join(path)} becomes {json.dumps(new, default=str)}")
-    pillar = ({"pools": {target.node.pool: settings}} if target.node.pool else {"worker": settings}) if settings else {}
+    pool = _pool(target, target.node.minion)
+    pillar = ({"pools": {pool: settings}} if pool else {"worker": settings}) if settings else {}
     if addresses := lost_addresses(target, machine):
         own["address"] = [*target.node.addresses, *addresses]
     pillar |= entry(target, **own) if own else {}
     sentences = [f"Without it, {', '.join(replaced)}."] if replaced else []
+    if settings and sum(pool in ("", _pool(target, minion)) for minion in workers.declared(target.config)) > 1:
+        scope = f"all nodes of the pool {pool}" if pool else "all nodes"
+        sentences.append(f"These settings would apply to {scope}. If the others differ, put them into a pool for this one.")
+    if gains := ", ".join(_gains(target, machine)):
+        sentences.append(f"It would gain {gains}, which it does not set now.")
     if unlisted:
         sentences.append(
             f"It would lose {', '.join(unlisted)}, which may be secret or only for this node. Use a pool to keep that."
         )
-    if machine["foreign_server"] not in ("", target.question["server"]):
-        sentences.append(f"It would reach the API at {target.question['server']}, and no longer at {machine['foreign_server']}.")
-    if options := "; ".join(_lost_options(target, machine)):
-        sentences.append(f"Its unit would lose {options}. Add what you need to {target.key('files', 'kubelet.service')}.")
+    sentences += _other_changes(target, machine)
     return (f"To keep its settings, merge this into the pillar:{pasted(pillar)}" if pillar else "") + " ".join(sentences)
+
+
+def _other_changes(target: Target, machine: Machine) -> Iterator[str]:
+    """Yield a sentence for each change that the printed pillar does not cover."""
+    for former in _undeclared_addresses(target, machine):
+        for address in (address for address in target.node.addresses if (":" in address) == (":" in former)):
+            yield f"Its Node would have the declared address {address}, and no longer {former}."
+    if machine["foreign_server"] not in ("", target.question["server"]):
+        yield f"It would reach the API at {target.question['server']}, and no longer at {machine['foreign_server']}."
+    if options := "; ".join(_lost_options(target, machine)):
+        yield f"Its unit would lose {options}. Add what you need to {target.key('files', 'kubelet.service')}."
+    if needs_drain(target, machine):
+        yield "With the present pillar, it would be drained first, as its containers depend on a setting that changes."
 
 
 def _lost_options(target: Target, machine: Machine) -> Iterator[str]:

@@ -3,6 +3,7 @@
 import json
 import math
 import os
+import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -115,11 +116,12 @@ def findings(pki: Pki, verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Findi
 
 
 def holders(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Finding]]:
-    """Yield a finding for each container that still has a file from before its renewal."""
+    """Yield a finding for each process that still has a file from before its renewal."""
     for verdict in verdicts:
         for pid, program in verdict.file["holders"].items():
             detail = f"{program} (process {pid}) still has the former {verdict.path}."
-            yield verdict.node, Finding(Cause.LEFTOVER_IN_USE, detail, f"kill {pid}")
+            restart = f"systemctl restart {program}" if re.fullmatch(r"\w[\w@.-]*\.service", str(program)) else f"kill {pid}"
+            yield verdict.node, Finding(Cause.LEFTOVER_IN_USE, detail, restart)
 
 
 @dataclass(frozen=True)

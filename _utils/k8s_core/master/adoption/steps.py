@@ -22,6 +22,7 @@ from k8s_core.system import files, pillar
 
 MAX_NAMES = 12  # of files in a message
 ARCHIVE = "adopted"  # in pki:directory
+MARK = f"{ARCHIVE}/README"  # written before the first backup, so that a master that is restored from any knows of the adoption
 
 
 def ask(run: Run, nodes: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
@@ -34,6 +35,17 @@ def ask(run: Run, nodes: Sequence[str], function: str, *arguments: Any) -> dict[
 
 
 def was_adopted(pki: Pki) -> bool:
+    """Tell whether the cluster is from another installer. The adoption may be unfinished."""
+    return os.path.exists(f"{pki['directory']}/{MARK}") or is_archived(pki)
+
+
+def is_finished(run: Run) -> bool:
+    """Tell whether the cluster was adopted, and has no way back."""
+    pki = run.config["pki"]
+    return is_archived(pki) or (was_adopted(pki) and not operations.find(run, Kind.ADOPTION))
+
+
+def is_archived(pki: Pki) -> bool:
     """Tell whether the master has archived the predecessors of a controller."""
     return bool(glob.glob(f"{glob.escape(pki['directory'])}/{ARCHIVE}/*/"))
 
@@ -64,6 +76,21 @@ class ImportKeys(Step):
         names = [os.path.relpath(path, pki["directory"]) for path in self.texts]
         message = f"Imported {messages.some(names, MAX_NAMES)}." if names else "The master has them."
         return Result(message, changes=dict.fromkeys(self.texts, "imported"))
+
+
+@dataclass(frozen=True)
+class MarkAdoption(Step):
+    """Writes the ``MARK``."""
+
+    title: str = "Record the adoption on the master"
+    part = "adoption"
+
+    def execute(self, run: Run) -> Result:
+        directory = run.config["pki"]["directory"]
+        if os.path.exists(path := f"{directory}/{MARK}"):
+            return Result("It is recorded.")
+        store(directory, {path: "This file tells the formula that the cluster was adopted from another installer.\n"})
+        return Result(f"Recorded in {path}.", changes={path: "written"})
 
 
 @dataclass(frozen=True)
@@ -104,7 +131,8 @@ class WithdrawShares(Step):
         pki = run.config["pki"]
         paths = [row["target"] for row in pki["deliveries"] if row["minion"]]
         paths += [row[part] for row in pki["certificates"] if row["minion"] for part in ("path", "key")]
-        removed = [path for path in (*paths, f"{pki['directory']}/{bootstrap.FILE}") if os.path.exists(path)]
+        paths += [f"{pki['directory']}/{name}" for name in (bootstrap.FILE, MARK)]
+        removed = [path for path in paths if os.path.exists(path)]
         for path in removed:
             os.unlink(path)
         pillar.forget(run.transport.opts, run.config["controllers"])

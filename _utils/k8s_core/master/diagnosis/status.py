@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.adoption import leftovers
-from k8s_core.master.adoption.steps import was_adopted
+from k8s_core.master.adoption.steps import is_finished
 from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.engine import hold, operations, reporter
 from k8s_core.master.engine.step import Run, Step
@@ -165,8 +165,9 @@ class ShowStatus(Step):
 
 def _leftovers(run: Run, reports: Mapping[str, Diagnosis]) -> list[Problem]:
     """Add the former installer's certificates to those of the reports, and return their problems."""
-    if not was_adopted(pki := run.config["pki"]):
+    if not is_finished(run):
         return []
+    pki = run.config["pki"]
     verdicts = leftovers.judge(pki, {node: report.get("leftovers") for node, report in reports.items()})
     for node, report in reports.items():
         report.setdefault("certificates", {})[COMPONENT] = leftovers.endings(verdicts, node)

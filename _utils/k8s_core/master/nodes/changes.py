@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from k8s_core.model import nodes
+from k8s_core.model import handover, nodes
 from k8s_core.model.config.releases import minor
 from k8s_core.model.inventory import Inventory, Node, Target
 from k8s_core.model.nodes import Machine
@@ -39,7 +39,7 @@ def due(inventory: Inventory) -> list[Change]:
 
 def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Change:
     if machine["foreign"] and node.api:
-        drains = machine["runtime"]["managed"] and target.question["adopts_runtime"]
+        drains = (machine["runtime"]["managed"] and target.question["adopts_runtime"]) or handover.needs_drain(target, machine)
         return Change(
             node, target, ["adopted"], node.api["release"], drains=drains or minor(node.api["release"]) != minor(target.release)
         )

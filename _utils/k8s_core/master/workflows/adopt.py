@@ -111,7 +111,7 @@ def _adopt(run: Run) -> Iterator[Step]:
         return
     yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt"))
     yield steps.ImportKeys("Import the cluster's keys", texts)
-    yield from (IssueCertificates(), AwaitCertificates())
+    yield from (steps.MarkAdoption(), IssueCertificates(), AwaitCertificates())
     yield from _take_over(config, request, stages)
 
 
@@ -181,9 +181,10 @@ def _end(run: Run, nodes: list[str]) -> Iterator[Step]:
         }
         for node, inspection in inspections.items()
     }
+    yield steps.MarkAdoption()  # if an earlier release has begun it
     yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
     yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
-    if verdicts and not steps.was_adopted(pki):  # until now, the controllers could sign these themselves
+    if verdicts and not steps.is_archived(pki):  # until now, the controllers could sign these themselves
         yield leftovers.ApproveLeftovers("Record the certificates that stay", verdicts)
     yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
     yield from deploy.rollout(config)

@@ -26,8 +26,11 @@ def renew_leftovers(config: Config, request: Request) -> Iterator[Step]:
 
 def _on_request(run: Run) -> Iterator[Step]:
     pki, request = run.config["pki"], run.request
+    if adoption := operations.find(run, Kind.ADOPTION):
+        yield refusal(TITLE, operations.advice(adoption, request))
+        return
     if not steps.was_adopted(pki):
-        yield answer(TITLE, "This cluster was not adopted, so no installer has left certificates.")
+        yield answer(TITLE, "The master has no record of an adoption, so it renews no other installer's certificates.")
         return
     if (rotation := operations.find(run, Kind.ROTATION)) and not rotation.paused:  # some servers may lack the new CA
         yield refusal(TITLE, operations.advice(rotation, request))
@@ -70,7 +73,7 @@ def upkeep(config: Config, authorities: Collection[str] = keys.AUTHORITIES) -> I
         yield from _renewals([verdict for verdict in due if verdict not in unknown], required=False)
 
     if _applies(config, authorities):
-        yield Plan(TITLE, expand)
+        yield Plan(TITLE, lambda run: expand(run) if steps.is_finished(run) else ())
 
 
 def renewal(config: Config) -> Iterator[Step]:
@@ -102,7 +105,7 @@ def check(config: Config, authorities: Collection[str] = keys.AUTHORITIES, pause
             yield warning(TITLE, *texts)
 
     if _applies(config, authorities):
-        yield Plan(TITLE, lambda run: () if run.test else expand(run))
+        yield Plan(TITLE, lambda run: expand(run) if steps.is_finished(run) and not run.test else ())
 
 
 def _applies(config: Config, authorities: Collection[str]) -> bool:

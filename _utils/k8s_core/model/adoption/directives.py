@@ -1,11 +1,11 @@
 """Account for each directive of a unit and its drop-ins. One that no table here knows is named, without its value."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.adoption.ledger import Ledger, Offer
-from k8s_core.model.config.schema import ORDER, SECTIONS, listed
+from k8s_core.model.config.schema import SECTIONS, listed
 from k8s_core.model.config.types import Component
 
 HARMLESS = re.compile(
@@ -33,7 +33,8 @@ OFFERED = re.compile(
     r"|AppArmorProfile|SELinuxContext"
 )
 DEPENDENCIES = ("After", "Before", "Wants", "Requires", "WantedBy")
-USUAL_UNITS = {"network.target", "network-online.target", "multi-user.target", *(f"{name}.service" for name in ORDER)}
+RELATIONS = (*DEPENDENCIES, "Requisite", "BindsTo", "PartOf", "Conflicts", "RequiredBy", "OnFailure")
+USUAL_UNITS = {"network.target", "network-online.target", "multi-user.target"}
 OPEN_FILES = 65536  # that each of the formula's units may have at least
 
 
@@ -54,13 +55,25 @@ def parse(texts: Iterable[str]) -> dict[tuple[str, str], list[str]]:
     return directives
 
 
-def account(predecessor: Predecessor, default: Component) -> Ledger:
-    """Judge a unit. ``default`` is the component as the formula would run it."""
-    ledger, unknown = Ledger(), []
+def _of(predecessor: Predecessor) -> dict[tuple[str, str], list[str]]:
     texts = predecessor.get("unit_files") or {path: source["text"] for path, source in predecessor["sources"].items()}
-    for (section, name), lines in parse(texts.values()).items():
+    return parse(texts.values())
+
+
+def unit_names(predecessors: Mapping[str, Predecessor]) -> set[str]:
+    """Return each name under which a unit may refer to these components."""
+    names = {f"{component}.service" for component in predecessors}
+    for own in (own for own in predecessors.values() if own["unit"]):
+        names |= {f"{own['unit']}.service", *" ".join(_of(own).get(("Install", "Alias"), [])).split()}
+    return names
+
+
+def account(predecessor: Predecessor, default: Component, replaced: Collection[str]) -> Ledger:
+    """Judge a unit. ``default`` is the component as the formula would run it. Nothing may start the ``replaced`` units again."""
+    ledger, unknown = Ledger(), []
+    for (section, name), lines in _of(predecessor).items():
         path, own = ("unit", section, name), listed(default["unit"].get(section, {}).get(name, []))
-        if HARMLESS.fullmatch(name) or not (values := _additions(name, lines, own)):
+        if HARMLESS.fullmatch(name) or not (values := _additions(name, lines, [*own, *replaced])):
             continue
         kept = own if name in DEPENDENCIES else []  # the pillar's list replaces the default one
         if section not in SECTIONS:
@@ -81,10 +94,10 @@ def account(predecessor: Predecessor, default: Component) -> Ledger:
     return ledger
 
 
-def _additions(name: str, lines: list[str], own: list[str]) -> list[str]:
+def _additions(name: str, lines: list[str], covered: list[str]) -> list[str]:
     """Return the values of a directive that the formula's unit does not cover."""
-    if name in (*DEPENDENCIES, "ReadWritePaths"):
-        return [word for word in dict.fromkeys(" ".join(lines).split()) if word not in (*USUAL_UNITS, *own)]
+    if name in (*RELATIONS, "ReadWritePaths"):
+        return [word for word in dict.fromkeys(" ".join(lines).split()) if word not in (*USUAL_UNITS, *covered)]
     if name == "LimitNOFILE" and lines[-1].isdecimal() and int(lines[-1]) <= OPEN_FILES:
         return []
     return [line for line in lines if not HARMLESS_VALUES.fullmatch(f"{name}={line}")]

@@ -70,7 +70,7 @@ class Leftover(TypedDict):
     certificate: str  # "" if it only has CAs
     authorities: str  # that it trusts
     has_key: bool  # that fits the certificate
-    holders: dict[str, str]  # the programs that have mounted a former version of the file, by process ID
+    holders: dict[str, str]  # the programs or units that still have a former version of the file, by process ID
 
 
 class Kubelet(TypedDict):

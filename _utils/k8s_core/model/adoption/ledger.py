@@ -14,16 +14,29 @@ class Offer(NamedTuple):
     value: Any
 
 
+class Carried(NamedTuple):
+    """Something of a manifest or unit, and the value that stands for it."""
+
+    name: str
+    path: tuple[str, ...]
+    value: Any
+
+    def is_in(self, entries: Entries) -> bool:
+        """Tell whether a pillar has the value. That of a minority of the controllers is dropped."""
+        present = entries.get(self.path)
+        return all(item in present for item in self.value) if isinstance(present, list) else bool(present == self.value)
+
+
 @dataclass
 class Ledger:
     """Collects the verdicts on one component. Paths are below its section of the pillar."""
 
     entries: Entries = field(default_factory=dict)
-    carried: list[str] = field(default_factory=list)  # the names of what ``entries`` stand for
+    carried: list[Carried] = field(default_factory=list)
     offers: list[Offer] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     def carry(self, name: str, path: tuple[str, ...], value: Any) -> None:
         """Put a value into the pillar. A list is added to the one that is there."""
         self.entries[path] = [*self.entries.get(path, []), *value] if isinstance(value, list) else value
-        self.carried.append(name)
+        self.carried.append(Carried(name, path, value))

@@ -83,17 +83,24 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
             errors[node] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
     proposal.errors += grouped(errors)
     proposal.notes += grouped({node: ledger.notes for node, ledger in ledgers.items()}, everywhere=False) + way.notes
-    proposal.carried += grouped({node: ledger.carried for node, ledger in ledgers.items()}, everywhere=False)
     proposal.offers += {offer.reason: offer for ledger in ledgers.values() for offer in ledger.offers}.values()
     entries = {} if proposal.errors else _agree(declarations, proposal, defaults)
     if not proposal.errors:
         proposal.pillar = nested(_completed(entries, inspections, proposal, defaults))
+        proposal.carried += grouped({node: [*_kept(ledger, entries)] for node, ledger in ledgers.items()}, everywhere=False)
         proposal.notes += _leftovers(inspections, proposal)
         proposal.notes += grouped({node: [*_dependents(own)] for node, own in files.items()}, everywhere=False)
         for name in sorted({name for texts in proposal.material.values() for name in texts if name.startswith("adopted-")}):
             if len({texts[name] for texts in proposal.material.values() if name in texts}) > 1:
                 proposal.differences[name,] = f"The file {name} is not the same on all. Each keeps its own."
     return proposal
+
+
+def _kept(ledger: Ledger, entries: Entries) -> Iterator[str]:
+    """Yield for each component what the agreed pillar keeps of one controller's manifest or unit."""
+    for component, key in KEYS.items():
+        if names := [item.name for item in ledger.carried if item.path[0] == key and item.is_in(entries)]:
+            yield f"{component}: {', '.join(names)}."
 
 
 def _completed(entries: Entries, inspections: Mapping[str, Inspection], proposal: Proposal, defaults: dict[str, Any]) -> Entries:
@@ -258,16 +265,18 @@ def _declare(
     entries |= {} if proposal.external else {("etcd", "release"): files.inspection["components"]["etcd"]["release"]}
     base = {path: value for path, value in entries.items() if value is not None}  # a null would hide that a flag is replaced
     config = configuration(defaults, nested(base), node, own_address)
+    replaced = directives.unit_names({name: files.inspection["components"][name] for name in config["components"]})
     for name, default in config["components"].items():
         predecessor = files.inspection["components"][name]
         texts, large, shared = files.inspection["files"], files.inspection["large"], _shared(cluster_files)
         section = Section(predecessor, default, defaults[default["key"]], texts, large, constant[name], shared)
         section.carry()
-        own = directives.account(predecessor, default) if predecessor["unit"] else pod_fields.account(predecessor, texts)
+        own = (
+            directives.account(predecessor, default, replaced) if predecessor["unit"] else pod_fields.account(predecessor, texts)
+        )
         entries |= {(default["key"], *path): value for path, value in (section.entries | own.entries).items()}
         ledger.offers += [Offer(f"{name}: {reason}", (default["key"], *path), value) for reason, path, value in own.offers]
-        if own.carried:
-            ledger.carried.append(f"{name}: {', '.join(own.carried)}.")
+        ledger.carried += [item._replace(path=(default["key"], *item.path)) for item in own.carried]
         material |= section.brought
         notes += [*section.notes, *(f"{name}: {remark}" for remark in (*own.notes, *predecessor["remarks"]))]
         if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):

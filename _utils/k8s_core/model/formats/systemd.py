@@ -4,6 +4,9 @@ import re
 from collections.abc import Iterable, Mapping
 
 ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r"})
+# An open quote takes the rest of the text, so that no part of a value passes for a name.
+WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|\\.|[^\s"'\\])+""", re.S)
+FILE_ENTRY = re.compile(r"""[#;][^\n]*|([^\s=][^\n=]*)(=(?:[ \t]*(?:"(?:\\.|[^"\\])*"?|'[^']*'?))*(?:\\.|[^\n\\])*)?""", re.S)
 
 
 def unit(comment: str, sections: Mapping[str, Iterable[tuple[str, object]]]) -> str:
@@ -43,6 +46,16 @@ def environment_file(variables: Mapping[str, str]) -> str:
     return "".join(
         f'{name}="{value}"\n' if re.search(r"[\s'\\]", value) else f"{name}={value}\n" for name, value in escaped.items()
     )
+
+
+def variable_names(value: str) -> list[str]:
+    """Return the names that the value of an ``Environment`` option sets."""
+    return [match[1] for text in WORD.findall(value) if (match := re.match(r"""["']?([A-Za-z_]\w*)["']?=""", text))]
+
+
+def variable_names_in_file(text: str) -> list[str]:
+    """Return the names that an ``EnvironmentFile`` sets. A value ends with its line, unless quotes or a backslash continue it."""
+    return [name.strip() for name, assignment in FILE_ENTRY.findall(text) if assignment and name.strip().isidentifier()]
 
 
 def _quoted(text: str) -> str:

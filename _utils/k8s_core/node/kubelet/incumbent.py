@@ -3,17 +3,21 @@
 import json
 import re
 
-from k8s_core.model import node_files, nodes
+from k8s_core.model import handover, node_files, nodes
 from k8s_core.model.adoption import directives
+from k8s_core.model.formats import systemd
 from k8s_core.node.probe import installer
 from k8s_core.system import files, processes
 
-VARIABLE = re.compile(r"""(?:^|\s)["']?([A-Za-z_]\w*)=(?:"[^"]*"|'[^']*'|\S*)""")
+USUAL_KUBECONFIG = "/etc/kubernetes/kubelet.conf"  # of kubeadm and kubespray, for a kubelet that does not run
 
 
 def settings() -> dict[str, str]:
-    """Return its flags as ``--NAME``, and the fields of its configuration, each as JSON."""
+    """Return its flags as ``--NAME``, and the fields of its configuration, each as JSON; {} if it does not run."""
     entries = {f"--{flag}": value for flag, value in installer.kubelet_flags().items()} | installer.kubelet_settings()
+    if entries:
+        has_stub = re.search(r"^nameserver 127\.0\.0\.53", files.text(handover.RESOLVER), re.M)
+        entries[handover.DETECTED_RESOLVER] = handover.UPSTREAM_RESOLVER if has_stub else handover.RESOLVER
     return {
         str(key): json.dumps(node_files.HIDDEN if value and node_files.is_private(str(key)) else value, default=str)
         for key, value in entries.items()
@@ -21,7 +25,7 @@ def settings() -> dict[str, str]:
 
 
 def server() -> str:
-    return nodes.server_of(files.text(str(installer.kubelet_flags().get("kubeconfig", ""))))
+    return nodes.server_of(files.text(str(installer.kubelet_flags().get("kubeconfig", USUAL_KUBECONFIG))))
 
 
 def options() -> dict[str, list[str]]:
@@ -35,8 +39,12 @@ def options() -> dict[str, list[str]]:
         for option, value in lines:
             if option in ("Environment", "EnvironmentFile"):
                 source = path if option == "Environment" else value.lstrip("-")
-                content = value if option == "Environment" else re.sub(r"(?m)^\s*[#;].*", "", files.text(source))
-                result.setdefault(source, []).extend(f"${name}" for name in VARIABLE.findall(content) if name not in arguments)
+                names = (
+                    systemd.variable_names(value)
+                    if option == "Environment"
+                    else systemd.variable_names_in_file(files.text(source))
+                )
+                result.setdefault(source, []).extend(f"${name}" for name in names if name not in arguments)
             elif option in ("After", "Wants", "Requires"):
                 result.setdefault(path, []).extend(f"{option}={name}" for name in value.split())
             else:

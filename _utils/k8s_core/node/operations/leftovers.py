@@ -6,7 +6,7 @@ import json
 import os
 import re
 import stat
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from cryptography.hazmat.primitives import serialization
 
@@ -18,8 +18,9 @@ from k8s_core.model.config.certificates import PUBLIC_KEY
 from k8s_core.model.config.sections import KeyType
 from k8s_core.model.pki import contents, pem
 from k8s_core.node.generation import adoption
+from k8s_core.node.kubelet import layout
 from k8s_core.node.probe import installer
-from k8s_core.system import files
+from k8s_core.system import files, namespaces
 from k8s_core.system.pki import issue
 
 KUBERNETES = "/etc/kubernetes"
@@ -29,9 +30,11 @@ DIRECTORIES = (
     *("/etc/ssl/etcd/ssl", "/etc/etcd"),
 )
 COPY = "/root/.kube/config"  # installers copy admin.conf there
-SUFFIXES = (".crt", ".pem", ".conf", "kubeconfig")
+PEM_SUFFIXES = (".crt", ".pem")
+SUFFIXES = (*PEM_SUFFIXES, ".conf", "config", ".yaml", ".yml")
 OF_KUBELETS = ("kubelet", "bootstrap")  # beginnings of the names of files that a kubelet or its rotation script renews
 RECORDED, NEW_KEYS = "directories", "new-keys.json"  # in ``adoption.HOME``
+OTHER_CONTENT = (OSError, FormulaError, ValueError, TypeError, AttributeError)
 EMBEDDED = ("client-certificate-data", "client-key-data", "certificate-authority-data")
 
 
@@ -53,25 +56,53 @@ def _recorded() -> list[str]:
 def find(directories: Iterable[str] = ()) -> list[Leftover]:
     """Return the public parts of the files in the usual directories, the recorded ones and these."""
     places = sorted({*map(os.path.realpath, (*DIRECTORIES, *_recorded(), *directories))})
-    own = {f"{os.path.realpath(KUBERNETES)}/{name}" for name in nodes.CREDENTIALS}
+    own = {f"{os.path.realpath(KUBERNETES)}/{name}" for name in (*nodes.CREDENTIALS, *layout.read("live"))}
     paths = [path for place in places for path in sorted(glob.glob(f"{glob.escape(place)}/*")) if path not in own]
     paths = [path for path in paths if path.endswith(SUFFIXES) and not os.path.basename(path).startswith(OF_KUBELETS)]
     leftovers = [*filter(None, map(_read, paths))]
     purposes = {pem.purpose(leftover["certificate"]) for leftover in leftovers} - {""}
-    if purposes and (copy := _read(COPY)) and pem.purpose(copy["certificate"]) in purposes:
+    if (
+        purposes
+        and os.path.realpath(COPY) not in paths
+        and (copy := _read(COPY))
+        and pem.purpose(copy["certificate"]) in purposes
+    ):
         leftovers.append(copy)
     mounts = _replaced_mounts() if leftovers else []
+    etcds = [*installer.etcds_with_former_authorities()] if leftovers else []
     for leftover in leftovers:
-        path = leftover["path"]  # a mount names its source within the file system, whose root may be above or below ours
-        pids = [pid for pid, source in mounts if source.endswith(path) or (source.count("/") > 1 and path.endswith(source))]
+        pids = [pid for pid, source in mounts if _is_source(source, leftover["path"])]
         leftover["holders"] = {pid: files.text(f"/proc/{pid}/comm").strip() for pid in pids}
+        for etcd in {etcd for etcd, path in etcds if namespaces.is_same(path, leftover["path"])}:
+            leftover["holders"][str(etcd)] = f"{unit}.service" if (unit := installer.unit_of(etcd)) else "etcd"
     return leftovers
 
 
+def _is_source(source: str, path: str) -> bool:
+    """Tell whether a mount is of a file. It names its source within the file system, whose root may be above or below ours."""
+    return source.endswith(path) or (source.count("/") > 1 and path.endswith(source))
+
+
+def held_certificates(leftover: Leftover) -> Iterator[str]:
+    """Yield the certificates in the former versions of a file that containers still have."""
+    for pid in leftover["holders"]:
+        for mount in (mount for mount in namespaces.table(pid) if _is_source(mount.root, leftover["path"])):
+            with suppress(*OTHER_CONTENT):
+                if _is_small_file(path := f"/proc/{pid}/root{mount.point}"):
+                    text = files.text(path) if leftover["path"].endswith(PEM_SUFFIXES) else _parts(path)[0]
+                    yield from keys.certificates(text)[:1]
+
+
+def _is_small_file(path: str) -> bool:
+    status = os.lstat(path)
+    return stat.S_ISREG(status.st_mode) and status.st_size <= installer.MAX_FILE_BYTES
+
+
 def _read(path: str) -> Leftover | None:
-    with suppress(OSError, FormulaError, ValueError, TypeError, AttributeError):  # it is something else
-        status = os.lstat(path)
-        if not stat.S_ISREG(status.st_mode) or status.st_size > installer.MAX_FILE_BYTES:
+    with suppress(*OTHER_CONTENT):
+        if not _is_small_file(path):
+            return None
+        if not path.endswith(PEM_SUFFIXES) and not re.search("|".join(EMBEDDED), files.text(path)):  # manifests parse slowly
             return None
         certificate, key, bundle = _parts(path)
         if certificate and (not key or "CN=system:node:" in pem.purpose(certificate)):

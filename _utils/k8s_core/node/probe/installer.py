@@ -9,6 +9,7 @@ import glob
 import json
 import os
 import re
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -138,9 +139,14 @@ def _client_ports(flags: Settings) -> set[int | None]:
     return {net.place(url)[1] for url in guarantees.split(flags.get("listen-client-urls", ""))}
 
 
-def _of_unit(name: str, pid: int) -> Predecessor | None:
+def unit_of(pid: int) -> str:
+    """Return the unit whose main process this is, without .service; "" for none."""
     units = re.findall(r"/([^/\n]+)\.service$", files.text(f"/proc/{pid}/cgroup"), re.M)
-    if not (unit := next((unit for unit in units if processes.of_unit(unit).pid == pid), "")):
+    return next((unit for unit in units if processes.of_unit(unit).pid == pid), "")
+
+
+def _of_unit(name: str, pid: int) -> Predecessor | None:
+    if not (unit := unit_of(pid)):
         return None
     process = processes.of_unit(unit)
     if process.unit.startswith("/run/"):
@@ -251,6 +257,18 @@ def _further_pods(name: str, documents: Mapping[str, Any]) -> dict[str, set[int 
 
 def _command(container: Mapping[str, Any]) -> list[str]:
     return [*map(str, [*listed(container["command"])[1:], *listed(container.get("args") or [])])]
+
+
+def etcds_with_former_authorities() -> Iterator[tuple[int, str]]:
+    """Yield each etcd with each file of CAs that was written since its start, the only time at which it reads them."""
+    for pid in running("etcd"):
+        with suppress(OSError, IndexError, FormulaError):  # it has ended
+            ticks = int(files.text(f"/proc/{pid}/stat").rpartition(")")[2].split()[19]) + 1  # its start, rounded up
+            age_s, flags = time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK"), _flags("etcd", pid)
+            for flag in ("trusted-ca-file", "peer-trusted-ca-file"):
+                path = f"/proc/{pid}/root{flags.get(flag, '')}"
+                if os.path.isfile(path) and 0 <= time.time() - os.path.getmtime(path) < age_s:
+                    yield pid, path
 
 
 def kubelet_flags() -> Settings:

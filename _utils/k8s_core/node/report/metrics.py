@@ -107,7 +107,8 @@ def _of_leftovers(api: Component) -> Iterable[Metric]:
     authorities = [files.text(f"{api['home']}/live/{name}") for name in ("ca.crt", "etcd-ca.crt", "front-proxy-ca.crt")]
     for leftover in leftovers.find():
         if pem.signed_by(leftover["certificate"], authorities):
-            days = (pem.certificates(leftover["certificate"])[0].not_valid_after_utc.timestamp() - time.time()) // DAY_S
+            copies = [leftover["certificate"], *leftovers.held_certificates(leftover)]
+            days = (min(pem.certificates(copy)[0].not_valid_after_utc for copy in copies).timestamp() - time.time()) // DAY_S
             yield Metric("certificate_remaining_seconds", {"component": COMPONENT, "file": leftover["path"]}, int(days) * DAY_S)
 
 
