@@ -16,6 +16,21 @@ silent:
   - 'worker: {registries: {docker.io: "https://mirror.example", "*": [mirror.example]}, proxy: "http://proxy:3128"}'
   - 'worker: {registries: {"mirror.example:5000": {ca: /etc/ssl/site.pem, username: a, password: {pillar: "site:password"}}}}'
   - 'pools: {gpu: {runtime: {release: v2.3.7}, files: {kube-proxy.service: null}, sandbox_image: "mirror.example/pause:3.10"}}'
+  - 'worker: {files: {kube-proxy.yaml: {conntrack: {maxPerCore: null, min: null}, nodePortAddresses: null, oomScoreAdj: null}}}'
+  - 'worker: {files: {kubelet.yaml: {cpuManagerPolicy: static, reservedSystemCPUs: 0, cpuManagerPolicyOptions: {full-pcpus-only: true}}}}'
+  - 'worker: {files: {kubelet.yaml: {address: 10.8.0.201, kubeReserved: {pid: 1000, memory: 1073741824}, evictionHard: {nodefs.available: 0}}}}'
+  - 'worker: {registries: {docker.io: {mirrors: [m.example], skip_verify: false}, localhost: {skip_verify: true}}}'
+  - 'worker: {registries: {"*": {mirrors: [mirror], fallback: false}, "mirror:443": {ca: /a}, own.example: {ca: /a, mirrors: []}}}'
+  - 'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2, options: {systemdCgroup: true}}}}}}}}'
+  - 'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {runc: {options: {SystemdCgroup: true}}}}}}}}'
+  - 'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.grpc.v1.cri: {cni: {bin_dir: null, bin_dirs: [/a]}}}}}'
+  - "worker: {proxy: {url: p, no_proxy: [.example], username: a, password: {pillar: \"site:password\"}}}\n  pools: {gpu: {proxy: \"\"}}"
+  - "worker: {files: {kubelet.yaml: {maxPods: 30}}}\n  pools: {gpu: {flags: {max-pods: 100}}}"
+  - "worker: {flags: {feature-gates: A=true}}\n  pools: {gpu: {files: {kubelet.yaml: {featureGates: {B: true}}}}}"
+  - "worker: {files: {kubelet.yaml: {cpuManagerPolicy: static}}}\n  pools: {gpu: {flags: {kube-reserved: cpu=1}}}"
+  - "worker: {runtime: {runc_release: 1.4.0}}\n  pools: {gpu: {runtime: {release: 2.3.7}}}"
+  - 'worker: {flags: {node-labels: {cuda: 12.4}, cert-dir: /var/lib/kubelet/pki/}}'
+  - 'worker: {files: {a.json: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}}'
 notes:
   'workers: {w1: {address: 10.8.0.201, labels: {ssd: yes}}}': "labels:ssd: YAML reads this as true or false"
   'pools: {gpu: {labels: {rack: 01}}}': "labels:rack: YAML reads this as a number"
@@ -63,7 +78,61 @@ notes:
   'worker: {files: {kubelet.yaml: {evictionSoft: {memory.available: 10%}}}}': "needs its evictionSoftGracePeriod"
   'worker: {files: {kubelet.yaml: "- maxPods: 200"}}': "is not a YAML dictionary"
   'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {containerd: {default_runtime_name: gpu}}}}}': "names none"
+  'pools: {gpu: {flags: }}': "to keep that of `worker`"
+  "worker: {flags: {max-pods: 100}}\n  pools: {gpu: {files: {kubelet.yaml: {maxPods: 30}}}}": "gpu:files:kubelet.yaml:maxPods: is overruled"
+  "worker: {sandbox_image: 'a:1'}\n  pools: {gpu: {containerd: {plugins: {io.containerd.grpc.v1.cri: {sandbox_image: 'a:2'}}}}}": "is overruled"
+  'worker: {files: {kubelet.yaml: {systemReserved: {memory: 512}}}}': "means 512 bytes"
+  'worker: {files: {kubelet.yaml: {systemReserved: {memory: 512m}}}}': "thousandths of a byte"
+  'worker: {files: {kubelet.yaml: {systemReserved: {cpu: 500}}}}': "means 500 cores"
+  'worker: {files: {kubelet.yaml: {containerLogMaxSize: 50}}}': "means 50 bytes"
+  'worker: {flags: {kube-reserved: memory=512}}': "flags:kube-reserved:memory: means 512 bytes"
+  'worker: {files: {kubelet.yaml: {evictionSoftGracePeriod: {memory.available: 90}}}}': "expects a duration"
+  'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {image_pull_progress_timeout: 300}}}}': "expects a duration"
+  'worker: {files: {kubelet.yaml: {resolvConf: no}}}': "resolvConf: kubelet expects a text"
+  'worker: {registries: {docker.io: "m.example:5000", m.example: {ca: /a}}}': "needs an entry m.example:5000"
+  'worker: {registries: {docker.io: {mirrors: [mirror], ca: /a}}}': "an entry mirror:443"
+  'worker: {registries: {"*": {mirrors: [m.example], fallback: false}, own.example: {username: a, password: {pillar: "site:password"}}}}': "is never asked"
+  'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {containerd: {runtimes: {gpu: {options: {SystemdCgroup: true}}}}}}}}': "lacks `runtime_type`"
+  'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2}}}}}}}': "lacks `SystemdCgroup"
+  'worker: {containerd: "version = 2"}': "worker:containerd: lacks the default's SystemdCgroup"
+  'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: null}}}': "lacks the default's SystemdCgroup"
+  'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {systemd_cgroup: true}}}}': "stops the CRI"
+  'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {registry: {config_path: /a, mirrors: {a.io: {endpoint: [b]}}}}}}}': "stops the CRI"
+  'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.grpc.v1.cri: {cni: {bin_dirs: [/a]}}}}}': "is overruled"
+  'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.grpc.v1.cri: {registry: {config_path: /a}}, io.containerd.cri.v1.images: {registry: {config_path: /b}}}}}': "is replaced"
+  'worker: {files: {kubelet.yaml: {serverTLSBootstrap: true}}}': "does not approve"
+  'worker: {files: {kubelet.yaml: {cpuManagerPolicy: static}}}': "needs reservedSystemCPUs"
+  'worker: {files: {kubelet.yaml: {rotateCertificates: false}}}': "does not renew"
+  'worker: {files: {kubelet.yaml: {rotateCertificates: null}}}': "does not renew"
+  'worker: {files: {kubelet.yaml: {registerNode: false}}}': "gets no Node"
+  'worker: {flags: {register-node: false}}': "flags:register-node: is false"
+  'worker: {files: {kubelet.yaml: {address: 10.8.0.77}}}': "address: is not 10.8.0.201"
+  'worker: {flags: {cert-dir: /data/pki}}': "flags:cert-dir: kube-proxy's unit"
+  'worker: {files: {daemon.json: {a: b}}}': "is written as YAML"
+  'worker: {files: {kubelet.yaml: {address: {address}}}}': "Quote it"
+  'worker: {files: {kube-proxy.yaml: {hostnameOverride: {id}}}}': "Quote it"
+  'worker: {files: {kube-proxy.yaml: {portRange: }}}': "portRange: has no value"
+  'worker: {files: {kube-proxy.yaml: {portRang: }}}': "no default to remove"
+  'worker: {files: {kubelet.yaml: {authentication: [x]}}}': "expects a dictionary"
+  'worker: {files: {kubelet.yaml: {clusterDNS: "10.32.0.10,10.32.0.11"}}}': "expects a list"
+  'worker: {containerd: {plugins: [{a: b}]}, registries: {docker.io: m.example}}': "expects a dictionary"
+  'worker: {flags: {node-labels: {cuda: 12.10}}}': "cuda: YAML reads this as a number"
+  'worker: {runtime: {runc_release: 1.4.0}}': "runc_release: has no effect"
+  'pools: {gpu: {}, controller: {flags: {v: 2}}}': "pools:controller: has no nodes"
 errors:
+  'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2}}}}}}}': "runc would lose"
+  'worker: {registries: {m.example: {ca: /a}, username: bob, password: open-sesame}}': "has username, password in place of a host"
+  'worker: {registries: {mirrors: ["https://m.example"]}}': "has mirrors in place of a host"
+  'worker: {registries: {dockerhub: "https://m.example"}}': "dockerhub: not a registry"
+  'worker: {registries: {token: open-sesame}}': "token: not a registry"
+  'worker: {registries: {m.example: "bob:open-sesame"}}': "expected a URL"
+  'worker: {registries: {"a:open-sesame@m.example": {skip_verify: true}}}': "has a key that is not a host"
+  'worker: {registries: "bob:open-sesame"}': "expected a dictionary"
+  'worker: {proxy: "p:3128:a:open-sesame"}': "expected a URL"
+  'worker: {proxy: {http_proxy: "http://p:3128"}}': "(nearest: url)"
+  'worker: {registries: {m.example: {insecure: true}}}': "(nearest: skip_verify)"
+  'worker: {labels: {a: b}}': "an entry of `pools`"
+  'pools: {gpu: {release: 1.36.3}}': "Write it below `worker`"
   'worker: {registries: {"mirror.example:99999": {skip_verify: true}}}': "is not a URL"
   'workers: {w1: {address: 10.8.0.201, labels: {cuda: 12.4}}}': "Quote it"
   'workers: {w1: {address: 10.8.0.201, taints: ["example.com/dedicated=gpu:NoSchedul"]}}': "gpu:NoSchedul' is not a taint"

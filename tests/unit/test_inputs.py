@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.minions.declaration import Declaration
-from k8s_core.model.config import consistency, kinds, normalise, resolve
+from k8s_core.model.config import consistency, kinds, normalise, resolve, runtime, workers
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.request import with_overrides
 
@@ -79,6 +79,33 @@ def test_value_without_effect_gets_a_note(row):
 )
 def test_intended_value_gets_no_note(typed):
     assert load(typed)["notes"] == []
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("flags", "{v: 2}"),
+        ("registries", "{docker.io: m.example}"),
+        ("files", "{a: b}"),
+        ("containerd", "{root: /a}"),
+        ("runtime", "{release: 2.3.7}"),
+        ("proxy", "{url: p, no_proxy: a}"),
+    ],
+)
+def test_null_in_a_pool_removes_what_worker_sets(key, value):
+    cfg = load(f"worker: {{{key}: {value}}}\npools: {{without: {{{key}: null}}, same: {{{key}: {{}}}}}}")
+    assert cfg["pools"]["without"][key] == DEFAULTS["worker"][key] != cfg["pools"]["same"][key] == cfg["worker"][key]
+    assert cfg["notes"] == []
+
+
+def test_null_of_a_node_removes_a_label_of_its_pool():
+    cfg = load("pools: {gpu: {labels: {a: b, c: d}}}\nworkers: {w1: {address: 10.8.0.201, pool: gpu, labels: {a: null}}}")
+    assert workers.declared(cfg)["w1"].marks["labels"] == {"c": "d"}
+
+
+def test_login_is_also_stored_under_the_spelling_of_its_mirror():
+    cfg = load("worker: {registries: {docker.io: mirror, 'mirror:443': {username: a, password: {pillar: b}}}}")
+    assert '"configs"."mirror"."auth"' in runtime.texts(cfg, cfg["worker"], {"b": "c"}, "")["containerd.toml"]
 
 
 def test_files_are_not_listed_again_for_each_file():

@@ -18,7 +18,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
         yield from _additions(f"worker:files:{name}", document, cfg["worker"]["files"].get(name))
         if name not in fields.TABLES:
             yield from _quoted(f"worker:files:{name}", document)
-    yield from node_advice.notes(cfg)
+    yield from node_advice.notes(cfg, pillar)
     for key in CONTROL_PLANE:
         declared, files = pillar.get(key, {}), cfg[key]["files"]
         known = consistency.generation_files(files)

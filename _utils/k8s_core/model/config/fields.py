@@ -13,6 +13,11 @@ from k8s_core.model.config.schema import listed
 
 TABLES = {"kubelet.yaml": node_fields.KUBELET, "kube-proxy.yaml": node_fields.PROXY, nodes.RUNTIME_CONFIG: node_fields.CONTAINERD}
 DURATION = re.compile(r"0|[-+]?((\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h))+")
+# Texts that the program reads as durations later, and dictionaries of those.
+TEXT_DURATIONS = {
+    *("evictionSoftGracePeriod", "drain_exec_sync_io_timeout", "image_pull_progress_timeout", "stats_collect_period"),
+    *("stats_retention_period", "stream_idle_timeout", "timeouts"),
+}
 TYPES = {"boolean": (bool,), "integer": (int,), "number": (int, float), "text": (str,), "duration": (str,)}
 EXPECTED = {
     "boolean": "true or false",
@@ -40,8 +45,34 @@ def converted(value: Any, expected: Any) -> Any:
     if isinstance(expected, dict):
         if not isinstance(value, Mapping):
             return value
-        return {key: converted(item, expected.get(key, expected.get("*"))) for key, item in value.items()}
+        return {key: _field(key, item, expected) for key, item in value.items()}
     return _scalar(value, expected)
+
+
+def _field(key: str, value: Any, table: Mapping[str, Any]) -> Any:
+    if isinstance(value, bool) and key in table and key != "value":  # "false" suits an option or a taint, but is no path or name
+        return value
+    return converted(value, table.get(key, table.get("*")))
+
+
+def is_field(key: Path) -> bool | None:
+    """Tell whether a key of the pillar is a field that a node's program reads; None where any name may be one."""
+    match key:
+        case ("worker", "files", file, *path) | ("pools", _, "files", file, *path):
+            expected = schema(file)
+        case ("worker", "containerd", *path) | ("pools", _, "containerd", *path):
+            expected = schema(nodes.RUNTIME_CONFIG)
+        case _:
+            return None
+    result = None
+    for name in path:
+        if expected == "any":
+            return None
+        table = expected.get("[]", expected) if isinstance(expected, dict) else None
+        if not isinstance(table, dict) or not (expected := table.get(name, table.get("*"))):
+            return False
+        result = True if name in table else None
+    return result
 
 
 def _scalar(value: Any, expected: str) -> Any:
@@ -65,6 +96,8 @@ def _problems(file: str, value: Any, expected: Any, path: Path) -> Iterator[tupl
     program = file.partition(".")[0]
     if value is None or expected == "any" or unquoted(value):  # a placeholder without quotes has its own note
         return
+    if expected == "text" and value != "" and TEXT_DURATIONS & {*path[-2:]}:
+        expected = "duration"
     if isinstance(expected, str):
         is_whole = expected == "integer" and isinstance(value, float) and value.is_integer()
         if not (is_whole or type(value) in TYPES[expected]) or (expected == "duration" and not DURATION.fullmatch(value)):
@@ -112,9 +145,9 @@ def _letters(name: str) -> str:
 
 
 def value_at(document: Any, *path: str) -> Any:
-    """Return the value below these keys; None if there is none. A list on the way counts as the value."""
+    """Return the value below these keys; None if there is none."""
     for key in path:
         if not isinstance(document, Mapping):
-            return document if isinstance(document, list) else None
+            return None
         document = document.get(key)
     return document

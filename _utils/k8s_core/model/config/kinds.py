@@ -28,6 +28,9 @@ COMMA = "Between braces a comma ends a value: write a list, such as [a, b], or q
 RENAMED = {"found": "bootstrap", "turn": "lock"}
 # Keys of other installers.
 FOREIGN = {"extraArgs": "settings", "extra_args": "settings", "args": "settings", "flags": "settings", "version": "release"}
+FOREIGN |= dict.fromkeys(("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY", "httpProxy", "httpsProxy"), "url")
+FOREIGN |= dict.fromkeys(("insecure", "insecure_skip_verify"), "skip_verify")
+FOREIGN |= {"NO_PROXY": "no_proxy", "endpoint": "mirrors", "ca_file": "ca"}
 ELSEWHERE = {
     "certSANs": "Write these names as pki:certificates:apiserver:extra_sans",
     "extraVolumes": "Write a file as an entry of `files`, and a place to write to in `directories`",
@@ -239,6 +242,7 @@ class Section(Kind):
     keys: Mapping[str, Kind]
     defaults: Mapping[str, Any] = field(default_factory=dict, kw_only=True)
     advice: str = field(default="", kw_only=True)  # for an unknown key
+    elsewhere: Mapping[str, str] = field(default_factory=dict, kw_only=True)  # advice for keys that belong to another section
 
     @functools.cached_property
     def names(self) -> dict[str, str]:
@@ -264,8 +268,8 @@ class Section(Kind):
     def _entry(self, key: str, value: Any, place: Place) -> Any:
         if key in self.keys or key in self.names:
             return self.child(key).read(value, place / key)
-        if key in ELSEWHERE:
-            (place / key).fail(f"no such key. {ELSEWHERE[key]}")
+        if advice := self.elsewhere.get(key, ELSEWHERE.get(key)):
+            (place / key).fail(f"no such key. {advice}")
             return value
         spelling = FOREIGN[key] if FOREIGN.get(key) in self.keys else key
         meant = (*place.path, closest) if (closest := messages.closest(spelling, self.names)) else ()

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
 from k8s_core.model import messages
-from k8s_core.model.config import compounds, kinds, placeholders
+from k8s_core.model.config import compounds, fields, kinds, placeholders
 from k8s_core.model.config.kinds import Entry, Error, Kind, Path, Place, Table
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS
 from k8s_core.model.config.sections import TABLE, Declared, NodeSettings
@@ -20,6 +20,8 @@ def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, li
     common = {key: cfg["worker"][key] for key in NodeSettings.__annotations__} | {"labels": {}, "taints": []}
     pools = pillar.get("pools", {})
     cfg["pools"] = _laid({name: copy.deepcopy(common) for name in pools}, pools, TABLE.child("pools"), place / "pools")
+    for pool in cfg["pools"].values():  # where a null has removed what ``worker`` sets, the formula's default counts
+        pool.update({key: copy.deepcopy(known["worker"][key]) for key in NodeSettings.__annotations__ if key not in pool})
     return cast(Declared, cfg), place.errors
 
 
@@ -63,7 +65,7 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
             "unit": {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in SECTIONS},
         }
     if pillar.get("pools"):  # each is merged over ``worker``
-        common = _laid(defaults["worker"], pillar.get("worker", {}), TABLE.child("worker"), Place())
+        common = _laid(TABLE.completed(defaults)["worker"], pillar.get("worker", {}), TABLE.child("worker"), Place())
         known["pools"] = dict.fromkeys(pillar["pools"], common)
     return _idle(known, {key: value for key, value in pillar.items() if key not in ("controllers", "workers")}, (PILLAR,))
 
@@ -76,6 +78,8 @@ def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterato
     for key, value in given.items() if isinstance(given, dict) else ():
         if value is not None:
             yield from _idle(known.get(key), value, (*path, key), is_merged)
+        elif fields.is_field((*path[1:], key)):  # kubeadm writes null for a program's default
+            continue
         elif key in placeholders.DISTINCTIVE and (advice := kinds.unquoted(given)):
             yield f"{':'.join(path)}: {advice}."
         elif is_merged and key not in known:

@@ -6,9 +6,19 @@ from typing import Any
 
 from k8s_core.model import masking
 from k8s_core.model.config import values
-from k8s_core.model.config.kinds import IS_NOT, Entry, Invalid, Json, Many, Place, Scalar, Section, Table
+from k8s_core.model.config.kinds import IS_NOT, Entry, Invalid, Json, Many, Place, Scalar, Section, Table, nullable
 
 HOST = r"(?:[a-z0-9](?:[a-z0-9.-]{0,200}[a-z0-9])?|\[[0-9a-f:]{2,39}\])(?::[0-9]{1,5})?"
+# In an image's name, any other first word is an account of Docker Hub.
+REGISTRY = rf"\*|localhost|(?=.*[.:]){HOST}"
+INHERITED = (
+    "files",
+    "flags",
+    "runtime",
+    "containerd",
+    "registries",
+    "proxy",
+)  # the dictionaries that a pool gets from ``worker``
 PERCENTAGE = r"(100|[1-9][0-9]?)%"
 REFERENCE: Json = {
     "type": "object",
@@ -35,6 +45,32 @@ class Short(Section):
 
 class ShortEntry(Short, Entry):
     """An entry of a table that has such a short form."""
+
+
+class PoolSection(Section):
+    """A pool keeps a null for a whole dictionary, as that removes what ``worker`` has set there."""
+
+    def _entry(self, key: str, value: Any, place: Place) -> Any:
+        return None if value is None and key in INHERITED else super()._entry(key, value, place)
+
+    def json(self) -> Json:
+        schema = super().json()
+        return schema | {"properties": schema["properties"] | {key: nullable(schema["properties"][key]) for key in INHERITED}}
+
+
+class Registries(Table):
+    """The registries by their hosts. No error shows a value, or a key that may contain a login."""
+
+    def mismatch(self, value: Any, says: str = HIDDEN) -> Invalid:
+        return Invalid("expected a dictionary with the host of each registry as its key")
+
+    def parse(self, value: Any, place: Place) -> Any:
+        names = [str(name) for name, _ in self.items(value)]
+        if isinstance(self.entry, Section) and (keys := [name for name in names if name in self.entry.keys]):
+            raise Invalid(f"has {', '.join(keys)} in place of a host. Indent that below a registry, such as docker.io")
+        if not all(re.fullmatch(r"(https?://)?([\w.*-]*|\[[\w:]+\])(:[0-9]{1,5})?(/[\w./-]*)?", name) for name in names):
+            raise Invalid("has a key that is not a host. Write a login as `username` and `password` below the host")
+        return super().parse(value, place)
 
 
 class Labels(Table):
@@ -94,6 +130,7 @@ addresses = Scalar(
     IS_NOT,
 )
 labels = Labels(values.label_value, values.label_key)
+own_labels = Labels(values.label_value, values.label_key, keeps_null=True)  # a null removes a label of the pool
 taints = Many(values.taint, distinct=True)
 node_name = values.matching(
     "the name of a Node: lower-case letters, digits, hyphens and dots", values.NODE_NAME, clean=values.minion.function
@@ -110,14 +147,14 @@ authority = Scalar(
 )
 registry = values.matching(
     'a registry as images name it, such as docker.io or registry.example.com:5000, or "*" for all',
-    rf"\*|{HOST}",
-    "not {words}",
+    REGISTRY,
+    "not {words}. A host without a dot needs its port, such as mirror:443",
     values.text.function,
 )
 mirrors = Many(
-    Scalar("a URL such as https://registry.example.com", lambda value: _url(value, "https"), values.STRING, IS_NOT), distinct=True
+    Scalar("a URL such as https://registry.example.com", lambda value: _url(value, "https"), values.STRING, HIDDEN), distinct=True
 )
-proxy_url = Scalar("a URL such as http://proxy.example.com:3128", lambda value: _url(value, "http"), values.STRING, IS_NOT)
+proxy_url = Scalar("a URL such as http://proxy.example.com:3128", lambda value: _url(value, "http"), values.STRING, HIDDEN)
 no_proxy = Many(values.matching("a host, domain, address or range", r"[\w.*:/\[\]-]+"), optional=True)
 image = values.matching(
     "an image with a tag or digest, such as registry.example.com/pause:3.10",

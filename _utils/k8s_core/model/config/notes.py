@@ -176,7 +176,7 @@ def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
         **{f"pools:{name}": pool or {} for name, pool in pillar.get("pools", {}).items()},
     }
     sections = {"unit": pillar.get("unit", {})}
-    sections |= {f"{key}:{part}": group.get(part, {}) for key, group in groups.items() for part in ("files", "flags")}
+    sections |= {f"{key}:{part}": group.get(part) or {} for key, group in groups.items() for part in ("files", "flags")}
     sections |= {
         f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("settings", "files", "unit")
     }

@@ -7,7 +7,7 @@ import urllib.parse
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import encoding, masking, net, nodes
 from k8s_core.model.config import fields, values
 from k8s_core.model.config.kinds import Path
@@ -17,6 +17,7 @@ from k8s_core.model.formats import systemd, toml
 from k8s_core.model.pki import pem
 
 CRI, IMAGES = "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images"
+RUNTIME = "io.containerd.cri.v1.runtime"
 OLDEST_RELEASE = "2.2"
 ALL, DOCKER, DOCKER_HOST = "*", "docker.io", "registry-1.docker.io"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -72,10 +73,23 @@ def _image_plugin(document: Any) -> str:
     return CRI if str(fields.value_at(document, "version")) == "2" else IMAGES
 
 
+def parsed(settings: NodeSettings) -> Any:
+    """Return the key ``containerd`` as a document; None if this Python reads no TOML. Raises ValueError."""
+    content = settings["containerd"]
+    return toml.load(content) if isinstance(content, str) else fields.converted(content, fields.schema(nodes.RUNTIME_CONFIG))
+
+
+def systemd_cgroup(handler: Any) -> Any:
+    """Return a handler's option SystemdCgroup, which containerd reads in any case; None if it has none."""
+    options = fields.value_at(handler, "options")
+    matches = [value for key, value in options.items() if key.lower() == "systemdcgroup"] if isinstance(options, dict) else []
+    return matches[-1] if matches else None
+
+
 def _configuration(settings: NodeSettings, secrets: Secrets) -> str:
     if isinstance(settings["containerd"], str):
         return settings["containerd"]
-    document = copy.deepcopy(fields.converted(settings["containerd"], fields.schema(nodes.RUNTIME_CONFIG)))
+    document = copy.deepcopy(parsed(settings))
     plugin = _image_plugin(document)
 
     def put(value: object, *path: str) -> None:
@@ -93,20 +107,27 @@ def _configuration(settings: NodeSettings, secrets: Secrets) -> str:
     for host, registry in settings["registries"].items() if not releases(settings) else ():
         if "password" in registry:
             login = {"username": registry["username"], "password": _text(registry["password"], secrets)}
-            put(login, "registry", "configs", DOCKER_HOST if host == DOCKER else host, "auth")
+            aliases = [url.split("/")[2] for url, entry in mirror_entries(settings["registries"]).items() if entry == host]
+            for name in (DOCKER_HOST if host == DOCKER else host, *aliases):  # a mirror may be spelled with or without :443
+                put(login, "registry", "configs", name, "auth")
     return toml.dump(document)
 
 
-def _entry_of(registries: Mapping[str, Registry], url: str) -> str:
+def entry_of(registries: Mapping[str, Registry], url: str) -> str:
     """Return the key of the entry that has the CA and login for a URL; "" if there is none."""
     host = urllib.parse.urlsplit(url).netloc
     names = (host, host.removesuffix(":443"), f"{host}:443", DOCKER if host == DOCKER_HOST else host)
     return next((name for name in names if name in registries), "")
 
 
+def mirror_entries(registries: Mapping[str, Registry]) -> dict[str, str]:
+    """Return the URL of each mirror, with the key of its entry or ""."""
+    return {url: entry_of(registries, url) for registry in registries.values() for url in registry.get("mirrors", ())}
+
+
 def _hosts(registries: Mapping[str, Registry], host: str, secrets: Secrets) -> dict[str, Any]:
     """Return a registry's hosts.toml. containerd tries each ``host`` in it, and then the ``server``."""
-    mirroring = {_entry_of(registries, url) for registry in registries.values() for url in registry.get("mirrors", ())}
+    mirroring = mirror_entries(registries).values()
     source = registries[host] if "mirrors" in registries[host] or host in mirroring else registries.get(ALL, {})
     urls = [*source.get("mirrors", ())]
     if urls and not source.get("fallback", True):
@@ -119,7 +140,7 @@ def _hosts(registries: Mapping[str, Registry], host: str, secrets: Secrets) -> d
 
 
 def _connection(registries: Mapping[str, Registry], url: str, secrets: Secrets) -> dict[str, Any]:
-    host = _entry_of(registries, url)
+    host = entry_of(registries, url)
     registry, options = registries.get(host, {}), dict[str, Any](capabilities=["pull", "resolve"])
     if "/v2/" in url:  # as Harbor's projects are, where containerd would append another /v2
         options["override_path"] = True
@@ -194,6 +215,9 @@ def errors(settings: NodeSettings) -> Iterator[tuple[Path, str]]:
             yield path, "a login needs both `username` and `password`."
     for host in registries:
         yield from _registry_errors(registries, host)
+    if release:
+        with suppress(ValueError, RecursionError):  # a text that is no TOML has a note
+            yield from _lost_handlers(parsed(settings))
     if isinstance(document, str):
         for key in (key for key in ("sandbox_image", "registries") if settings.get(key)):
             yield (key,), "cannot be merged into `containerd`, which is a text. Write that as YAML."
@@ -205,6 +229,19 @@ def errors(settings: NodeSettings) -> Iterator[tuple[Path, str]]:
         for host in configs if isinstance(configs := fields.value_at(document, *path, "configs"), dict) else ():
             if fields.value_at(configs, host, "tls"):
                 yield ("containerd", *path, "configs", host, "tls"), "cannot be combined with `registries`. Move the CA there."
+
+
+def _lost_handlers(document: Any) -> Iterator[tuple[Path, str]]:
+    """Yield an error if containerd 2 would drop handlers. It migrates those of version 2 only if the new section has none."""
+    old, new = (fields.value_at(document, "plugins", name, "containerd", "runtimes") for name in (CRI, RUNTIME))
+    if _image_plugin(document) != CRI or not isinstance(old, dict) or not isinstance(new, dict):
+        return
+    if names := [name for name in old if name not in new or (systemd_cgroup(old[name]) and systemd_cgroup(new[name]) is None)]:
+        yield (
+            ("containerd", "plugins", RUNTIME, "containerd", "runtimes"),
+            f"replaces all `runtimes` of {CRI}, so {', '.join(names)} would lose its settings, such as SystemdCgroup. "
+            f"With `version: 2`, write it below {CRI}.",
+        )
 
 
 def _registry_errors(registries: Mapping[str, Registry], host: str) -> Iterator[tuple[Path, str]]:
@@ -220,5 +257,5 @@ def _registry_errors(registries: Mapping[str, Registry], host: str) -> Iterator[
     if isinstance(authority := registry.get("ca"), str) and not _is_path(authority):
         yield from _authority_errors((*path, "ca"), _text(authority, {}))
     for url in registry.get("mirrors", ()):
-        if url.startswith("http://") and "password" in registries.get(_entry_of(registries, url), {}):
+        if url.startswith("http://") and "password" in registries.get(entry_of(registries, url), {}):
             yield (*path, "mirrors"), f"{url} would get its password unencrypted. Use https."

@@ -405,7 +405,7 @@ class NodeSettings(TypedDict):
     containerd: Annotated[str | dict[str, Any], compounds.content]
     sandbox_image: Annotated[str, optional(node_values.image), ""]  #: The pause image of all pods. Empty: containerd's default.
     #: Mirrors, CAs and logins, by the registry's host. The mirrors of `"*"` serve all that have none of their own.
-    registries: Annotated[dict[str, Registry], Table(REGISTRY, node_values.registry), {}]
+    registries: Annotated[dict[str, Registry], node_values.Registries(REGISTRY, node_values.registry), {}]
     proxy: Annotated[Proxy, section(Proxy, node_values.Short)]  #: The proxy through which containerd pulls. A URL is enough.
 
 
@@ -414,7 +414,11 @@ class Pool(NodeSettings):
     taints: Annotated[list[str], node_values.taints]  #: Of its Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
 
 
-POOL = section(Pool, advice="A node joins a pool by `pool: NAME` in `workers`")
+IN_FILES = {
+    "kubelet": "Write its settings as files:kubelet.yaml, or as `flags`",
+    **dict.fromkeys(("kube-proxy", "kube_proxy"), "Write its settings as files:kube-proxy.yaml"),
+}
+IN_POOLS = dict.fromkeys(("labels", "taints"), "Write it into an entry of `pools` or `workers`")
 
 
 class Worker(NodeSettings):
@@ -434,13 +438,20 @@ class Worker(NodeSettings):
     install_timeout_s: Annotated[float, timeout, 3600]
 
 
+IN_WORKER = dict.fromkeys(Worker.__annotations__, "It is the same for all pools. Write it below `worker`")
+POOL = section(
+    Pool, node_values.PoolSection, advice="A node joins a pool by `pool: NAME` in `workers`", elsewhere=IN_FILES | IN_WORKER
+)
+
+
 class DeclaredWorker(TypedDict, total=False):
     #: Where API servers reach its kubelet. For dual stack, a list that also has its address of the other IP family.
     address: Annotated[str, node_values.addresses]
     pool: Annotated[str, node_values.pool]  #: Its entry in `pools`.
     node_name: Annotated[str, node_values.node_name]  #: The name of its Node. Default: the minion ID.
-    labels: Annotated[dict[str, str], node_values.labels]  #: Of its Node, beside those of its pool. Those of others stay.
-    taints: Annotated[list[str], node_values.taints]  #: Likewise, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    #: Of its Node, beside those of its pool, of which `null` removes one. Those of others stay.
+    labels: Annotated[dict[str, str | None], node_values.own_labels]
+    taints: Annotated[list[str], node_values.taints]  #: Beside those of its pool, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
 
 
 WORKER = section(
@@ -481,7 +492,8 @@ class Shared(TypedDict):
     encryption: Annotated[list[EncryptionRule], Many(RULE, separator="")]
     #: The machines that run pods: `minion ID: IP address`, or an entry with labels and taints, in the order of a rollout.
     workers: Annotated[dict[str, DeclaredWorker], Table(WORKER), {}]
-    worker: Worker  #: What all nodes with a kubelet have in common.
+    #: What all nodes with a kubelet have in common.
+    worker: Annotated[Worker, section(Worker, elsewhere=IN_FILES | IN_POOLS)]
     #: Groups of nodes, each with labels, taints, and settings that are merged over `worker`. The Nodes of
     #: `worker:on_controllers` are in the pool `controllers`.
     pools: Annotated[dict[str, Pool], Table(POOL, node_values.pool), {}]

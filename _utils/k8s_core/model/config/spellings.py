@@ -8,8 +8,10 @@ from typing import Any, NamedTuple
 import yaml
 
 from k8s_core.errors import suppress
+from k8s_core.model.config import fields, placeholders
 from k8s_core.model.config.clusters import CLUSTER, CLUSTERS
 from k8s_core.model.config.limits import PARSER
+from k8s_core.model.config.node_values import INHERITED
 from k8s_core.model.config.schema import PILLAR
 
 RESOLVER = yaml.resolver.Resolver()
@@ -31,6 +33,7 @@ ENTRIES = {
     re.compile(rf"{PILLAR}:workers:[^:]+:(?:pool|node_name):"): "a name",
     re.compile(rf"{PILLAR}:(?:workers|pools):[^:]+:labels:[^:]+:"): '"" for an empty label',
     re.compile(rf"{PILLAR}:pools:[^:]+:"): "{} for a pool without settings",
+    re.compile(rf"{PILLAR}:pools:[^:]+:(?:{'|'.join(INHERITED)}):"): "{} to keep that of `worker`",
     re.compile(rf"{PILLAR}:(?:worker|pools:[^:]+):(?:files|containerd):.+"): "its content",
 }
 CLUSTER_PREFIX = re.compile(rf"^{CLUSTERS}:[^:]+:")
@@ -59,17 +62,32 @@ def losses(text: str, prefix: str = "") -> list[Loss]:
                 if reading := _reading(event.value, is_key, ":remotes:" in place):
                     results.append(Loss(line, True, f"{path} YAML reads a name here as {reading}, not as written. Quote it."))
             elif not is_key and not event.value:
-                for advice in (advice for pattern, advice in ENTRIES.items() if pattern.fullmatch(place)):
+                for advice in (
+                    advice for pattern, advice in ENTRIES.items() if pattern.fullmatch(place) and not _is_stray(place)
+                ):
                     message = f"{path} has no value, so it is removed. Write {advice}, or null if you mean that."
                     results.append(Loss(line, False, message))
             elif not is_key and TEXTS.fullmatch(place):
-                is_refused = re.fullmatch(r"[0-9]+\.[0-9]+", event.value)  # by the table of the pillar
-                if event.value not in ("true", "false") and not is_refused and (reading := _reading(event.value, False, False)):
+                if not _is_kept_or_refused(place, event.value) and (reading := _reading(event.value, False, False)):
                     results.append(Loss(line, False, f"{path} YAML reads this as {reading}, not as written. Quote it."))
             elif not is_key and place.startswith(f"{PILLAR}:") and re.fullmatch(r"0[0-7]*[1-7][0-7]+", event.value):
                 message = f"{path} Salt drops a leading zero and reads a decimal number. Quote it, or write it in decimal."
                 results.append(Loss(line, False, message))
     return results
+
+
+def _is_stray(place: str) -> bool:
+    """Tell whether a key in a node's file is a typo or a placeholder without quotes. The merge has a note for those."""
+    key = tuple(place.split(":")[1:-1])
+    is_field = fields.is_field(key)
+    return is_field is False or (not is_field and "files" in key and key[-1] in placeholders.DISTINCTIVE)
+
+
+def _is_kept_or_refused(place: str, value: str) -> bool:
+    """Tell whether a value needs no note. The table of the pillar refuses a fraction, except in flags and files."""
+    if re.fullmatch(r"[0-9]+\.[0-9]+", value):
+        return str(float(value)) == value or not re.search(":(flags|files|containerd):", place)
+    return value in ("true", "false")
 
 
 def _reading(value: str, is_key: bool, is_option: bool) -> str:

@@ -48,11 +48,13 @@ def declared(cfg: Shared) -> dict[str, Node]:
 def _node(cfg: Shared, minion: str) -> Node:
     entry = cfg["workers"].get(minion) or {"address": cfg["controllers"][minion], "pool": CONTROLLERS}
     pool, is_controller = entry.get("pool", ""), minion in cfg["controllers"]
+    group: Mapping[str, Any] = cfg["pools"].get(pool, {})
+    labels = {**group.get("labels", {}), **entry.get("labels", {})}
     layers: list[Mapping[str, Any]] = [
         {"labels": {CONTROL_PLANE: ""}} if is_controller else {},
         {"labels": {NO_LOAD_BALANCER: ""}, "taints": [CONTROL_PLANE_TAINT]} if pool == CONTROLLERS else {},
-        cfg["pools"].get(pool, {}),
-        entry,
+        {"taints": group.get("taints", [])},
+        {**entry, "labels": {key: value for key, value in labels.items() if value is not None}},
     ]
     marks = Marks(
         labels={key: value for layer in layers for key, value in layer.get("labels", {}).items()},
@@ -151,6 +153,11 @@ def _render(document: _Document) -> str:
     return go_yaml.dump(fields.converted(document.content, fields.schema(document.file)), sort_keys=False, compact=True)
 
 
+def gets_reservation(node: Node, own: NodeSettings, kubelet: Mapping[str, Any]) -> bool:
+    """Tell whether the formula reserves room for a control plane, because the pillar reserves none."""
+    return node.is_controller and not RESERVATION.search(str([*kubelet, *own["flags"], own["files"]["kubelet.service"]]))
+
+
 def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) -> dict[str, str]:
     """Return the files of a declared node. Its units name the binaries of the release, so a rollback of files covers those."""
     own, url, directory = settings(cfg, node.pool), server(cfg, node.minion), f"{cfg['worker']['release_dir']}/{release}/bin"
@@ -159,7 +166,7 @@ def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) 
     if isinstance(kubelet := election.parsed(files["kubelet.yaml"]), Mapping):  # the kubelet reports any other file
         taints = [nodes.taint_object(nodes.STARTUP_TAINT), *listed(kubelet.get("registerWithTaints") or [])]
         files["kubelet.yaml"] = {**kubelet, "registerWithTaints": taints}
-        if node.is_controller and not RESERVATION.search(str([*kubelet, *arguments, files["kubelet.service"]])):
+        if gets_reservation(node, own, kubelet):
             files["kubelet.yaml"]["systemReserved"] = RESERVED
     result = _rendered(files, arguments | ({"node-ip": node.addresses} if node.addresses[1:] else {}))
     for program in programs(own):
