@@ -119,6 +119,7 @@ notes:
   'worker: {flags: {node-labels: {cuda: 12.10}}}': "cuda: YAML reads this as a number"
   'worker: {runtime: {runc_release: 1.4.0}}': "runc_release: has no effect"
   'pools: {gpu: {}, controller: {flags: {v: 2}}}': "pools:controller: has no nodes"
+  'worker: {on_controllers: true, files: {kubelet.yaml: {systemReserved: null}}}': "leaves the formula's reservation"
 errors:
   'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2}}}}}}}': "runc would lose"
   'worker: {registries: {m.example: {ca: /a}, username: bob, password: open-sesame}}': "has username, password in place of a host"

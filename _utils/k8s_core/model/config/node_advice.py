@@ -9,7 +9,7 @@ from k8s_core.model import nodes
 from k8s_core.model.config import kubelet_advice, runtime_advice, workers
 from k8s_core.model.config.fields import value_at
 from k8s_core.model.config.kinds import Path, unquoted
-from k8s_core.model.config.kubelet_advice import PROXY
+from k8s_core.model.config.kubelet_advice import KUBELET, PROXY
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Shared
 
@@ -43,8 +43,16 @@ def _without_effect(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
             yield f"{key}:proxy: has no effect without `url`."
         if value_at(written, "runtime", "runc_release") and not any(own["runtime"]["release"] for own in heirs):
             yield f"{key}:runtime:runc_release: has no effect without `release`, as nodes then run the distribution's runc."
+        kubelet = value_at(written, "files", KUBELET)
+        if isinstance(kubelet, dict) and kubelet.get("systemReserved", {}) is None and _has_reservation(cfg, pool):
+            yield f"{key}:files:{KUBELET}:systemReserved: null leaves the formula's reservation on controllers. Write {{}}."
         if pool != workers.CONTROLLERS and LIKE_CONTROLLERS.fullmatch(pool) and pool not in workers.used_pools(cfg):
             yield f"{key}: has no nodes. The pool of the controllers is named `{workers.CONTROLLERS}`."
+
+
+def _has_reservation(cfg: Shared, pool: str) -> bool:
+    own, members = workers.settings(cfg, pool), workers.declared(cfg).values()
+    return any(node.pool == pool and workers.gets_reservation(node, own, value_at(own, "files", KUBELET)) for node in members)
 
 
 def _addresses(cfg: Shared) -> Iterator[str]:
