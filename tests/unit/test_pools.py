@@ -217,7 +217,7 @@ def test_nodes_that_a_refused_run_has_not_taken_over_stay_as_they_were(cluster):
     cluster.declare(workers=entry("w6") | entry("w7"), rollout={"adopt": True}, worker={"files": {"kubelet.yaml": {"maxPod": 1}}})
     assert "no such field" in cluster.run("deploy").errors[0][0]
     cluster.declare(workers={"w6": None, "w7": None}, worker={"files": {"kubelet.yaml": {"maxPod": None}}})
-    assert "w7 was never taken over" in cluster.run("deploy", test=True).text and shares() != before[0]
+    assert "w7 was never taken over" in str(cluster.run("deploy", test=True).results) and shares() != before[0]
     assert cluster.run("deploy", confirm=True).errors == []
     assert (shares(), of_kubelets(cluster, "restarts")) == before and all(map(cluster.kubelets.works, ("w6", "w7")))
 

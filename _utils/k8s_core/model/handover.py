@@ -30,6 +30,7 @@ REPLACED = {
     *("registerWithTaints", "--bootstrap-kubeconfig", "--config", "--kubeconfig", "--hostname-override", "--node-ip"),
     *("--client-ca-file", "--tls-cert-file", "--tls-private-key-file", "--rotate-certificates", "--register-with-taints"),
     *("--pod-infra-container-image", "--pod-manifest-path", "--cert-dir", DETECTED_RESOLVER),
+    *("registerNode", "--register-node", "serverTLSBootstrap", "--rotate-server-certificates"),
 }
 # What a declared kubelet has if its files do not say: its own defaults that installers spell out, and what its unit detects.
 IMPLIED: dict[str, tuple[object, ...]] = {
@@ -37,7 +38,7 @@ IMPLIED: dict[str, tuple[object, ...]] = {
     "authentication:anonymous:enabled": (False,),
     "authentication:webhook:enabled": (True,),
     "authorization:mode": ("Webhook",),
-    "cgroupDriver": ("systemd",),
+    "cgroupDriver": ("systemd", "cgroupfs"),
     "cgroupsPerQOS": (True,),
     "--cgroups-per-qos": ("true",),
     "containerLogMaxFiles": (5,),
