@@ -183,5 +183,5 @@ def test_kubelet_is_taken_over_with_the_printed_settings(cluster):
     output = cluster.run("deploy", re.search(r"pillar='(.*?)'", output).expand(r"pillar=\1"))
     assert "merge this" not in output and "/opt/kubernetes-node/" in node.exec(["pgrep", "-ax", "kubelet"]).stdout
     assert "cgroupDriver" not in output
-    # With the master's kubeconfig, which the rotation has updated.
-    assert cluster.cluster.kubectl("get", "node", node.name, "--output=jsonpath={.status.capacity.pods}").stdout == "77"
+    query = f"kubectl --kubeconfig={ADMIN} get node {node.name} --output=jsonpath={{.status.capacity.pods}}"
+    assert shell(cluster, query).strip() == "77"
