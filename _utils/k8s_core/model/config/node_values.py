@@ -11,14 +11,8 @@ from k8s_core.model.config.kinds import IS_NOT, Entry, Invalid, Json, Many, Plac
 HOST = r"(?:[a-z0-9](?:[a-z0-9.-]{0,200}[a-z0-9])?|\[[0-9a-f:]{2,39}\])(?::[0-9]{1,5})?"
 # In an image's name, any other first word is an account of Docker Hub.
 REGISTRY = rf"\*|localhost|(?=.*[.:]){HOST}"
-INHERITED = (
-    "files",
-    "flags",
-    "runtime",
-    "containerd",
-    "registries",
-    "proxy",
-)  # the dictionaries that a pool gets from ``worker``
+# The dictionaries that a pool gets from ``worker``.
+INHERITED = ("files", "flags", "runtime", "containerd", "registries", "proxy")
 PERCENTAGE = r"(100|[1-9][0-9]?)%"
 REFERENCE: Json = {
     "type": "object",
