@@ -22,7 +22,7 @@ from k8s_core.master.minions.declaration import is_deployed
 from k8s_core.master.nodes import references
 from k8s_core.model import backup, clock, encoding
 from k8s_core.model.backup import File
-from k8s_core.model.config import clusters, schedule
+from k8s_core.model.config import clusters, fields, schedule
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import with_overrides
@@ -63,7 +63,8 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
         values[PILLAR]["binaries"] = {**values[PILLAR]["binaries"], "checksums": {}}
     warnings = []
     own = clusters.pillar_of(stored, run.request.cluster)
-    for key, value in ({":".join(path): _lookup(own, path) for path in _references(config)} | references.values(run)).items():
+    of_components = {":".join(path): fields.value_at(own, *path) for path in _references(config)}
+    for key, value in (of_components | references.values(run)).items():
         if value is None:
             warnings.append(f"Backups lack the pillar key {key}, because the master's own id does not have it.")
         else:
@@ -108,13 +109,6 @@ def _references(config: Config) -> list[list[str]]:
     names = {file["pillar"] for key in CONTROL_PLANE for file in config[key]["files"].values() if "pillar" in file}
     paths = [name.partition("{")[0].rpartition(":")[0].split(":") if "{" in name else name.split(":") for name in sorted(names)]
     return [path for path in paths if path[0] not in ("", PILLAR, config["pki"]["pillar"])]
-
-
-def _lookup(values: Any, path: list[str]) -> Any:
-    """Return the value at a path of a pillar; None if there is nothing."""
-    for key in path:
-        values = values.get(key) if isinstance(values, Mapping) else None
-    return values
 
 
 def _nested(path: list[str], value: Any) -> Any:
