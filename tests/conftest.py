@@ -7,13 +7,9 @@ is replaced with ``Minion.fake`` or monkeypatch, so these tests prove nothing ab
 """
 
 import copy
-import datetime
 import functools
 import http.server
 import importlib
-import inspect
-import ipaddress
-import itertools
 import os
 import shutil
 import ssl
@@ -30,19 +26,18 @@ import salt._logging
 import salt.config
 import salt.state
 import yaml
-from salt.exceptions import CommandExecutionError
+
+from tests.support import ROOT, needs
+from tests.support.authority import Authority
+from tests.support.minion import Core, Minion, end_core_fakes
 
 salt._logging.shutdown_temp_handler()  # it would tell all that was logged once more at the end
 
 # Salt puts an import hook of Python 2's kind there, and pytest's importlib mode asks every hook for find_spec.
 sys.meta_path[:] = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
 
-ROOT = Path(__file__).parents[1]
-sys.path.insert(0, str(ROOT / "_utils"))  # where Salt's loader finds the core
 importlib.import_module("k8s_core").renew(ROOT / "_modules/k8s_config.py")  # before tests import from it, and put fakes there
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
-NUMBERS = itertools.count()
-GRAINS = {"os": "Debian", "os_family": "Debian", "kernel": "Linux", "cpuarch": "x86_64", "osarch": "amd64", "init": "systemd"}
 
 
 def over(base, *layers):
@@ -81,6 +76,13 @@ def pytest_configure(config):
         reachable = all(path.stat().st_mode & 0o001 for path in (default, *default.parents))
         config.option.basetemp = tempfile.mkdtemp(prefix="kc-", dir=default if reachable else "/tmp")
         config.add_cleanup(functools.partial(shutil.rmtree, config.option.basetemp, ignore_errors=True))
+
+
+@pytest.hookimpl(tryfirst=True)  # before xdist starts its workers
+def pytest_sessionstart(session):
+    paths = [Path(argument.partition("::")[0]).resolve() for argument in session.config.args]
+    if not session.config.option.collectonly and (error := needs.error(paths)):
+        raise pytest.UsageError(error)
 
 
 @pytest.fixture(scope="session")
@@ -123,175 +125,6 @@ def _compiled_templates():
 
 
 # -- Salt -------------------------------------------------------------------------------------------------------------
-
-CORE_FAKES = []  # (module of the core, name, real function)
-
-
-class Core:
-    """The functions of the core by ``AREA.MODULE.FUNCTION``, run as if this minion's Salt had called them."""
-
-    def __init__(self, loader):
-        self._loader = loader
-
-    def __getitem__(self, name):
-        module, function = in_core(name)
-        return lambda *args, **kw: self._loader.run(in_job, getattr(module, function), *args, **kw)
-
-    def problems(self, row):
-        """Return what the preflight finds wrong with a component alone."""
-        try:
-            directory = self["node.generation.build.draft"](row)
-        except CommandExecutionError as exc:
-            return {"errors": [str(exc)], "warnings": []}
-        try:
-            return self.by_severity(self["node.preflight.suite.problems"](row, directory))
-        finally:
-            shutil.rmtree(directory)
-
-    @staticmethod
-    def by_severity(findings):
-        """Return the details of the preflight's findings: ``errors``, ``warnings`` and, if there are any, ``notes``."""
-        details = {"errors": [], "warnings": []}
-        for finding in findings:
-            severity = "warnings" if finding.cause == "ChangeRisky" else "notes" if finding.uncertain else "errors"
-            details.setdefault(severity, []).append(finding.detail)
-        return details
-
-    @staticmethod
-    def names(module):
-        """Return the namespace of a module of the core (``AREA.MODULE``), to exchange what is in it."""
-        return vars(importlib.import_module(f"k8s_core.{module}"))
-
-
-def in_job(function, *args, **kw):
-    """Call a function of the core as an entry point does: the job is its first argument, or is in each component."""
-    job = importlib.import_module("k8s_core.system.loader").JOB
-    for value in (*args, *kw.values()):
-        entries = value.get("components", value).values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-        for entry in (value, *entries):
-            if isinstance(entry, dict) and ("name" in entry and "home" in entry or "mirror_key" in entry):
-                entry["job"] = job
-    return function(*[job] * (next(iter(inspect.signature(function).parameters), "") == "job"), *args, **kw)
-
-
-def in_core(name):
-    """Return module and name of a function of the core."""
-    module, _, function = name.rpartition(".")
-    return importlib.import_module(f"k8s_core.{module}"), function
-
-
-def end_core_fakes():
-    while CORE_FAKES:
-        setattr(*CORE_FAKES.pop())
-
-
-class Minion:
-    """A minion's execution modules, states and renderers, through Salt's own loader and state compiler."""
-
-    def __init__(
-        self, directory, pillar=None, name="controller-1", synced=True, test=False, file_roots=(), master=False, grains=None
-    ):
-        pillar = pillar or {"something": "else"}  # an empty one makes Salt ask a master
-        opts = dict(salt.config.minion_config(None))
-        for key in ("cachedir", "pki_dir", "sock_dir", "extension_modules", "conf_file", "log_file"):
-            opts[key] = str(directory / "salt" / key)
-        opts |= {
-            "id": f"{name}_master" if master else name,
-            "root_dir": str(directory / "salt"),
-            "file_client": "local",
-            "file_roots": {"base": [str(ROOT), *map(str, file_roots)]},
-            "pillar_roots": {"base": []},
-            "module_dirs": [str(ROOT / "_modules")] if synced else [],
-            "states_dirs": [str(ROOT / "_states")] if synced else [],
-            "utils_dirs": [str(ROOT / "_utils")] if synced else [],
-            "grains": {**GRAINS, "id": name, **(grains or {})},
-            "pillar": pillar,
-            "saltenv": "base",
-            "test": test,
-        }
-        if master:
-            opts["__role"] = "master"
-        if not synced:  # else the search for what is not there loads every module that Salt has
-            opts["whitelist_modules"] = ["cp", "file", "network", "saltutil", "slsutil", "state", "test"]
-        # Loaders of one process share modules, __opts__ included, unless they are called differently.
-        with mock.patch("salt.loader.lazy.LOADED_BASE_NAME", f"minion_{next(NUMBERS)}"):
-            self.highstate = salt.state.HighState(opts, initial_pillar=pillar)
-        self.compiler = self.highstate.state
-        self.modules = self.compiler.functions
-        self.opts = self.compiler.opts
-        self.core = Core(self.modules)
-        self._real = []
-
-    def fake(self, name, side_effect=None, **kw):
-        """
-        Put a fake with the signature of the real function in its place: of the core (``AREA.MODULE.FUNCTION``) for all who call
-        it, until the test ends, and of Salt's own functions for this minion.
-        """
-        if name.count(".") >= 2:
-            module, function = in_core(name)
-            real = next(
-                (real for known, called, real in CORE_FAKES if (known, called) == (module, function)), getattr(module, function)
-            )
-            fake = mock.create_autospec(real, side_effect=side_effect, **kw)
-            CORE_FAKES.append((module, function, getattr(module, function)))
-            setattr(module, function, fake)
-            return fake
-        real = next((function for _, known, function in self._real if known == name), self.modules[name].func)
-        fake = mock.create_autospec(real, side_effect=side_effect, **kw)
-        fake.__module__ = real.__module__
-        for loader in (self.modules, self.modules.pack["__salt__"]):
-            loader[name]  # so that the loader does not put the real one there later
-            self._real.append((loader, name, loader._dict[name]))
-            loader._dict[name] = fake
-        return fake
-
-    def reset(self, pillar):
-        """Take away fakes and what modules remember, and give the minion another pillar."""
-        end_core_fakes()
-        while self._real:
-            loader, name, function = self._real.pop()
-            loader._dict[name] = function
-        self.compiler.state_con.clear()
-        self.opts["pillar"].clear()
-        self.opts["pillar"].update(copy.deepcopy(pillar))
-        # Salt gives each loader a view that turns into a copy when a nested value is read, and then misses every later change.
-        for loader in (self.compiler.states, self.modules, self.modules.pack["__salt__"]):
-            loader.pack["__pillar__"] = self.opts["pillar"]
-
-    def state(self, function, name, test=False, **arguments):
-        """Run one state as Salt's compiler does; return what an operator sees of it."""
-        module, _, fun = function.partition(".")
-        low = {"state": module, "fun": fun, "name": name, "order": 1, "__id__": name, "__sls__": "test", "__env__": "base"}
-        for loader in (self.compiler.states, self.modules, self.modules.pack["__salt__"]):
-            loader.opts["test"] = test
-        ret = self.compiler.call({**low, **copy.deepcopy(arguments)})
-        assert "Traceback" not in str(ret["comment"]), ret["comment"]
-        told = {key: ret[key] for key in ("result", "changes", "comment")}
-        return SimpleNamespace(
-            **told, warnings=ret.get("warnings", []), pending=ret.get("pending"), unknown=ret.get("unknown", False)
-        )
-
-    def render(self, sls):
-        """Return the text that Jinja makes of an SLS, and the data that Salt's YAML renderer makes of that."""
-        path = ROOT / sls.replace(".", "/")
-        path = path / "init.sls" if path.is_dir() else path.with_suffix(".sls")
-        text = self.compiler.rend["jinja"](str(path), saltenv="base", sls=sls).read()
-        return text, self.compiler.rend["yaml"](text, saltenv="base", sls=sls)
-
-    def low(self, sls):
-        """Return the states that an SLS and what it includes compile to, in their order, and what is wrong with them."""
-        self.highstate.building_highstate = {}
-        self.highstate.push_active()
-        try:
-            high, errors = self.highstate.render_highstate({"base": [sls]})
-        finally:
-            self.highstate.pop_active()
-        high, more = self.compiler.reconcile_extend(high)
-        errors += more + self.compiler.verify_high(high)
-        high, more = self.compiler.requisite_in(high)
-        if errors + more:
-            return [], errors + more
-        return self.compiler.compile_high_data(high)
 
 
 @pytest.fixture
@@ -402,58 +235,6 @@ def resolve(core, defaults_yaml, declared):
 
 
 # -- keys and certificates --------------------------------------------------------------------------------------------
-
-NOW = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0)
-
-
-def _pem(thing):
-    from cryptography.hazmat.primitives import serialization as s
-
-    if hasattr(thing, "public_bytes") and not hasattr(thing, "private_bytes"):
-        return thing.public_bytes(s.Encoding.PEM).decode()
-    return thing.private_bytes(s.Encoding.PEM, s.PrivateFormat.PKCS8, s.NoEncryption()).decode()
-
-
-class Authority:
-    """A CA with a key of its own, self-signed or below another one."""
-
-    def __init__(self, name, parent=None, days=(-1, 3650)):
-        self.private, self.x509 = _certificate(name, parent, days=days, authority=True)
-        self.crt, self.key = _pem(self.x509), _pem(self.private)
-
-    def issue(self, name, usage=("clientAuth",), sans=(), days=(-1, 365)):
-        """Return a certificate (``crt``) and its ``key``, valid from and until so many days from now."""
-        private, certificate = _certificate(name, self, usage, sans, days)
-        return SimpleNamespace(crt=_pem(certificate), key=_pem(private))
-
-
-def _certificate(name, parent, usage=(), sans=(), days=(-1, 365), authority=False):
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.asymmetric import ec
-
-    oids = {"serverAuth": x509.ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": x509.ExtendedKeyUsageOID.CLIENT_AUTH}
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-    since, until = (NOW + datetime.timedelta(days=day) for day in days)
-    builder = x509.CertificateBuilder().subject_name(subject).public_key(key.public_key())
-    builder = builder.issuer_name(parent.x509.subject if parent else subject).serial_number(x509.random_serial_number())
-    builder = builder.not_valid_before(since).not_valid_after(until)
-    builder = builder.add_extension(x509.BasicConstraints(ca=authority, path_length=None), critical=True)
-    if usage:
-        builder = builder.add_extension(x509.ExtendedKeyUsage([oids[one] for one in usage]), critical=False)
-    if sans:
-        builder = builder.add_extension(x509.SubjectAlternativeName([_general_name(san) for san in sans]), critical=False)
-    return key, builder.sign(parent.private if parent else key, hashes.SHA256())
-
-
-def _general_name(text):
-    from cryptography import x509
-
-    try:
-        return x509.IPAddress(ipaddress.ip_address(text))
-    except ValueError:
-        return x509.DNSName(text)
 
 
 @pytest.fixture(scope="session")

@@ -1,8 +1,8 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 What clients notice of a rollout: real clients under bounded load, behind HAProxy and directly, while nodes are rolled.
 
-    python3 tests/bench/availability.py --name LAB --roll KIND [--rolls N] [--json FILE]
+    tests/run --python tests/bench/availability.py --name LAB --roll KIND [--rolls N] [--json FILE]
 
 The lab must be up (``./lab/lab --name LAB up``). HAProxy's configuration is the one of docs/endpoint.md. Prints for
 each client what was sent, what failed, what it retried by itself and its longest stall, and for each node how long it
@@ -28,16 +28,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import yaml
+from kclab import haproxy, network, packages
+from kclab.binaries import default_cache
+from kclab.lab import Lab
+from kclab.shell import LabError, run, say
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path.insert(0, str(ROOT / "lab"))
-
-from kclab import haproxy, network, packages  # noqa: E402
-from kclab.binaries import default_cache  # noqa: E402
-from kclab.lab import Lab  # noqa: E402
-from kclab.shell import LabError, run, say  # noqa: E402
-
 PKI = "srv/kubernetes_controller/pki"
 OVERLAY = "srv/pillar/overlay.sls"
 PORT = 6443

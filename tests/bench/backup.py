@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 Measure backups and restores side by side with etcdctl and with the runbook's manual restore.
 
@@ -16,15 +16,13 @@ import subprocess
 import sys
 import threading
 import time
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "lab"), str(Path(__file__).resolve().parent)]
+from kclab import master, network, packages
+from kclab.lab import Lab
+from kclab.shell import LabError, last_lines, say
 
-from kclab import master, network, packages  # noqa: E402
-from kclab.lab import Lab  # noqa: E402
-from kclab.shell import LabError, last_lines, say  # noqa: E402
-from size import data_mb, held_mb  # noqa: E402
+from tests.bench.size import data_mb, held_mb
+from tests.support import ROOT
 
 SECRET_BYTES, SECRETS_AT_ONCE = 900_000, 10
 IDENTITY, TOOLS = "/root/backup.key", "/root/floor"

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 The floor: the formula's work by hand-tuned shell scripts (``floor/*.sh``), the yardstick of the benchmark.
 
@@ -6,7 +6,7 @@ What the scripts install is rendered by the formula's own core, so the two can
 never drift apart; how they install it is the shortest way that we know. ``differences`` asks the formula itself
 whether it would change anything of what the floor made.
 
-    python3 tests/bench/floor.py [--name LAB] [--keep DIRECTORY]     resets the lab, and runs and checks the floor once
+    tests/run --python tests/bench/floor.py [--name LAB] [--keep DIRECTORY]     resets the lab, and runs and checks the floor once
 """
 
 import argparse
@@ -24,26 +24,23 @@ from pathlib import Path
 from unittest import mock
 
 import yaml
+from kclab import master
+from kclab.binaries import ARCH
+from kclab.lab import Lab
+from kclab.node import ENVIRONMENT
+from kclab.shell import LabError
+
+from k8s_core.model import bootstrap
+from k8s_core.model.config import components, resolve
+from k8s_core.model.job import Job
+from k8s_core.model.pki import pem
+from k8s_core.node.clients import apiserver
+from k8s_core.node.generation import build, owners, script
+from k8s_core.system import checksums
+from k8s_core.system.pki import kubeconfig
+from tests.support import ROOT
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path[:0] = [str(ROOT / "lab"), str(ROOT / "_utils")]
-
-from kclab import master  # noqa: E402
-from kclab.binaries import ARCH  # noqa: E402
-from kclab.lab import Lab  # noqa: E402
-from kclab.node import ENVIRONMENT  # noqa: E402
-from kclab.shell import LabError  # noqa: E402
-
-from k8s_core.model import bootstrap  # noqa: E402
-from k8s_core.model.config import components, resolve  # noqa: E402
-from k8s_core.model.job import Job  # noqa: E402
-from k8s_core.model.pki import pem  # noqa: E402
-from k8s_core.node.clients import apiserver  # noqa: E402
-from k8s_core.node.generation import build, owners, script  # noqa: E402
-from k8s_core.system import checksums  # noqa: E402
-from k8s_core.system.pki import kubeconfig  # noqa: E402
-
 GENERATION = "f100f100f100f100"
 FIRST = ("etcd", "kube-apiserver")
 MARK = re.compile(r"MARK-([\w./-]+?)-MARK")

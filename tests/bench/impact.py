@@ -6,16 +6,11 @@ import json
 import statistics
 import sys
 import time
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "lab"), str(ROOT / "tests/system")]
+from kclab.shell import LabError
 
-import busy  # noqa: E402
-import noop  # noqa: E402
-import size  # noqa: E402
-import speed  # noqa: E402
-from kclab.shell import LabError  # noqa: E402
+from tests.bench import noop, size, speed
+from tests.support.nodes import busy
 
 FAST = {  # so that thousands of pods are created and scheduled within minutes
     **busy.flags("controller_manager", kube_api_qps=200, kube_api_burst=200),

@@ -8,16 +8,12 @@ import tempfile
 import time
 from pathlib import Path
 
+import check_pillar
 import yaml
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / directory) for directory in ("_utils", "tools", "tests/unit")]
-
-import check_pillar  # noqa: E402
-import oversized  # noqa: E402
-
-from k8s_core.errors import ConfigError  # noqa: E402
-from k8s_core.model.config import notes, resolve  # noqa: E402
+from k8s_core.errors import ConfigError
+from k8s_core.model.config import notes, resolve
+from tests.support import oversized
 
 KEY = "kubernetes_controller"
 BASE = {"controllers": {"c0": "10.8.0.1"}, "etcd": {"managed": True}}

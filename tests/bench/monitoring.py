@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 Measure the slowest write of a large etcd, with and without the monitoring recipe of docs/monitoring.md.
 
@@ -18,18 +18,15 @@ import statistics
 import sys
 import threading
 import time
-from pathlib import Path
 from typing import Any
 
 import yaml
+from kclab import network
+from kclab.lab import Lab
+from kclab.node import Node
+from kclab.shell import LabError, say
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "lab"))
-
-from kclab import network  # noqa: E402
-from kclab.lab import Lab  # noqa: E402
-from kclab.node import Node  # noqa: E402
-from kclab.shell import LabError, say  # noqa: E402
+from tests.support import ROOT
 
 MB, VALUE_BYTES, BATCH = 10**6, 3500, 128  # etcd takes no more operations in a transaction
 SECRET_EVERY = 20  # batches

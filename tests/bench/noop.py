@@ -4,14 +4,12 @@ import argparse
 import contextlib
 import statistics
 import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lab"))
-
-import speed
 from kclab import worker
 from kclab.lab import Lab
 from kclab.shell import LabError
+
+from tests.bench import speed
 
 CONTENDERS = ("release", "tree")
 

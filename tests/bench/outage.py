@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 Measure ``status`` and a restore's preview while etcd is down, side by side with the healthy cluster.
 
@@ -10,9 +10,6 @@ import json
 import statistics
 import sys
 import time
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lab"))
 
 from kclab.lab import Lab
 from kclab.shell import LabError, last_lines

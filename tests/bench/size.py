@@ -1,8 +1,8 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 What the size of etcd's data does to a rollout: one flag of the API servers changes with 5 MB, 500 MB and 2 GB of objects.
 
-    python3 tests/bench/size.py --name LAB [--mb N ...] [--json FILE]
+    tests/run --python tests/bench/size.py --name LAB [--mb N ...] [--json FILE]
 
 The lab must be up (``./lab/lab --name LAB up``). Its API servers are given ConfigMaps, Secrets and Events until etcd has as much
 as each row asks for; they stay there. Prints how long the rollout and the rehearsals took, and what the nodes needed of memory
@@ -22,14 +22,12 @@ import threading
 import time
 from pathlib import Path
 
+from kclab import network
+from kclab.cgroup import ROOT
+from kclab.lab import Lab
+from kclab.shell import LabError, say
+
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[1] / "lab"))
-
-from kclab import network  # noqa: E402
-from kclab.cgroup import ROOT  # noqa: E402
-from kclab.lab import Lab  # noqa: E402
-from kclab.shell import LabError, say  # noqa: E402
-
 MB, EVERY_S, STUCK_S = 10**6, 0.25, 60
 OVERLAY, RECORD = "srv/pillar/overlay.sls", "var/log/kubernetes_controller/last.json"
 QUOTA = 8 << 30  # of etcd: without it, 2 GB of data are nearly all that it takes

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S tests/run --python
 """
 Measure the speed targets side by side: the floor, the last release and the working tree.
 
@@ -18,14 +18,13 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
+from kclab import master
+from kclab.lab import Lab
+from kclab.shell import LabError, last_lines, say
+
+from tests.support import interface
+
 HERE = Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parents[1] / "lab"), str(HERE.parent / "contract")]
-
-import interface  # noqa: E402
-from kclab import master  # noqa: E402
-from kclab.lab import Lab  # noqa: E402
-from kclab.shell import LabError, last_lines, say  # noqa: E402
-
 ROWS = ("noop", "rollout", "flag", "growth", "silent")
 CONTENDERS = ("floor", "release", "tree")
 COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")

@@ -9,7 +9,6 @@ import collections
 import json
 import re
 import statistics
-import sys
 import tempfile
 import time
 import tracemalloc
@@ -17,18 +16,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / directory) for directory in ("_utils", "tests/unit")]
-
-import simulation  # noqa: E402
-
-from k8s_core.master.engine import loop  # noqa: E402
-from k8s_core.master.engine.reporter import Reporter  # noqa: E402
-from k8s_core.master.minions import minion_keys  # noqa: E402
-from k8s_core.master.minions.transport import Transport  # noqa: E402
-from k8s_core.master.report import summary  # noqa: E402
-from k8s_core.master.workflows import deploy  # noqa: E402
-from k8s_core.model.request import Request, Workflow  # noqa: E402
+from k8s_core.master.engine import loop
+from k8s_core.master.engine.reporter import Reporter
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.report import summary
+from k8s_core.master.workflows import deploy
+from k8s_core.model.request import Request, Workflow
+from tests.support.simulated import simulation
 
 
 def bootstrap(directory, count):

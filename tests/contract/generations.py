@@ -1,18 +1,17 @@
 """
 Build the generations of pillars with the code of one checkout. Two versions of the core cannot share a process.
 
-Usage: generations.py ROOT, with a pickle of (defaults, {name: pillar}) on standard input. Writes JSON.
+Usage: PYTHONPATH=ROOT/_utils generations.py, with a pickle of (defaults, {name: pillar}) on standard input. Writes JSON.
 """
 
 import base64
 import datetime
 import functools
 import hashlib
-import importlib
+import importlib.util
 import json
 import pickle
 import sys
-from pathlib import Path
 from types import SimpleNamespace
 
 from cryptography import x509
@@ -41,11 +40,10 @@ def material(reference):
     return builder.sign(key, None).public_bytes(PEM).decode()
 
 
-def main(root):
-    sys.path.insert(0, str(root / "_utils"))
-    layered = (root / "_utils/k8s_core/model").is_dir()
-    resolve = importlib.import_module(f"k8s_core.{'model.' * layered}config.resolve").resolve
-    build = importlib.import_module(f"k8s_core.{'node.' * layered}generation.build")
+def main():
+    model, node = ("k8s_core.model", "k8s_core.node") if importlib.util.find_spec("k8s_core.model") else ("k8s_core",) * 2
+    resolve = importlib.import_module(f"{model}.config.resolve").resolve
+    build = importlib.import_module(f"{node}.generation.build")
     build._checksum, build._pillar = lambda row: "0" * 64, lambda *arguments: material(arguments[-1])
     if hasattr(build, "coming"):  # until 1.0.0, the core read Salt's loader globals
         build.__opts__ = build.coming.__opts__ = {}
@@ -72,4 +70,4 @@ def main(root):
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main()

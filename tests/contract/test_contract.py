@@ -5,8 +5,6 @@ import inspect
 import itertools
 import json
 import re
-import sys
-from pathlib import Path
 
 import pytest
 import salt.config
@@ -19,9 +17,7 @@ from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary
 from k8s_core.master.report.record import Recorder
 from k8s_core.model.result import Outcome, Result
-
-sys.path.append(str(Path(__file__).parent))
-import interface  # noqa: E402
+from tests.support import interface
 
 ROOT, RELEASES = interface.ROOT, interface.releases()
 KINDS = ("modules", "states", "runners")

@@ -17,8 +17,7 @@ import pytest
 import salt.utils.yaml
 import yaml
 
-sys.path.append(str(Path(__file__).parent))
-import interface  # noqa: E402
+from tests.support import interface
 
 HERE, ROOT = Path(__file__).parent, interface.ROOT
 # 0.1.0 has no core to import.
@@ -64,7 +63,7 @@ def in_tables(root):
     """Yield (name, pillar) for the valid pillars in a checkout's tables of tests."""
     for name, cluster in yaml.safe_load((root / "tests/render/clusters.yaml").read_text()).items():
         yield name, cluster["pillar"]
-    for row in yaml.safe_load((root / "tests/unit/config_faults.yaml").read_text()):
+    for row in yaml.safe_load((root / "tests/unit/model/config/config_faults.yaml").read_text()):
         if row.get("ok"):
             yield str(row["pillar"]), row["pillar"]
 
@@ -89,7 +88,7 @@ def build(release, defaults_yaml, declared, helpers, built):
     def run(root, defaults, pillars):
         results = built.setdefault(root, {})
         if missing := {repr(pillar): pillar for pillar in pillars.values() if repr(pillar) not in results}:
-            command = [sys.executable, HERE / "generations.py", root]
+            command = ["env", f"PYTHONPATH={root}/_utils", sys.executable, HERE / "generations.py"]
             results |= json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, missing))))
         return {name: results[repr(pillar)] for name, pillar in pillars.items()}
 

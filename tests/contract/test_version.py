@@ -2,11 +2,11 @@
 
 import re
 import subprocess
-from pathlib import Path
 
 import yaml
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 COPIES = ("FORMULA", "_utils/k8s_core/system/pillar.py")
 
 

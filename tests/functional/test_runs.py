@@ -15,6 +15,7 @@ from k8s_core.master.state.lock import run_lock
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.request import Workflow
 from k8s_core.model.result import Outcome, Result
+from tests.support import TIMEOUT_S
 
 SLS = """
 The workflow:
@@ -79,7 +80,7 @@ def test_orchestration_waits_for_the_lock(orchestrate, tmp_path, caplog):
     events = []
 
     def hold_until_it_waits():
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + TIMEOUT_S
         with run_lock(str(tmp_path), "the restore", lambda holder: False):
             holding.set()
             while "the restore" not in caplog.text and time.monotonic() < deadline:

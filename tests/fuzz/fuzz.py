@@ -18,7 +18,6 @@ from pathlib import Path
 
 import atheris
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "_utils"))
 with atheris.instrument_imports(include=["k8s_core"]):
     from k8s_core.errors import FormulaError
     from k8s_core.master.backup import reading

@@ -5,16 +5,12 @@ import json
 import os
 import re
 import shlex
-import sys
 import tarfile
-from pathlib import Path
 
 import pytest
 import yaml
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-from machine import INTERFACE, MIRROR, ROOT, Machine, master, session  # noqa: E402
+from tests.support.machine import INTERFACE, MIRROR, ROOT, Machine, master, session
 
 APPLY_S = 2400
 CHANGES = "/srv/pillar/changes.sls"

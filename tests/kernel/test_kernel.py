@@ -5,7 +5,8 @@ import re
 import uuid
 
 import pytest
-from machine import ADDRESS, wait_until
+
+from tests.support.machine import ADDRESS, wait_until
 
 pytestmark = pytest.mark.system
 

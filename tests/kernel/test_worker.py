@@ -15,7 +15,8 @@ import yaml
 from kclab import binaries, host, master, packages, worker
 from kclab.lab import Lab
 from kclab.node import Node
-from machine import Machine, session, wait_until
+
+from tests.support.machine import Machine, session, wait_until
 
 pytestmark = pytest.mark.system
 

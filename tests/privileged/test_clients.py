@@ -15,7 +15,6 @@ from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.system import https
 from k8s_core.system.processes import Process
 
-ROOT = Path(__file__).parents[2]
 A, C = "kube-apiserver", "kube-controller-manager"
 PKI = "kubernetes_controller_pki"
 ISSUER = "https://kubernetes.default.svc.cluster.local"

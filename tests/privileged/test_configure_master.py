@@ -12,8 +12,8 @@ import salt.config
 import yaml
 
 from k8s_core.master.state import task_log, timers
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[2]
 PKI = {"file_tree": {"root_dir": "/srv/kubernetes_controller/pki", "follow_dir_links": False, "keep_newline": True}}
 TRANSFERS = "/srv/kubernetes_controller/.transfers"
 OWN = {

@@ -5,13 +5,14 @@ import os
 import socket
 import ssl
 import threading
-import time
+from unittest import mock
 
 import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.etcd.types import State
 from k8s_core.system import observations
+from tests.support import TIMEOUT_S
 
 SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuses there
 
@@ -78,18 +79,20 @@ def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch
     (tmp_path / "etcdctl").write_text("#!/bin/sh\necho asked\n")
     (tmp_path / "etcdctl").chmod(0o755)
     monkeypatch.setitem(core.names("node.clients.etcdctl"), "WAITED", {})
-    ports, took = [], []
+    monkeypatch.setitem(core.names("node.clients.etcdctl"), "AGAIN_S", TIMEOUT_S)
+    monkeypatch.setattr(observations, "pause", pause := mock.Mock(wraps=observations.pause))
+    ports, has_waited = [], []
     for _ in range(3):
         with socket.socket() as free:
             free.bind(("127.0.0.1", 0))
             ports.append(free.getsockname()[1])
     urls = [f"https://127.0.0.1:{port}" for port in ports]
     for asked in (urls, urls[:1], urls[1:]):
-        began = time.monotonic()
+        pause.reset_mock()
         with pytest.raises(CommandExecutionError, match=f"^{', '.join(asked)}: Connection refused$"):
             core["node.clients.etcdctl.ask"]({"etcdctl": str(tmp_path / "etcdctl")}, [], {"ETCDCTL_ENDPOINTS": ",".join(asked)})
-        took.append(time.monotonic() - began)
-    assert took[0] > 2 and max(took[1:]) < 1
+        has_waited.append(pause.called)
+    assert has_waited == [True, False, False]
     with socket.create_server(("127.0.0.1", ports[1])):
         access = {"ETCDCTL_ENDPOINTS": ",".join(urls)}
         assert core["node.clients.etcdctl.ask"]({"etcdctl": str(tmp_path / "etcdctl")}, [], access) == "asked\n"

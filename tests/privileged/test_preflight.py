@@ -17,6 +17,7 @@ import pytest
 from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.system import run
 from k8s_core.system.processes import Process
+from tests.support import TIMEOUT_S
 
 PKI = "kubernetes_controller_pki"
 
@@ -423,15 +424,15 @@ def arguments(pid):
 @pytest.mark.parametrize("at", ["at --help", "when it starts"])
 def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkeypatch, at):
     patience(node, monkeypatch, 0.5)
-    nap = f"60.{os.getpid()}"  # a length of its own: others on this machine sleep, too
+    nap = f"{2 * TIMEOUT_S}.{os.getpid()}"  # a length of its own: others on this machine sleep, too
     hang = f"sleep {nap} & sleep {nap}\n"
     row = scheduler(hang, help=HELP if at == "when it starts" else hang)
     started = time.monotonic()
     (found,) = problems(node, row)
-    assert time.monotonic() - started < 60
+    assert time.monotonic() - started < TIMEOUT_S
     assert found.startswith(f"kube-scheduler 1.37.2: {row['binary']} ")
     assert found.endswith("did not finish: timed out after 0.5 s (is the node busy, or out of memory?). Run this again.")
-    deadline = time.monotonic() + 10  # what was killed goes when it gets a processor
+    deadline = time.monotonic() + TIMEOUT_S  # what was killed goes when it gets a processor
     while left := [pid for pid in os.listdir("/proc") if pid.isdigit() and f"sleep\0{nap}" in arguments(pid)]:
         assert time.monotonic() < deadline, left
         time.sleep(0.1)

@@ -8,6 +8,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.system.processes import Process
+from tests.support import TIMEOUT_S
 
 A, S = "kube-apiserver", "kube-scheduler"
 
@@ -109,11 +110,11 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
 def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, server, monkeypatch):
     """It sent one byte every now and then, and held the restart lock of this node for ever."""
     monkeypatch.setitem(node.core.names("system.https"), "TIMEOUT_S", 0.5)
-    row, _ = prepared(A, server(drips_s=4))
+    row, _ = prepared(A, server(drips_s=TIMEOUT_S))
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
     (said,) = node.core["node.probe.redundancy.refusals"](row)
-    assert time.monotonic() - began < 2
+    assert time.monotonic() - began < TIMEOUT_S
     assert said.startswith("controller-2 is not ready (")
 
 
@@ -129,7 +130,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
     )
     etcdctl.chmod(0o755)
     turn = node.core["node.etcd.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + TIMEOUT_S
     while not goes_on.exists():
         assert time.monotonic() < deadline
         time.sleep(0.05)

@@ -19,6 +19,7 @@ from k8s_core.model import clock, tasks
 from k8s_core.model.causes import Cause
 from k8s_core.model.request import Request, Workflow
 from k8s_core.system import calendar
+from tests.support import TIMEOUT_S
 
 HOUR = 3600
 FRIDAY = clock.epoch("2027-01-01T02:00:30Z")
@@ -174,7 +175,7 @@ def test_cluster_that_hangs_and_crashes_holds_up_no_other(master, monkeypatch):
     def run(request, declaration, run=execution.run):
         if request.cluster == "b":
             return run(request, declaration)
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + TIMEOUT_S
         while not master.requests and time.monotonic() < deadline:
             time.sleep(0.1)
         master.requests.append(request)

@@ -3,12 +3,12 @@
 import ipaddress
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 import yaml
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 PAGE = (ROOT / "docs/add-ons.md").read_text()
 VALUES = {name: yaml.safe_load(text) for name, text in re.findall(r"^```yaml values=(\S+)\n(.*?)^```", PAGE, re.M | re.S)}
 

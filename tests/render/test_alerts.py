@@ -9,15 +9,17 @@ from pathlib import Path
 import yaml
 
 from k8s_core.node.report import metrics
+from tests.support import COMMAND_TIMEOUT_S, ROOT
 
-ROOT = Path(__file__).parents[2]
 RULES = ROOT / "monitoring/kubernetes_controller.rules.yaml"
 DASHBOARD = json.loads((ROOT / "monitoring/dashboard.json").read_text())
 ALERTS = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
 
 
 def promtool(*words, text=None):
-    done = subprocess.run(["promtool", *map(str, words)], check=False, input=text, capture_output=True, text=True, timeout=600)
+    done = subprocess.run(
+        ["promtool", *map(str, words)], check=False, input=text, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout + done.stderr
 

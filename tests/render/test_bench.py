@@ -1,33 +1,15 @@
 """The benchmark's floor is rendered by the formula's own modules: what these ask of each other has to be there for it, too."""
 
 import subprocess
-import sys
 from types import SimpleNamespace
 
 import pytest
 import yaml
 
-
-@pytest.fixture
-def floor(helpers, monkeypatch):
-    monkeypatch.syspath_prepend(str(helpers.root / "tests/bench"))
-    monkeypatch.setattr(sys, "path", list(sys.path))  # it puts the lab's library there
-    import floor
-
-    yield floor
-    sys.modules.pop("floor")
+from tests.bench import floor, speed
 
 
-@pytest.fixture
-def speed(helpers, monkeypatch):
-    monkeypatch.syspath_prepend(str(helpers.root / "tests/bench"))
-    import speed
-
-    yield speed
-    sys.modules.pop("speed")
-
-
-def test_the_floor_renders_scripts_that_bash_can_read(floor, tmp_path):
+def test_the_floor_renders_scripts_that_bash_can_read(tmp_path):
     nodes = [SimpleNamespace(name=f"controller-{i}", address=f"10.8.0.10{i}") for i in (1, 2, 3)]
     written = {}
     floor.master.write_pillar(
@@ -41,7 +23,7 @@ def test_the_floor_renders_scripts_that_bash_can_read(floor, tmp_path):
         assert (read.returncode, read.stderr) == (0, "")
 
 
-def test_speed_table_ratios(speed):
+def test_speed_table_ratios():
     seconds = {
         "floor": {"nop": [2, 9, 1], "nop-large": [3], "rollout": [10]},
         "release": {"deploy": [12], "deploy-large": [30], "rollout": [27], "silent": [55]},
@@ -65,7 +47,7 @@ def test_speed_table_ratios(speed):
 @pytest.mark.parametrize(
     ("restarted", "accepted"), [([], False), (["kube-apiserver"], True), (["kube-apiserver", "etcd"], False)]
 )
-def test_speed_sample_needs_the_expected_restarts(speed, monkeypatch, restarted, accepted):
+def test_speed_sample_needs_the_expected_restarts(monkeypatch, restarted, accepted):
     node = SimpleNamespace(name="controller-1", cgroup=SimpleNamespace(directories=[]))
     pids = {(node.name, name): "1" for name in speed.COMPONENTS}
     monkeypatch.setattr(speed, "running_processes", lambda lab: dict(pids))

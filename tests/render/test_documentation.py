@@ -1,18 +1,20 @@
 """What is written for people is there, and true: docstrings, examples, pillar.example."""
 
 import ast
-import importlib
 import inspect
 import re
 import runpy
-from pathlib import Path
 
 import pytest
 import salt.config
 import salt.loader
 import yaml
+from kclab import master
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+from tests.support.nodes import hardening
+from tests.support.nodes.faults import table as fault_table
+
 COMMANDS = runpy.run_path(str(ROOT / "docs/tools/commands.py"))
 PUBLIC = COMMANDS["functions"]
 FUNCTIONS = [
@@ -117,33 +119,23 @@ def test_architecture_names_every_core_package():
     assert packages <= set(documented)
 
 
-@pytest.fixture
-def of_system_tests(monkeypatch):
-    """Return a function that imports a module of the system tests, which needs no node."""
-    monkeypatch.syspath_prepend(str(ROOT / "tests/system"))
-    return importlib.import_module
+def test_the_fault_table_is_that_of_the_tests():
+    assert fault_table.markdown() in (ROOT / "tests/README.md").read_text()
 
 
-def test_the_fault_table_is_that_of_the_tests(of_system_tests):
-    assert of_system_tests("faults.table").markdown() in (ROOT / "tests/README.md").read_text()
-
-
-def test_the_deviations_of_the_docs_are_those_of_the_tests(of_system_tests):
-    hardening, text = of_system_tests("hardening"), (ROOT / "docs/cis.md").read_text()
+def test_the_deviations_of_the_docs_are_those_of_the_tests():
+    text = (ROOT / "docs/cis.md").read_text()
     assert hardening.deviations() in text
     assert hardening.points() in text
 
 
-def test_every_automated_check_of_the_benchmark_is_in_the_table_once(of_system_tests):
-    hardening = of_system_tests("hardening")
+def test_every_automated_check_of_the_benchmark_is_in_the_table_once():
     ids = [str(row["id"]) for row in hardening.rows()]
     assert len(ids) == len(set(ids))
     assert {str(row["id"]) for row in hardening.rows() if not row.get("manual")} == hardening.automated()
 
 
-def test_the_lab_has_the_hardening_of_salt_that_the_docs_have(monkeypatch):
-    monkeypatch.syspath_prepend(str(ROOT / "lab"))
-    master = importlib.import_module("kclab.master")
+def test_the_lab_has_the_hardening_of_salt_that_the_docs_have():
     (block,) = re.findall(r"```yaml\n(# /etc/salt/master.d/hardening.conf.*?)```", (ROOT / "docs/security.md").read_text(), re.S)
     of_lab = yaml.safe_load(master.MASTER_CONFIG) | yaml.safe_load(master.MINION_CONFIG)
     written = yaml.safe_load(block)
@@ -151,8 +143,8 @@ def test_the_lab_has_the_hardening_of_salt_that_the_docs_have(monkeypatch):
     assert {key: of_lab.get(key) for key in written} == {**written, "master_finger": "{finger}"}
 
 
-def test_the_kube_bench_configuration_names_the_default_places(of_system_tests, resolve):
+def test_the_kube_bench_configuration_names_the_default_places(resolve):
     components = resolve()["components"]
     expected = {f"/etc/systemd/system/{name}.service" for name in components} | {"/var/lib/etcd"}
     expected |= {f"{components[name]['home']}/live/kubeconfig" for name in ("kube-scheduler", "kube-controller-manager")}
-    assert set(of_system_tests("hardening").kube_bench_paths()) == expected
+    assert set(hardening.kube_bench_paths()) == expected

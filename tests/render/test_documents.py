@@ -4,20 +4,16 @@ import ast
 import json
 import re
 import runpy
-import sys
-from pathlib import Path
 from typing import get_args
 
 import pytest
 import yaml
+from kclab.cli import VERBS
 
 from k8s_core.model.config import kinds, normalise, sections
 from k8s_core.model.record import LABELS
 from k8s_core.node.rollout import promotion
-
-ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "lab"))
-from kclab.cli import VERBS  # noqa: E402
+from tests.support import ROOT
 
 DOCUMENTS = sorted(path for path in ROOT.rglob("*.md") if not path.relative_to(ROOT).parts[0].startswith((".", "artifacts")))
 EACH = pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))

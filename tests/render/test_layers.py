@@ -4,11 +4,11 @@ import ast
 import graphlib
 import itertools
 import re
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 CORE = ROOT / "_utils/k8s_core"
 MAY_IMPORT = {
     "errors": set(),

@@ -1,11 +1,11 @@
 """The manual's figures, examples and advice agree with their sources."""
 
 import re
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 NUMBER = re.compile(r"\d+(?:[.,]\d+)*(?: s\b)?")
 
 

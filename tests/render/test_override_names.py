@@ -1,13 +1,13 @@
 """mypy does not check the left side of ``in`` against a list of literals, and a misspelt override would never apply."""
 
 import re
-from pathlib import Path
 from typing import get_args
 
 from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.sections import Override
+from tests.support import ROOT
 
-CORE = Path(__file__).parents[2] / "_utils/k8s_core"
+CORE = ROOT / "_utils/k8s_core"
 USE = re.compile(r"""["']([\w-]+)["'] (?:not )?in (?:ignore\b|[\w\[\]]+\["ignore"\])|override\(["']([\w-]+)["']\)""")
 
 

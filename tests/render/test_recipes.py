@@ -1,22 +1,23 @@
 """Node tests run the recipes of the manual as written. These tests check, without nodes, that each one is still found."""
 
 import re
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 FENCE = re.compile(r"^( *)```(\S[^\n]*)\n(.*?)^\1```$", re.M | re.S)
 PAGE = re.compile(r'"((?:docs/[\w-]+|README)\.md)"')
 LOOKUP = re.compile(
     r'(?:\b(?:blocks|docs|entries)\[|\brecipe\(|\bfirst\(entries, |\bwords(?:\.partition\(" "\)\[2\])? == )"([^"]+)"'
 )
 RESTORE_LOOKUP = re.compile(r'\.run\("(\w+: [\w ,]+)"\)')
-SOURCES = {path.name: path.read_text() for path in sorted((ROOT / "tests/system").glob("test_*.py"))}
+PATHS = sorted([*ROOT.glob("tests/system/test_*.py"), *ROOT.glob("tests/support/nodes/*.py")])
+SOURCES = {path.name: path.read_text() for path in PATHS}
 LOOKUPS = sorted(
     (name, label)
     for name, source in SOURCES.items()
-    if PAGE.search(source)
+    if PAGE.search(source) or "another_master" in source
     for label in {*LOOKUP.findall(source), *RESTORE_LOOKUP.findall(source)}
 )
 
@@ -44,7 +45,7 @@ def test_lookups_are_detected():
 
 @pytest.mark.parametrize(("name", "label"), LOOKUPS)
 def test_named_recipe_exists(name, label):
-    imported = [f"{module}.py" for module in re.findall(r"^from (test_\w+) import", SOURCES[name], re.M)]
+    imported = [f"{module}.py" for module in re.findall(r"^from tests\.support\.nodes\.(new_master) import", SOURCES[name], re.M)]
     pages = [page for source in (name, *imported) for page in PAGE.findall(SOURCES[source])]
     assert label in {known for page in pages for known in labels(page)}
 

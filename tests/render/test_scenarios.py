@@ -1,16 +1,13 @@
 """CI runs what tests/scenarios.txt lists, fails on a skip or a wrong id, and the docs claim no more than that."""
 
 import re
+import shutil
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests/system"))
-
-import scenarios  # noqa: E402
+from tests.support import ROOT, scenarios
 
 
 def test_ids_may_have_spaces_and_durations():
@@ -57,8 +54,8 @@ def test_xfails(): assert False
 def test_scenario_must_exist_and_pass(tmp_path, test, status, output):
     system = tmp_path / "tests/system"
     system.mkdir(parents=True)
-    for name in ("conftest.py", "results.py", "scenarios.py", "leaks.py", "watching.py"):
-        (system / name).write_text((ROOT / "tests/system" / name).read_text())
+    shutil.copy(ROOT / "tests/system/conftest.py", system)
+    shutil.copytree(ROOT / "tests/support", tmp_path / "tests/support")
     for name in ("lab", "pyproject.toml"):
         (tmp_path / name).symlink_to(ROOT / name)
     (system / "test_sample.py").write_text(SAMPLE)

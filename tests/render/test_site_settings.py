@@ -1,14 +1,14 @@
 """A site's settings of Salt do not change what the SLS compile to, or the SLS name them."""
 
 import contextlib
-from pathlib import Path
 
 import pytest
 
 from k8s_core.model import salt_settings
 from k8s_core.model.request import RUNNER_ONLY, Workflow
+from tests.support import ROOT
 
-FORMULA = Path(__file__).parents[2] / "kubernetes_controller"
+FORMULA = ROOT / "kubernetes_controller"
 EVERYTHING = {
     "endpoint": {"managed": True, "address": "10.8.0.100"},
     "backups": {

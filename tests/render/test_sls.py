@@ -13,11 +13,10 @@ from hypothesis import strategies as st
 
 from k8s_core.model.request import RUNNER_ONLY, Options, Workflow
 from k8s_core.node.report import drift
+from tests.support import ROOT
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
-SLS = {
-    path.relative_to(path.parents[1]).with_suffix("") for path in Path(__file__).parents[2].glob("kubernetes_controller/*.sls")
-}
+SLS = {path.relative_to(path.parents[1]).with_suffix("") for path in ROOT.glob("kubernetes_controller/*.sls")}
 SLS = sorted(str(name).replace("/", ".").removesuffix(".init") for name in SLS)
 ORCHESTRATE = [f"kubernetes_controller.orchestrate.{workflow.value}" for workflow in Workflow if workflow not in RUNNER_ONLY]
 CONFIGURED = [*(sls for sls in SLS if not sls.endswith((".worker", ".runtime", ".flush"))), *ORCHESTRATE]  # they have no cfg
@@ -147,7 +146,7 @@ def test_an_account_that_is_there_is_left_as_it_is_and_only_a_missing_one_is_mad
 
 def test_the_survey_knows_every_state_beside_the_components():
     """A new state needs its counterpart in node/report/drift.py, and a case in tests/system/test_drift.py."""
-    root = Path(__file__).parents[2] / "kubernetes_controller"
+    root = ROOT / "kubernetes_controller"
     included = re.findall(r"^  - kubernetes_controller\.(\w+)", (root / "init.sls").read_text(), re.M)
     assert {*included} - {*drift.SLS} == {"flush", "rehearsal", "renewal", "etcd", "apiserver", "controller_manager", "scheduler"}
     functions = {sls: re.findall(r"^  (?!test\.)\w+\.(\w+):", (root / f"{sls}.sls").read_text(), re.M) for sls in drift.SLS}

@@ -7,6 +7,8 @@ import salt.utils.network
 import yaml
 from saltfactories.manager import FactoriesManager
 
+from tests.support import TIMEOUT_S
+
 MINION = "controller-1"
 # A controller is declared with an address that leads to it. Nobody connects to this machine's one here.
 INTERFACE, ADDRESS = next(
@@ -22,7 +24,7 @@ class Salted:
 
     def __init__(self, master, directory):
         self.directory, self.pki = directory, directory / "pki"
-        self._salt, self._run = master.salt_cli(timeout=300), master.salt_run_cli(timeout=300)
+        self._salt, self._run = master.salt_cli(timeout=TIMEOUT_S), master.salt_run_cli(timeout=TIMEOUT_S)
         self.declared = {
             "controllers": {MINION: ADDRESS},
             "interface": INTERFACE,

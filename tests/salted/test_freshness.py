@@ -14,6 +14,8 @@ import salt.client
 import salt.utils.event
 import yaml
 
+from tests.support import TIMEOUT_S
+
 EDITED = {  # what an edition adds to modules of the core
     "model/messages": "EDITION = {number}",
     "master/minions/declaration": 'RECORD_DIR = "/edition {number}"',
@@ -67,7 +69,7 @@ class Formula:
 
     def hear(self, name, *editions):
         """Wait until the core of this master or minion answers; it has to be that of one of these editions."""
-        path, deadline = self.directory / name / "said", time.monotonic() + 180
+        path, deadline = self.directory / name / "said", time.monotonic() + TIMEOUT_S
         while not path.exists() or not path.read_text():
             assert time.monotonic() < deadline
             time.sleep(0.1)
@@ -107,8 +109,10 @@ def client(master, formula):
         # Salt's loaders add `utils` to sys.path and remove it without a common lock. So the first import of the core in a
         # process can fail while another thread refreshes the modules.
         edition = formula.edit()
-        client.cmd("threads", "saltutil.sync_all", kwarg={"refresh": False}, timeout=180)
-        assert client.cmd("threads", "k8s_rotation.status", [str(formula.directory / "job")], timeout=180) == {"threads": edition}
+        client.cmd("threads", "saltutil.sync_all", kwarg={"refresh": False}, timeout=TIMEOUT_S)
+        assert client.cmd("threads", "k8s_rotation.status", [str(formula.directory / "job")], timeout=TIMEOUT_S) == {
+            "threads": edition
+        }
         yield client
 
 
@@ -125,11 +129,11 @@ def answers(returned):
 
 def ask(client, formula):
     """Return what the core of both minions answers to a job."""
-    return client.cmd("*", "k8s_rotation.status", [str(formula.directory / "job")], timeout=180)
+    return client.cmd("*", "k8s_rotation.status", [str(formula.directory / "job")], timeout=TIMEOUT_S)
 
 
 def test_a_runner_finds_the_core_on_a_master_that_was_never_synced_and_after_each_edit(master, formula):
-    run = master.salt_run_cli(timeout=180)
+    run = master.salt_run_cli(timeout=TIMEOUT_S)
     for _ in range(2):
         formula.edit()
         assert f"/edition {formula.number}/last.json" in run.run("k8s_rollout.last").stdout
@@ -138,7 +142,7 @@ def test_a_runner_finds_the_core_on_a_master_that_was_never_synced_and_after_eac
 def test_a_sync_counts_for_the_next_states_of_the_same_run_and_for_the_next_job(client, formula):
     for run in (["sync_and_ask"], []):  # a highstate syncs by itself
         edition = formula.edit()
-        assert answers(client.cmd("*", "state.apply", run, timeout=180)) == dict.fromkeys(MINIONS, [edition])
+        assert answers(client.cmd("*", "state.apply", run, timeout=TIMEOUT_S)) == dict.fromkeys(MINIONS, [edition])
         assert ask(client, formula) == dict.fromkeys(MINIONS, edition)
 
 
@@ -151,7 +155,7 @@ def test_a_run_that_is_under_way_goes_on_with_what_it_has_and_other_jobs_have_th
     for name in MINIONS:
         formula.hear(name, former)
     edition = formula.edit()
-    client.cmd("*", "saltutil.sync_utils", timeout=180)
+    client.cmd("*", "saltutil.sync_utils", timeout=TIMEOUT_S)
     assert ask(client, formula) == dict.fromkeys(MINIONS, edition)
     for name in MINIONS:
         (formula.directory / name / "wait").unlink()
@@ -167,17 +171,17 @@ def test_a_schedule_of_a_minion(client, formula):
             "seconds": 1,
             "maxrunning": 1,
         }
-        client.cmd(name, "schedule.add", ["asking"], kwarg=arguments, timeout=180)
+        client.cmd(name, "schedule.add", ["asking"], kwarg=arguments, timeout=TIMEOUT_S)
     for _ in range(2):
         former, edition = f"{formula.number} {formula.number}", formula.edit()
-        assert set(client.cmd("*", "saltutil.sync_utils", timeout=180)) == set(MINIONS)
+        assert set(client.cmd("*", "saltutil.sync_utils", timeout=TIMEOUT_S)) == set(MINIONS)
         for name in MINIONS:
             (formula.directory / name / "said").unlink(missing_ok=True)
             # On a busy machine, several jobs can begin before the minion has reloaded its modules.
-            deadline = time.monotonic() + 120
+            deadline = time.monotonic() + TIMEOUT_S
             while former in formula.hear(name, former, edition):
                 assert time.monotonic() < deadline, f"{name} keeps running the former core"
-    client.cmd("*", "schedule.delete", ["asking"], timeout=180)
+    client.cmd("*", "schedule.delete", ["asking"], timeout=TIMEOUT_S)
 
 
 def test_an_orchestration_that_a_reactor_starts(master, formula):

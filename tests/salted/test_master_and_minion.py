@@ -16,6 +16,8 @@ import pytest
 import yaml
 from cryptography import x509
 
+from tests.support import TIMEOUT_S
+
 MINION = "controller-1"
 DEPLOY, PKI = ("kubernetes_controller.orchestrate.deploy", "kubernetes_controller.orchestrate.pki")
 UNKNOWABLE = "no modules of this version of the formula. They are synced by the first real run, or now by"
@@ -267,7 +269,7 @@ def test_a_master_without_a_checkout_gets_the_runner_by_the_command_of_the_docs(
     (command,) = re.findall(r"^salt-run (saltutil\..+)", (helpers.root / "docs/install.md").read_text(), re.MULTILINE)
     for words in (command, "k8s_rollout.last"):
         done = subprocess.run(
-            ["salt-run", "-c", tmp_path, *words.split()], capture_output=True, text=True, timeout=120, check=False
+            ["salt-run", "-c", tmp_path, *words.split()], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
         )
     assert "last.json" in done.stdout, done
 

@@ -11,6 +11,8 @@ import pytest
 import salt.client
 import yaml
 
+from tests.support import TIMEOUT_S
+
 PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
 SLS = "kubernetes_controller.encryption"
 EDITIONS = itertools.count()
@@ -43,8 +45,8 @@ def minion(master):
     """Return a function that runs a job on a minion whose jobs share one process."""
     daemon = master.salt_minion_daemon("node", overrides={**GRAINS, "multiprocessing": False})
     with daemon.started(), salt.client.get_local_client(mopts=dict(master.config)) as client:
-        client.cmd("node", "saltutil.sync_all", timeout=180)
-        yield lambda function, *arguments: client.cmd("node", function, arguments, timeout=180)["node"]
+        client.cmd("node", "saltutil.sync_all", timeout=TIMEOUT_S)
+        yield lambda function, *arguments: client.cmd("node", function, arguments, timeout=TIMEOUT_S)["node"]
 
 
 def salt_call(directory, settings):
@@ -156,7 +158,7 @@ def test_highstate_takes_the_modules_of_its_sls_and_keeps_the_others(checkout, t
 
 
 def test_orchestration_uses_the_updated_core(checkout, master):
-    run = master.salt_run_cli(timeout=180).run
+    run = master.salt_run_cli(timeout=TIMEOUT_S).run
     for kind in ("utils", "modules", "states"):
         run(f"saltutil.sync_{kind}")
     marker = pull(checkout)

@@ -19,6 +19,7 @@ from pytestshellutils.utils.ports import get_unused_localhost_port
 
 from k8s_core.master.state.lock import run_lock
 from k8s_core.system import synced
+from tests.support import TIMEOUT_S
 
 MINION, NO_ARCHIVE = "controller-1", "controller-2"
 CONTROLLERS, PKI, DEPLOY = (f"kubernetes_controller.orchestrate.{name}" for name in ("controllers", "pki", "deploy"))
@@ -48,7 +49,7 @@ def append(path, text):
 
 
 def wait_for(condition):
-    deadline = time.monotonic() + 180
+    deadline = time.monotonic() + TIMEOUT_S
     while not (value := condition()):
         assert time.monotonic() < deadline
         time.sleep(0.2)
@@ -165,7 +166,7 @@ def test_salt_api(salted, master):
     login = {"client": "runner", "eauth": "sharedsecret", "username": "operator", "password": "of the test"}
     calls = [{"fun": "state.orchestrate", "mods": PKI}, {"fun": "k8s_rollout.rotate_ca", "authority": "etcd", "overlap": False}]
     with master.salt_api_daemon().started():
-        responses = [requests.post(url, json=[login | call], timeout=180).json()["return"][0] for call in calls]
+        responses = [requests.post(url, json=[login | call], timeout=TIMEOUT_S).json()["return"][0] for call in calls]
     assert (responses[0]["retcode"], responses[1]["retcode"]) == (0, 1), responses
     orchestration, runner = salted.records()
     assert outline(orchestration) == ("ok", STEPS[PKI])
@@ -279,7 +280,7 @@ def synced_runner(started, master, tmp_path_factory):
     (home / "master").write_text(yaml.safe_dump({**yaml.safe_load(Path(master.config_file).read_text()), **own}))
 
     def run(*words):
-        return subprocess.run(["salt-run", "-c", home, *words], capture_output=True, text=True, timeout=180, check=False)
+        return subprocess.run(["salt-run", "-c", home, *words], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
     for kind in ("utils", "runners"):
         assert run(f"saltutil.sync_{kind}").returncode == 0

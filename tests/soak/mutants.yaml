@@ -17,13 +17,13 @@ areas:
       master/controllers/plan.py:
         [mode, rollout, needs, live_releases, target_releases, changes_release, is_healthy, _has_quorum, _is_downgrade,
          replaced, _kept, _without_member, _membership, _workers_cut_off]
-    tests: [tests/unit/test_plan.py]
+    tests: [tests/unit/master/controllers/test_plan.py]
   membership:
     code:
       model/etcd/transition.py: [changes, hindrance, whose, are_others, is_gone, addresses, heard_of, _unwell, interruption_risks]
       model/etcd/first_start.py: [decide, _join, _cleared, _may_exist, forbidden]
       model/etcd/faults.py: [of_another]
-    tests: [tests/unit/test_transition.py, tests/unit/test_membership.py]
+    tests: [tests/unit/model/etcd/test_transition.py, tests/unit/model/etcd/test_membership.py]
   pruning:
     code:
       model/backup.py: [expired, copies, usable, is_foreign, is_ours, _owner]
@@ -31,7 +31,7 @@ areas:
       node/generation/store.py: [prune]
       node/generation/binaries.py: [stale]
     tests:
-      - tests/unit/test_backup_rules.py
+      - tests/unit/model/test_backup_rules.py
       - tests/privileged/test_backup_files.py
       - tests/privileged/test_generation.py
       - tests/functional/test_states.py
@@ -51,8 +51,8 @@ areas:
       master/pki/rotation.py: [plan, differences, advance, signing, exchanged, unexchanged, exchange, chain, _refuse]
       master/workflows/rotate.py: [rewind]
     tests:
-      - tests/unit/test_rotation.py
-      - tests/unit/test_rewind.py
+      - tests/unit/master/pki/test_rotation.py
+      - tests/unit/master/pki/test_rewind.py
       - >-
         -k test_a_plan or each_step or left_out or one_that_is_ahead or cannot_be_rotated or expired_ca or cannot_be_made_is or
         first_rollout or lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or
@@ -61,5 +61,5 @@ areas:
     code:
       master/workflows/rotate.py: [steps]
     tests:
-      - tests/unit/test_workflows.py
+      - tests/unit/master/workflows/test_workflows.py
       - -k rotate_ca and not overlap

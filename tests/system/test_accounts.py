@@ -1,6 +1,6 @@
 """Promises 2, 5 and 7: an account changes with its component and back; wrong owners are mended without a restart."""
 
-from variants import SHORT_REHEARSAL, UNREHEARSED
+from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED
 
 K8SAPI = {"apiserver": {"user": "k8sapi", "group": "k8sapi"}}
 API_PLACES = "/var/lib/kubernetes /var/lib/kubernetes/* /var/lib/kubernetes/live/* /var/log/kubernetes/kube-apiserver{,/*}"

@@ -34,7 +34,7 @@ def test_queries(cluster, call):
     assert call("k8s_encryption.resources") == ["secrets"]
     assert call("k8s_encryption.rewrite") == {}
     assert call("k8s_component.tell", "etcd", "done", "by hand") is True
-    cluster.wait_for("one leader", lambda: sorted(cluster.salt("k8s_etcdctl.leads").values()) == [False, False, True], 60)
+    cluster.wait_for("one leader", lambda: sorted(cluster.salt("k8s_etcdctl.leads").values()) == [False, False, True])
 
 
 def test_rehearsal_by_hand(cluster, call):
@@ -57,7 +57,7 @@ def test_rehearsal_by_hand(cluster, call):
         staged_api = call("k8s_stage.dress", api, live["kube-apiserver"], {"etcd-servers": ETCD})
         assert call("k8s_scene.apiserver", staged_api, ["secrets"])["component"] == "kube-apiserver"  # it does not run yet
         assert call("k8s_stage.start", staged_api) == "kubernetes-rehearsal-kube-apiserver"
-        cluster.wait_for("the API server of the sandbox", lambda: answers(6443, "/readyz"), 120)
+        cluster.wait_for("the API server of the sandbox", lambda: answers(6443, "/readyz"))
         assert call("k8s_scene.apiserver", staged_api, ["secrets"]) is None
         node.exec(["rm", f"{STAGE}/revision"])  # as if leave_out had not been called
         assert call("k8s_scene.apiserver", staged_api, ["secrets"]) is None

@@ -9,6 +9,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.system import https
+from tests.support import TIMEOUT_S
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +49,7 @@ def ask(node, rows, real_binaries, member):
         finally:
             subprocess.run(["rm", "-r", directory], check=True)
 
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + TIMEOUT_S
     while asked() and time.monotonic() < deadline:
         time.sleep(0.2)
     return asked
@@ -133,7 +134,7 @@ def test_the_api_server_is_no_member_and_nobody_else_need_be(resolve, real_binar
     command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in flags.items())]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
-            deadline = time.monotonic() + 30
+            deadline = time.monotonic() + TIMEOUT_S
             while (found := members(tmp_path, "etcd-peer")) is None and time.monotonic() < deadline:
                 time.sleep(0.2)
             assert found == 200
@@ -164,7 +165,7 @@ def small(node, rows, real_binaries):
     first = {"initial-advertise-peer-urls": url(23801), "initial-cluster": f"controller-1={url(23801)}"}
     command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**row["settings"], **first}.items())]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + TIMEOUT_S
     while not node.core["node.etcd.quota.ask"](row) and time.monotonic() < deadline:
         time.sleep(0.2)
     yield row

@@ -6,8 +6,9 @@ import re
 import tarfile
 
 import pytest
-from stored import SETS, Poll, differing, last_set, objects, runner
-from variants import UNREHEARSED
+
+from tests.support.nodes.stored import SETS, Poll, differing, last_set, objects, runner
+from tests.support.nodes.variants import UNREHEARSED
 
 
 @pytest.fixture(scope="module")

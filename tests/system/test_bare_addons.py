@@ -5,12 +5,12 @@ import json
 import tarfile
 from pathlib import Path
 
-import addon_programs
 import pytest
-import webhook
 import yaml
 from kclab import worker
-from variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
+
+from tests.support.nodes import addon_programs, webhook
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
 HERE = Path(__file__).parent
 API_SERVICE = "10.32.0.1"

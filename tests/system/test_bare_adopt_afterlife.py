@@ -3,18 +3,18 @@
 import json
 import re
 import sys
-from pathlib import Path
 
-import foreign
-import kubeadm
 import pytest
 import yaml
-from advice import follow
 from kclab import master, worker
 from kclab.shell import run
-from test_bare_adopt_lived_in import MANIFESTS, shell
-from test_bare_adopt_rotation import SCRIPT, ssh
-from variants import NO_SHUTDOWN_DELAY, UNREHEARSED
+
+from tests.support import ROOT
+from tests.support.nodes import foreign, kubeadm
+from tests.support.nodes.advice import follow
+from tests.support.nodes.foreign_kubelets import SCRIPT, ssh
+from tests.support.nodes.lived_in import MANIFESTS, shell
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED
 
 ADMIN, ETCD = "/etc/kubernetes/admin.conf", f"{kubeadm.PKI}/etcd"
 DNS, BUNDLE, PROXY = "169.254.25.10", "/etc/ssl/certs/ca-certificates.crt", "https://127.0.0.1:6443"
@@ -77,9 +77,9 @@ def cluster(bare_shared, tmp_path_factory):
         for machine in (node, cluster.lab.workers[0]):
             machine.exec(["sh", "-ec", f"sed -i s/10.96.0.10/{DNS}/ /var/lib/kubelet/config.yaml; systemctl restart kubelet"])
         configz = ["get", "--raw", "/api/v1/nodes/worker-1/proxy/configz"]
-        bare_shared.wait_for("the API server", lambda: cluster.kubectl(*configz, check=False), 240)
+        bare_shared.wait_for("the API server", lambda: cluster.kubectl(*configz, check=False))
         are_running = ["sh", "-c", "pgrep kube-controller && [ $(pgrep -c kube-scheduler) = 2 ]"]
-        bare_shared.wait_for("the other pods", lambda: not node.exec(are_running, check=False).returncode, 180)
+        bare_shared.wait_for("the other pods", lambda: not node.exec(are_running, check=False).returncode)
         yield cluster
 
 
@@ -106,7 +106,7 @@ def test_everything_is_accounted_for(cluster):
     assert output.count("The YAML below") == 1 and "/srv/plugins:/mnt" in output
     assert "second.yaml has a further one" in output and "etcd/healthcheck-client.crt" in output
     assert (pillar["cluster"]["dns_ip"], pillar["worker"]["server"], pillar.get("accepted_notes")) == (DNS, PROXY, None)
-    check = run([sys.executable, Path(__file__).parents[2] / "tools/check-pillar", f"{cluster.lab.master.root}{foreign.PILLAR}"])
+    check = run([sys.executable, ROOT / "tools/check-pillar", f"{cluster.lab.master.root}{foreign.PILLAR}"])
     assert "no errors, no notes" in check.stdout + check.stderr
 
 

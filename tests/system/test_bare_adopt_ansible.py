@@ -1,10 +1,10 @@
 """A cluster of the Ansible role is adopted, given back, adopted again, upgraded and restored. The tests go on from each other."""
 
-import ansible_role
-import foreign
 import pytest
-from foreign import COMPONENTS
 from kclab.master import ETCD_RELEASE, RELEASE, wait_for_minions
+
+from tests.support.nodes import ansible_role, foreign
+from tests.support.nodes.foreign import COMPONENTS
 
 ALL, NONE = [COMPONENTS] * 3, [[]] * 3
 

@@ -2,10 +2,10 @@
 
 import re
 
-import ansible_role
-import foreign
-from foreign import COMPONENTS
 from kclab.master import PKI
+
+from tests.support.nodes import ansible_role, foreign
+from tests.support.nodes.foreign import COMPONENTS
 
 
 def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):

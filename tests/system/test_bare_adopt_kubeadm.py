@@ -2,12 +2,12 @@
 
 import json
 
-import foreign
-import kubeadm
 import pytest
-from foreign import COMPONENTS
 from kclab.master import PKI, RELEASE
-from prepare import PREVIOUS_RELEASE
+
+from tests.support.nodes import foreign, kubeadm
+from tests.support.nodes.foreign import COMPONENTS
+from tests.support.prepare import PREVIOUS_RELEASE
 
 ALL, NONE = [COMPONENTS] * 3, [[]] * 3
 ONCE = f"pillar={json.dumps({'kubernetes_controller': {'rollout': {'adopt': True}}})}"

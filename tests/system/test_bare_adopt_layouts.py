@@ -2,11 +2,10 @@
 
 import json
 
-import ansible_role
-import foreign
-import kubeadm
-from foreign import COMPONENTS
 from kclab.master import ADDRESS, RELEASE
+
+from tests.support.nodes import ansible_role, foreign, kubeadm
+from tests.support.nodes.foreign import COMPONENTS
 
 
 def test_single_controller_of_kubeadm(bare, tmp_path):

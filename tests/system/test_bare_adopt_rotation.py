@@ -1,15 +1,13 @@
 """After an adoption, a rotation of CAs waits for kubeadm's kubelets, and its printed commands bring them along."""
 
 import json
-import re
 
-import foreign
-import kubeadm
 import pytest
 from kclab import master, worker
-from variants import NO_SHUTDOWN_DELAY, UNREHEARSED
 
-SCRIPT = re.compile(r"ssh root@(\S+) sh < (\S+\.sh)")
+from tests.support.nodes import foreign, kubeadm
+from tests.support.nodes.foreign_kubelets import SCRIPT, ssh
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED
 
 
 @pytest.fixture(scope="module")
@@ -21,12 +19,6 @@ def cluster(bare_shared, tmp_path_factory):
         cluster.run("adopt", "confirm=True")
         cluster.run("adopt", "finish=True", "confirm=True")
         yield cluster
-
-
-def ssh(cluster, address, path, **options):
-    """Do what the printed command does. The lab has no SSH server."""
-    (node,) = [node for node in cluster.lab.minions if node.address == address]
-    return node.exec(["sh"], input=kubeadm.read(cluster.lab.master, path), **options)
 
 
 def assert_kubelets_work(cluster):

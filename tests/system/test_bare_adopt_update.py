@@ -2,15 +2,14 @@
 
 import re
 
-import foreign
-import kubeadm
 import pytest
-import released
-from advice import follow
-from foreign import COMPONENTS
-from stored import last_set
-from test_bare_adopt_lived_in import DATA, PAST, assert_has, shell
-from variants import UNREHEARSED
+
+from tests.support.nodes import foreign, kubeadm, released
+from tests.support.nodes.advice import follow
+from tests.support.nodes.foreign import COMPONENTS
+from tests.support.nodes.lived_in import DATA, PAST, assert_has, shell
+from tests.support.nodes.stored import last_set
+from tests.support.nodes.variants import UNREHEARSED
 
 
 @pytest.fixture

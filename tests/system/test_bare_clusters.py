@@ -13,6 +13,8 @@ import pytest
 import yaml
 from kclab import master
 
+from tests.support import COMMAND_TIMEOUT_S
+
 HOME = master.HOME.lstrip("/")
 CLUSTERS = {"eu": "controller-1", "us": "controller-2"}
 INCLUDE = [{f"clusters.{name}": {"key": f"kubernetes_controller_clusters:{name}"}} for name in CLUSTERS]
@@ -40,7 +42,7 @@ class Fleet:
 
     def run(self, command, *words):
         """Run a command of the runner; return exit status and output."""
-        done = self.lab.salt_run(f"k8s_rollout.{command}", *words, check=False, timeout=900)
+        done = self.lab.salt_run(f"k8s_rollout.{command}", *words, check=False, timeout=COMMAND_TIMEOUT_S)
         print(f"{command} {words}: {done.returncode}\n{done.stdout[-4000:]}{done.stderr[-2000:]}")
         return done.returncode, done.stdout
 
@@ -75,7 +77,7 @@ def test_both_are_founded_at_the_same_time_each_with_its_own_keys(fleet):
 
 
 def test_status_has_a_line_for_each_cluster(fleet):
-    fleet.all.wait_for("no problem", lambda: not fleet.run("status", "timeout_s=120")[0], 120)
+    fleet.all.wait_for("no problem", lambda: not fleet.run("status", "timeout_s=120")[0])
     node = fleet.lab.node(CLUSTERS["us"])
     node.exec(["systemctl", "stop", "kube-scheduler"])
     try:
@@ -85,7 +87,7 @@ def test_status_has_a_line_for_each_cluster(fleet):
     assert status == 1
     assert [line.split()[0] for line in output.splitlines()] == ["CLUSTER", "eu", "us", "Next:"]
     assert output.splitlines()[-1] == "Next: salt-run k8s_rollout.status us"
-    fleet.all.wait_for("health", lambda: not fleet.all.health(node.name)[0], 120)
+    fleet.all.wait_for("health", lambda: not fleet.all.health(node.name)[0])
 
 
 def test_while_one_is_refused_the_other_one_is_rolled_out(fleet):

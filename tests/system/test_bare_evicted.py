@@ -12,8 +12,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 from cryptography.x509.oid import NameOID
-from signals import signalled
-from watching import Watching
+
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes.signals import signalled
+from tests.support.nodes.watching import Watching
 
 HOMES = ("kubernetes", "kube-controller-manager", "kube-scheduler", "kubernetes-etcd")
 SERVED, REFUSED = (200, 403), (0, 401)  # 403: he is known, and has no right to this
@@ -127,7 +129,9 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(disposable, tmp_path):
             status, output = signalled(disposable, ["k8s_rollout.evict", taken.name, "confirm=True"], after=stop)
             assert (status, "STOPPED" in output, "API is DOWN" in output) == (1, True, False)
             assert [disposable.get(node, "/readyz")[0] for node in (first, last)] == [200, 200]
-            done = disposable.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False, timeout=900)
+            done = disposable.lab.salt_run(
+                "k8s_rollout.evict", taken.name, "confirm=True", check=False, timeout=COMMAND_TIMEOUT_S
+            )
         print(f"{done.stdout[-6000:]}\nNo API server was ready for {watch.away_s:.1f} s")
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
         for node in (first, last):

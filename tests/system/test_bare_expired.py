@@ -5,7 +5,9 @@ import time
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from variants import variant
+
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes.variants import variant
 
 PKI = "srv/kubernetes_controller/pki"
 SHARE = "kubernetes_controller_pki"
@@ -67,11 +69,13 @@ def test_a_cluster_whose_cas_have_all_ended_is_brought_back_as_the_docs_say(bare
     for node in cluster.nodes:  # connections that are open outlive a certificate
         node.exec(["systemctl", "restart", "--no-block", "etcd", "kube-apiserver"])
     assert cluster.health(tries=1)[0] != 0
-    done = cluster.lab.salt_run("k8s_rollout.rotate_ca", "all", "overlap=False", "confirm=True", check=False, timeout=600)
+    done = cluster.lab.salt_run(
+        "k8s_rollout.rotate_ca", "all", "overlap=False", "confirm=True", check=False, timeout=COMMAND_TIMEOUT_S
+    )
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
     status, table = cluster.health()
     assert status == 0, table
-    done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
+    done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=COMMAND_TIMEOUT_S)
     assert (done.returncode, "Nothing to do" in done.stdout) == (0, True), done.stdout[-3000:]
 
 
@@ -84,11 +88,11 @@ def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs
     assert status != 0
     assert "peer.crt: expired on " in str(table)
     assert all(node.exec(["systemctl", "is-active", "etcd"], check=False).stdout == "active\n" for node in bare.nodes)
-    done = bare.lab.master.exec(["bash", "-euo", "pipefail", "-c", recipe], check=False, timeout=600)
+    done = bare.lab.master.exec(["bash", "-euo", "pipefail", "-c", recipe], check=False, timeout=COMMAND_TIMEOUT_S)
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
     status, table = bare.health()
     assert status == 0, table
     assert "kube-system" in bare.kubectl("get", "namespaces", "-o", "name").stdout
-    done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
+    done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=COMMAND_TIMEOUT_S)
     assert (done.returncode, "up to date and healthy" in done.stdout) == (0, True), done.stdout[-3000:]
     assert "Nothing to do" in done.stdout

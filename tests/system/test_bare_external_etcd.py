@@ -10,11 +10,11 @@ import concurrent.futures
 import json
 import re
 
-import leaks
-import new_master
 import pytest
-from stored import confirmed, runner
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, variant
+
+from tests.support.nodes import leaks, new_master
+from tests.support.nodes.stored import confirmed, runner
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, variant
 
 UNIT, PORT = "somebody-elses-etcd", 12379
 BROUGHT, LIVE = "/srv/kubernetes_controller/pki/brought", "/var/lib/kubernetes/live"
@@ -92,7 +92,7 @@ def rotate_with_a_minion_killed(cluster):
     before = live.readlink()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         rotation = pool.submit(cluster.orchestrate, sls=[ROTATE])
-        cluster.wait_for("the first API server", lambda: live.readlink() != before or rotation.done(), 400)
+        cluster.wait_for("the first API server", lambda: live.readlink() != before or rotation.done())
         second.exec(["systemctl", "kill", "--signal=KILL", "salt-minion"])
         second.exec(["systemctl", "stop", "salt-minion"])
     second.exec(["systemctl", "start", "salt-minion"])

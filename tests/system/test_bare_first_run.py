@@ -9,7 +9,7 @@ import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
-import new_master
+from tests.support.nodes import new_master
 
 HOMES = {
     "etcd": "var/lib/kubernetes-etcd",
@@ -111,7 +111,7 @@ def roll_out_and_kill_the_second_minion(cluster, *args):
     with ThreadPoolExecutor() as pool:
         answers = pool.submit(cluster.apply, *args, target=others)
         cluster.lab.salt("--async", struck.name, "state.apply", "kubernetes_controller", *args)
-        cluster.wait_for("kube-apiserver is promoted", (home / "live").is_symlink, timeout_s=300)
+        cluster.wait_for("kube-apiserver is promoted", (home / "live").is_symlink)
         struck.exec(["systemctl", "kill", "--kill-whom=all", "--signal=KILL", "salt-minion"])
         assert not (home / "good").is_symlink()
     assert not failures(answers.result())

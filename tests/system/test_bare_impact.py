@@ -4,12 +4,12 @@ import json
 import re
 import shlex
 
-import busy
 import pytest
-import webhook
-from busy import flags, manifest, once, report, run
 from kclab import master, worker
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, merge, variant
+
+from tests.support.nodes import busy, webhook
+from tests.support.nodes.busy import flags, manifest, once, report, run
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, merge, variant
 
 BASELINE = busy.pod_security("baseline", "default")
 RENAMED_SCHEDULER = busy.profiles({"schedulerName": "bin-packing"})
@@ -226,7 +226,7 @@ def test_refusal_lets_no_certificate_expire(cluster):
     cluster.pillar(BASELINE)
     assert "DaemonSet monitoring/node-agent" in run(cluster, "scheduled", "renewal", status=1)
     assert days_left() > 300 and "admission-control-config-file" not in live_flags(cluster)
-    cluster.wait_for("the kubelet's new certificate", lambda: cluster.serial(cluster.lab.workers[0], 10250) != serial, 90)
+    cluster.wait_for("the kubelet's new certificate", lambda: cluster.serial(cluster.lab.workers[0], 10250) != serial)
     cluster.pillar()
     assert not any(states.changes for states in cluster.apply().values())
 

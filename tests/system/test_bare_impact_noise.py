@@ -3,14 +3,15 @@
 import itertools
 import json
 
-import busy
 import pytest
-from busy import document, flags, manifest, once, report, run
 from kclab import binaries, worker
 from kclab.master import RELEASE
-from prepare import PREVIOUS_RELEASE
-from variants import NO_SHUTDOWN_DELAY, variant
-from watching import Watching
+
+from tests.support.nodes import busy
+from tests.support.nodes.busy import document, flags, manifest, once, report, run
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, variant
+from tests.support.nodes.watching import Watching
+from tests.support.prepare import PREVIOUS_RELEASE
 
 ADMISSION = "admissionregistration.k8s.io/v1"
 PACKING = {"name": "NodeResourcesFit", "args": {"scoringStrategy": {"type": "MostAllocated"}}}

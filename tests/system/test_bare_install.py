@@ -10,10 +10,11 @@ import shutil
 import subprocess
 from types import SimpleNamespace
 
-import new_master
 import pytest
 import yaml
 from kclab import packages
+
+from tests.support.nodes import new_master
 
 KUBECONFIG = "/srv/kubernetes_controller/pki/admin/kubeconfig"
 URL = "file:///srv/git/kubernetes_controller"

@@ -9,10 +9,11 @@ import ipaddress
 import json
 
 import pytest
-import vrrp
 import yaml
 from kclab import master, network, packages, worker
-from variants import SHORT_REHEARSAL, variant
+
+from tests.support.nodes import vrrp
+from tests.support.nodes.variants import SHORT_REHEARSAL, variant
 
 PODS, SERVICES = {4: "10.200.0.0/16", 6: "fd10:200::/48"}, {4: "10.32.0.0/16", 6: "fd10:32::/112"}
 SHARED, KUBERNETES = "fd10:8::100", "fd10:32::1"  # the address that the controllers share, and that of the Service
@@ -62,7 +63,7 @@ def families_of_pods(cluster, name):
     """Create a node; return the IP family of each range that it gets for its pods."""
     cluster.kubectl("create", "-f", "-", input=yaml.safe_dump({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}))
     asked = ["get", "node", name, "-o", "jsonpath={.spec.podCIDRs}"]
-    found = cluster.wait_for("ranges of pods", lambda: cluster.kubectl(*asked).stdout, 60)
+    found = cluster.wait_for("ranges of pods", lambda: cluster.kubectl(*asked).stdout)
     cluster.kubectl("delete", "node", name)
     return within(json.loads(found), PODS)
 
@@ -169,7 +170,7 @@ def test_a_cluster_on_ipv6_gets_ipv4_as_its_second_family(alone):
     assert alone.renewed(before) == {(node.name, component) for node in alone.nodes for component in changed}
     assert_served(alone)
     asked = ["get", "servicecidr", "kubernetes", "-o", "jsonpath={.spec.cidrs[1]}"]
-    alone.wait_for("the second range", lambda: alone.kubectl(*asked).stdout == SERVICES[4], 120)
+    alone.wait_for("the second range", lambda: alone.kubectl(*asked).stdout == SERVICES[4])
     assert families(alone, "later") == [6, 4]
     assert families_of_pods(alone, "later") == [6, 4]
 
@@ -188,7 +189,7 @@ def test_a_worker_joins_on_ipv6(alone):
     # Its kube-proxy leads to the API servers, and these reach its kubelet.
     node.exec(["ip", "-6", "route", "replace", "default", "via", network.ipv6(network.GATEWAY)])
     ask = ["curl", "-sk", "-m", "5", f"https://[{KUBERNETES}]/readyz"]
-    alone.wait_for("the Service", lambda: node.exec(ask, check=False).stdout == "ok", 60)
+    alone.wait_for("the Service", lambda: node.exec(ask, check=False).stdout == "ok")
     worker.connect(alone.lab)
     alone.token()  # the default service account is there
     pod = ["run", "hello", f"--image={worker.POD_IMAGE}", "--restart=Never", '--overrides={"spec": {"hostNetwork": true}}']

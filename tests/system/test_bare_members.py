@@ -9,7 +9,9 @@ import json
 import re
 
 import pytest
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
+
+from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
 QUOTA_BYTES = 40_000_000
 EVERYTHING = ["etcd", "members", "identity", "turn", "neighbours", "overlap", "plain-mirror"]
@@ -53,13 +55,13 @@ def declare(cluster, *names, **etcd):
 
 
 def on_master(cluster, text):
-    done = cluster.lab.master.exec(["bash", "-euo", "pipefail", "-c", text], check=False, timeout=400)
+    done = cluster.lab.master.exec(["bash", "-euo", "pipefail", "-c", text], check=False, timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
     return done.stdout
 
 
 def rolled_out(cluster, *words):
-    done = cluster.lab.salt_run("k8s_rollout.deploy", *words, check=False, timeout=600)
+    done = cluster.lab.salt_run("k8s_rollout.deploy", *words, check=False, timeout=COMMAND_TIMEOUT_S)
     return done.returncode == 0, done.stdout
 
 
@@ -165,7 +167,7 @@ def test_two_bare_controllers_found_no_empty_cluster_while_the_third_is_off_and_
     names = ",".join(node.name for node in lost)
     bare_shared.kubectl("create", "namespace", "victim")
     ask = f"ETCDCTL_ENDPOINTS=https://{survivor.address}:2379 etcdctl get --keys-only --consistency=s /registry/namespaces/victim"
-    bare_shared.wait_for("the survivor to have it, too", lambda: "victim" in shell(survivor, ask), timeout_s=30)
+    bare_shared.wait_for("the survivor to have it, too", lambda: "victim" in shell(survivor, ask))
     survivor.kill()
     bare_shared.lab.reset([node.name for node in lost])
     answers = {name: answer for node in lost for name, answer in bare_shared.apply(target=node.name).items()}

@@ -10,12 +10,13 @@ import re
 import shutil
 import subprocess
 import time
-from pathlib import Path
 
 import pytest
 import yaml
 
-MONITORING = Path(__file__).parents[2] / "monitoring"
+from tests.support import ROOT
+
+MONITORING = ROOT / "monitoring"
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 SERVER = "127.0.0.1:9090"  # in the lab's own network
 TARGETS = 15  # three controllers, each with its node exporter and four components

@@ -4,11 +4,13 @@ import json
 import time
 from types import SimpleNamespace
 
-import new_master
 import pytest
 from kclab import master
-from stored import ACCESS, Poll, confirmed, differing, objects, runner
-from variants import SHORT_REHEARSAL, UNREHEARSED, variant
+
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes import new_master
+from tests.support.nodes.stored import ACCESS, Poll, confirmed, differing, objects, runner
+from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, variant
 
 
 @pytest.fixture
@@ -53,7 +55,7 @@ def test_all_controllers_get_other_addresses_at_once(cluster):
     move(cluster.nodes, 111)
     cluster.pillar({"controllers": {node.name: node.address for node in cluster.nodes}})
     new_master.wait_for_minions(cluster.lab)
-    done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
+    done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=COMMAND_TIMEOUT_S)
     print(f"a rollout says: {done.stdout[-3000:]}")
     assert done.returncode == 1
     restored(cluster, "from=controller-1")

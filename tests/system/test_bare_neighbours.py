@@ -10,12 +10,12 @@ import tarfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import released
-import stored
 import yaml
-from advice import follow, run
 from kclab import master, worker
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
+
+from tests.support.nodes import released, stored
+from tests.support.nodes.advice import follow, run
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
 
 KEY, NEW, RECORDS = "kubernetes_controller", f"{master.HOME}/clusters/new", "/var/log/kubernetes_controller"
 SCHEDULE = "/etc/salt/kubernetes_controller_schedule.json"

@@ -5,10 +5,11 @@ import re
 import shlex
 
 import pytest
-import webhook
 from kclab import worker
-from signals import signalled
-from variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
+
+from tests.support.nodes import webhook
+from tests.support.nodes.signals import signalled
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
 
 WORKERS = ["worker-1", "worker-2"]
 BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
@@ -71,7 +72,7 @@ def assert_runs_a_pod(cluster, name):
     try:
         cluster.kubectl("wait", "--for=condition=Ready", "pod/probe", "--timeout=60s")
         request = ["exec", "probe", "--", "timeout", "5", "wget", "-qO-", f"http://{cluster.service}/"]
-        cluster.wait_for("the Service", lambda: cluster.kubectl(*request, check=False).stdout == "ok", 60)
+        cluster.wait_for("the Service", lambda: cluster.kubectl(*request, check=False).stdout == "ok")
     finally:
         cluster.kubectl("delete", "pod", "probe")
 
@@ -112,7 +113,7 @@ def test_killed_run_does_not_take_its_damage_for_the_baseline(cluster):
     cluster.kubectl("run", "stuck", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
     try:
         expected = {("worker-1", "NodeChangeUnverified"), ("worker-1", "PodSandboxFailing")}
-        cluster.wait_for("the status", lambda: problems(cluster) == expected, 60)
+        cluster.wait_for("the status", lambda: problems(cluster) == expected)
         assert (
             'node_sandbox_failing{node="worker-1"} 1' in cluster.salt("k8s_health.metrics", target="controller-1")["controller-1"]
         )
@@ -135,7 +136,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     shell(cluster, "worker-2", "nft flush ruleset")
     try:
         expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing")}
-        cluster.wait_for("the status", lambda: problems(cluster) == expected, 40)
+        cluster.wait_for("the status", lambda: problems(cluster) == expected)
         assert 'check="kube-proxy"} 0' in cluster.salt("k8s_node.metrics", target="worker-2")["worker-2"]
         archive = re.search(r"Wrote (\S+)\. ", run(cluster, "support"))[1]
         assert "checkpoint" in shell(cluster, "salt-master", f"tar -xOf {archive} --wildcards '*/worker-1/kubelet.log'")
@@ -143,7 +144,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     finally:
         shell(cluster, "worker-1", "rm /var/lib/kubelet/cpu_manager_state; systemctl reset-failed; systemctl restart kubelet")
         shell(cluster, "worker-2", "systemctl restart kube-proxy")
-    cluster.wait_for("the status", lambda: not problems(cluster), 60)
+    cluster.wait_for("the status", lambda: not problems(cluster))
 
 
 def test_bad_patch_reaches_one_node(cluster):
@@ -215,7 +216,7 @@ def test_renamed_worker_runs_pods(cluster):
         )
         shell(cluster, "salt-master", f"cd /etc/salt/pki/master/minions; mv {former} {name}")
         shell(cluster, "worker-2", "systemctl start salt-minion")
-        cluster.wait_for("the minion", lambda name=name: not cluster.lab.salt(name, "test.ping", check=False).returncode, 90)
+        cluster.wait_for("the minion", lambda name=name: not cluster.lab.salt(name, "test.ping", check=False).returncode)
         cluster.pillar({"workers": {former: None, name: "10.8.0.202"}})
         assert f"Next: salt-run k8s_rollout.deploy remove={former}" in run(cluster, "deploy", status=1)
         assert f"Its machine is {name} now" in run(cluster, "deploy", f"remove={former}")

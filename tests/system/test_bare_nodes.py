@@ -7,22 +7,19 @@ Two controllers with kubelets share an address. The third worker joins by hand, 
 import json
 import re
 
-import busy
-import by_hand
-import probes
 import pytest
-import webhook
 from kclab import binaries, packages, worker
 from kclab.master import RELEASE, wait_for_minions
-from prepare import PREVIOUS_RELEASE
-from signals import signalled
-from variants import SHORT_REHEARSAL, merge, variant
+
+from tests.support.nodes import busy, by_hand, probes, webhook
+from tests.support.nodes.kubelets import NODES, WORKERS, objects, once, pids, run
+from tests.support.nodes.signals import signalled
+from tests.support.nodes.variants import SHORT_REHEARSAL, merge, variant
+from tests.support.prepare import PREVIOUS_RELEASE
 
 SHARED = {"endpoint": {"managed": True, "address": "10.8.0.100"}}
 # Both controllers rehearse at once, at a low priority, on the cores that all nodes and another lab share.
 TIMEOUTS = {"rollout": {"rehearsal": {"timeout_s": 400}}, "worker": {"drain_timeout_s": 120}}
-WORKERS = ["worker-1", "worker-2"]
-NODES = ["controller-1", "controller-2", *WORKERS]
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 
 
@@ -45,26 +42,8 @@ def service(cluster):
     return webhook.deploy(cluster)
 
 
-def run(cluster, command, *arguments, status=0):
-    """Return the output in one line."""
-    result = cluster.orchestrate(*arguments, sls=[f"k8s_rollout.{command}"])
-    assert result.returncode == status, result.stdout[-3000:] + result.stderr[-2000:]
-    return " ".join(result.stdout.split())
-
-
-def once(**sections):
-    return f"pillar={json.dumps({'kubernetes_controller': sections})}"
-
-
 def kubelet(**settings):
     return {"worker": {"files": {"kubelet.yaml": settings}}}
-
-
-def objects(cluster, kind="nodes", *options):
-    return {
-        item["metadata"]["name"]: item
-        for item in json.loads(cluster.kubectl("get", kind, *options, "-o", "json").stdout)["items"]
-    }
 
 
 def releases(cluster):
@@ -79,10 +58,6 @@ def pods(cluster):
     """Return where each pod of the Deployment runs, and how often it was restarted."""
     items = objects(cluster, "pods", "--selector=app=web")
     return {name: (pod["spec"]["nodeName"], pod["status"]["containerStatuses"][0]["restartCount"]) for name, pod in items.items()}
-
-
-def pids(cluster, names=NODES, unit="kubelet"):
-    return {name: cluster.lab.node(name).exec(["systemctl", "show", "--value", "-p", "MainPID", unit]).stdout for name in names}
 
 
 def restarted(cluster, before):

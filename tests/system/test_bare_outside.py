@@ -13,8 +13,10 @@ from pathlib import Path
 import pytest
 import yaml
 from kclab import binaries, master
-from stored import confirmed, last_set, objects, runner
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
+
+from tests.support import ROOT
+from tests.support.nodes.stored import confirmed, last_set, objects, runner
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
 HERE = Path(__file__).parent
 PLUGIN, KEYS, IDS = "/usr/local/bin/kms", "/etc/kms-keys", ["key-of-march", "key-of-april"]
@@ -173,7 +175,7 @@ def webhook(cluster):
 
 def serve(node, name, *arguments, **options):
     """Run a program of this directory on a node for as long as that runs."""
-    node.write(f"/root/{name}.py", (HERE / f"{name}.py").read_text())
+    node.write(f"/root/{name}.py", (ROOT / f"tests/support/nodes/{name}.py").read_text())
     words = [f"--property={option}={value}" for option, value in options.items()]
     node.exec(["systemd-run", f"--unit={name}", *words, master.PYTHON, f"/root/{name}.py", *arguments])
 

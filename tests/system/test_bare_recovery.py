@@ -9,14 +9,15 @@ import shlex
 import time
 from types import SimpleNamespace
 
-import new_master
 import pytest
-import s3
 from kclab import master as kclab_master
 from kclab import packages
-from stored import ACCESS, differing, last_set, objects
-from test_bare_restore import KUBECONFIG, OPERATORS, PKI, SET, another_master, trust_it
-from variants import SHORT_REHEARSAL, variant
+
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes import new_master, s3
+from tests.support.nodes.new_master import KUBECONFIG, OPERATORS, PKI, SET, another_master, trust_it
+from tests.support.nodes.stored import ACCESS, differing, last_set, objects
+from tests.support.nodes.variants import SHORT_REHEARSAL, variant
 
 KEY = "shared/encryption-key1"
 IDENTITY, SCHEDULED = "/root/backup.key", "/var/backups/kubernetes_controller/scheduled"
@@ -35,7 +36,7 @@ def cluster(disposable_shared):
 
 def attempt(cluster, *words):
     began = time.monotonic()
-    done = cluster.lab.salt_run(*words, check=False, timeout=900)
+    done = cluster.lab.salt_run(*words, check=False, timeout=COMMAND_TIMEOUT_S)
     print(f"$ salt-run {' '.join(words)}  # {time.monotonic() - began:.0f} s\n{done.stdout[-2500:]}{done.stderr[-1000:]}")
     assert "Traceback" not in done.stdout + done.stderr
     return done

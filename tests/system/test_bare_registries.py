@@ -8,17 +8,16 @@ import base64
 import json
 import re
 
-import hardening
 import pytest
-import registry
 from kclab import master, runtime, worker
 from kclab.master import RELEASE
-from test_bare_nodes import objects, once, pids, run
-from test_cis import kube_bench
-from variants import SHORT_REHEARSAL, merge, variant
 
 from k8s_core.model.config.runtime import CRI
 from k8s_core.model.formats import toml
+from tests.support.nodes import hardening, registry
+from tests.support.nodes.hardening import kube_bench
+from tests.support.nodes.kubelets import objects, once, pids, run
+from tests.support.nodes.variants import SHORT_REHEARSAL, merge, variant
 
 MINIONS = {"worker-1": "worker-1", "second": "worker-2"}  # by Node
 SECRETS = ("sesame", base64.b64encode(f"{registry.USER}:{registry.PASSWORD}".encode()).decode())

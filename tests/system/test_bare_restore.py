@@ -4,19 +4,15 @@ Restores of a cluster that has lost more than a namespace.
 The tests go on from each other, on one lab.
 """
 
-import contextlib
-import re
 import time
 from types import SimpleNamespace
 
-import new_master
 import pytest
-from stored import CORRUPT, Poll, confirmed, differing, last_set, objects, runner
 
-PKI = "/srv/kubernetes_controller/pki"
-KUBECONFIG, OPERATORS = f"{PKI}/admin/kubeconfig", "/root/.kube/config"
-SET = "kubernetes-STAMP.tar"  # as the docs name it
-MINIONS = ["etc/salt/minion", "etc/salt/pki/minion/minion_master.pub"]
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes import new_master
+from tests.support.nodes.new_master import KUBECONFIG, OPERATORS, PKI, another_master, trust_it
+from tests.support.nodes.stored import CORRUPT, Poll, confirmed, differing, last_set, objects, runner
 
 
 @pytest.fixture(scope="module")
@@ -57,46 +53,12 @@ def restored(cluster, *words):
     return told
 
 
-@contextlib.contextmanager
-def another_master(cluster, made, code_blocks, name=SET):
-    """A new salt-master of packages, set up by the README, with the set in /root; the docs' blocks by their names."""
-    lab = cluster.lab
-    former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
-    blocks = {
-        words.partition(" ")[2]: text for page in ("docs/runbook.md", "docs/restore.md") for words, text in code_blocks(page)
-    }
-    try:
-        with new_master.installed(lab, keys=False) as master:
-            new_master.configure(master, code_blocks("README.md"))
-            (master.root / "root" / name).write_bytes(made.content)
-
-            def run(block):
-                """The docs show an encrypted backup. A plain one has no suffix and needs no identity."""
-                text = blocks[block] if name != SET else re.sub(r"\.age\b| backup\.key| identity=\S+", "", blocks[block])
-                return new_master.run(master, f"cd /root\n{text}")
-
-            yield SimpleNamespace(run=run, blocks=blocks)
-    finally:
-        for node in cluster.nodes:
-            for path, text in former[node.name].items():
-                (node.root / path).write_text(text)
-            node.exec(["systemctl", "restart", "salt-minion"])
-
-
-def trust_it(cluster, blocks):
-    """Let the minions trust the new master, as the runbook says, and that accept them."""
-    for node in cluster.nodes:
-        node.exec(["sed", "-i", "/^master_finger:/d", "/etc/salt/minion"])
-        new_master.run(node, blocks["lost: each controller"])
-    new_master.accept(cluster.lab)
-
-
 def test_a_new_master_takes_over_a_cluster_that_runs_as_the_docs_say(disposable_shared, made, code_blocks):
     running, began = disposable_shared.processes(), time.monotonic()
     with Poll(disposable_shared) as poll, another_master(disposable_shared, made, code_blocks) as docs:
         docs.run("lost: the new master")
         trust_it(disposable_shared, docs.blocks)
-        done = disposable_shared.lab.salt_run("k8s_rollout.plan", check=False, timeout=600)
+        done = disposable_shared.lab.salt_run("k8s_rollout.plan", check=False, timeout=COMMAND_TIMEOUT_S)
         print(f"{done.stdout[-3000:]}\n{done.stderr[-3000:]}\nafter {time.monotonic() - began:.0f} s, away {poll.longest:.1f} s")
         assert done.returncode == 0
         assert "Nothing to do" in runner(disposable_shared, "k8s_rollout.deploy")

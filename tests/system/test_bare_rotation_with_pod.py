@@ -6,9 +6,10 @@ import json
 import pytest
 import yaml
 from kclab import worker
-from signals import signalled
-from variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
-from watching import Watching
+
+from tests.support.nodes.signals import signalled
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
+from tests.support.nodes.watching import Watching
 
 ROTATE = ["k8s_rollout.rotate_ca", '["kubernetes", "service-account"]']
 PKI = "srv/kubernetes_controller/pki"

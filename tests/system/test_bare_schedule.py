@@ -11,12 +11,13 @@ import tarfile
 import time
 from types import SimpleNamespace
 
-import new_master
 import pytest
-import s3
 from kclab import packages
-from stored import runner
-from variants import SHORT_REHEARSAL, UNREHEARSED, variant
+
+from tests.support import TIMEOUT_S
+from tests.support.nodes import new_master, s3
+from tests.support.nodes.stored import runner
+from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, variant
 
 HOME = "/srv/kubernetes_controller"
 IDENTITY, TOOL = f"{HOME}/backup.key", "/srv/checkout/tools/configure-master"
@@ -79,7 +80,7 @@ def notes(node, destination):
 
 def take_backup(node):
     """Return the exit status and the log of one run of the timer's service."""
-    process = node.exec(["systemctl", "start", "kubernetes-backup"], check=False, timeout=300)
+    process = node.exec(["systemctl", "start", "kubernetes-backup"], check=False, timeout=TIMEOUT_S)
     script = "journalctl --sync; journalctl -o cat -n 12 -u kubernetes-backup"
     log = node.exec(["bash", "-c", script]).stdout.rpartition("Starting ")[2]
     print(log)
@@ -106,7 +107,7 @@ def test_tasks_start_from_their_schedules(site, code_blocks):
     (master.root / HOME[1:] / "pki/hosts" / node.name / "kubernetes_controller_pki/scheduler-server.crt").unlink()
     (recipe,) = [text for words, text in code_blocks("docs/schedule.md") if words.partition(" ")[2] == "schedule: master"]
     new_master.run(master, re.sub(r"\d\d:00", "minutely", recipe).replace("/srv/formulas/kubernetes_controller", "/srv/checkout"))
-    cluster.wait_for("a renewal and a drill", lambda: last_success(master, "renewal") and last_success(master, "drill"), 600)
+    cluster.wait_for("a renewal and a drill", lambda: last_success(master, "renewal") and last_success(master, "drill"))
     assert cluster.serial(node, SCHEDULER_PORT) != serial
 
     master.exec([TOOL, "--renewal=03:00", "--drill=04:00"])  # or they would keep the machine busy
@@ -129,7 +130,7 @@ def test_renewal_catches_up_after_downtime(site):
         time.sleep(max(due + 1 - time.time(), 0))
     finally:
         master.exec(["systemctl", "start", "salt-master"])
-    site.cluster.wait_for("the missed renewal", lambda: last_success(master, "renewal") > due, 400)
+    site.cluster.wait_for("the missed renewal", lambda: last_success(master, "renewal") > due)
 
 
 def test_next_backup_follows_the_pillar_and_the_quorum(site):
@@ -144,7 +145,7 @@ def test_next_backup_follows_the_pillar_and_the_quorum(site):
             own = {path.name.partition(".")[0] for path in (first.root / SCHEDULED).glob("*.age")}
             return [name for name in notes(second, NEW) if name > written and name in own]
 
-        cluster.wait_for("the first controller's backup at the new place", arrived, 400)
+        cluster.wait_for("the first controller's backup at the new place", arrived)
         name = arrived()[-1]
         assert notes(second, NEW)[name]["quorum"] is True
         second.exec([*RCLONE, "copyto", f"{NEW}/{name}.tar.age", "/root/backup.age"])
@@ -204,7 +205,7 @@ def test_hanging_renewal_ends_and_shows(site):
     master.exec([TOOL, "--renewal=03:00", "--timeout=30"])
     master.exec(["systemd-run", "--unit=holder", "flock", "/var/log/kubernetes_controller/running", "sleep", "600"])
     try:
-        assert master.exec(["systemctl", "start", "kubernetes-renewal"], check=False, timeout=400).returncode == 1
+        assert master.exec(["systemctl", "start", "kubernetes-renewal"], check=False, timeout=TIMEOUT_S).returncode == 1
     finally:
         master.exec(["systemctl", "stop", "holder"])
     assert causes(cluster) == {"RenewalFailed"}

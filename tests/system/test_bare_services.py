@@ -7,8 +7,9 @@ import shlex
 import pytest
 import yaml
 from kclab.shell import run
-from stored import runner
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+
+from tests.support.nodes.stored import runner
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
 DEPLOY = "k8s_rollout.deploy"
 BEFORE, AFTER = (ipaddress.ip_network(name) for name in ("10.32.0.0/16", "10.96.0.0/16"))

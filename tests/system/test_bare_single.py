@@ -2,10 +2,11 @@
 
 import json
 
-import new_master
 import pytest
 from kclab import binaries, master
-from prepare import OLDEST_ETCD
+
+from tests.support.nodes import new_master
+from tests.support.prepare import OLDEST_ETCD
 
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
@@ -70,7 +71,7 @@ def test_without_salt_a_component_goes_back_to_its_good_generation_as_the_docs_s
     node.exec(["bash", "-ec", f"cd {home} && mkdir generations/broken && {broken} && {live}"])
     bare_shared.wait_for("it to fail", lambda: bare_shared.get(node, "/readyz")[0] != 200)
     node.exec(["bash", "-euo", "pipefail", "-c", blocks["back: a controller"]])
-    bare_shared.wait_for("it to serve", lambda: bare_shared.get(node, "/readyz") == (200, "ok"), timeout_s=90)
+    bare_shared.wait_for("it to serve", lambda: bare_shared.get(node, "/readyz") == (200, "ok"))
     node.exec(["systemctl", "start", "salt-minion"])
     master.wait_for_minions(bare_shared.lab.master, [node], 60)
     answer = bare_shared.apply(target=node.name)[node.name]

@@ -9,33 +9,26 @@ import hashlib
 import json
 import re
 import shutil
-import sys
 import time
-from pathlib import Path
 from types import SimpleNamespace
 
-import new_master
 import pytest
-import released
 import yaml
 from kclab import master as lab_master
 from kclab import packages, worker
-from stored import last_set
-from variants import SHORT_REHEARSAL
 
-sys.path.append(str(Path(__file__).parents[1] / "contract"))
-import interface  # noqa: E402
+from tests.support.nodes import new_master
+from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, forget_formula, install
+from tests.support.nodes.stored import last_set
+from tests.support.nodes.variants import SHORT_REHEARSAL
 
-RELEASES = interface.releases()
 # What the first rollout after the update may change of a component. The upgrade steps in CHANGELOG.md must announce it.
 ANNOUNCED = dict.fromkeys(RELEASES, {"unit"}) | {"0.1.0": {"unit", "flags", "files"}}
 # With the oldest releases, three controllers show that old and new generations serve side by side.
 # The newest comes first: pytest groups tests by a case's index, which has to be the same in each selection of ``since``.
 CASES = [(version, 3 if version.startswith("0.") else 1) for version in reversed(RELEASES)]
-PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", released.UNPACKED
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
-IDENTITY, DESTINATION = "/root/backup.key", "/mnt/backups"
 
 
 def salt_run(cluster, *args, statuses=(0,)):
@@ -74,25 +67,6 @@ def private_keys(cluster):
     directory = cluster.lab.master.root / PKI[1:]
     patterns = ("authorities/*.key", "shared/*.key", "shared/encryption-*")
     return {path.name: sha256(path) for pattern in patterns for path in directory.glob(pattern)}
-
-
-def install(lab, release, nodes):
-    """Make the master one that has only ever had this release, with a pillar that it knows."""
-    root = lab.master.root
-    forget_formula(lab)
-    released.link(lab, release)
-    path = root / "srv/pillar/kubernetes_controller.sls"
-    pillar = yaml.safe_load(path.read_text())["kubernetes_controller"]
-    pillar = {key: value for key, value in pillar.items() if key in release["pillar"]}
-    pillar["controllers"] = {node.name: node.address for node in nodes}
-    pillar["rollout"]["ignore"] = [check for check in pillar["rollout"]["ignore"] if check in release["rollout_ignore"]]
-    path.write_text(f"#!yaml\n{yaml.safe_dump({'kubernetes_controller': pillar})}")
-
-
-def forget_formula(lab):
-    for directory in (UNPACKED, RECORDS, DESTINATION, "/var/cache/salt/master/extmods"):
-        shutil.rmtree(lab.master.root / directory[1:], ignore_errors=True)
-    (lab.master.root / IDENTITY[1:]).unlink(missing_ok=True)
 
 
 def declare_backups(cluster):

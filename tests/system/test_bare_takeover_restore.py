@@ -2,10 +2,11 @@
 
 import pytest
 from kclab import master as lab_master
-from stored import confirmed, differing, last_set, objects, runner
-from test_bare_takeover import RELEASES, forget_formula, install
-from test_restore import UNIT, attempt, interrupt, next_command, output
-from variants import variant
+
+from tests.support.nodes.interrupted_restore import UNIT, attempt, interrupt, next_command, output
+from tests.support.nodes.released import RELEASES, forget_formula, install
+from tests.support.nodes.stored import confirmed, differing, last_set, objects, runner
+from tests.support.nodes.variants import variant
 
 
 @pytest.fixture

@@ -5,8 +5,9 @@ import json
 import pytest
 from kclab import binaries
 from kclab.master import RELEASE
-from prepare import OLDEST_RELEASE, PREVIOUS_RELEASE
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+from tests.support.prepare import OLDEST_RELEASE, PREVIOUS_RELEASE
 
 UPGRADES = [(PREVIOUS_RELEASE, RELEASE), (OLDEST_RELEASE, PREVIOUS_RELEASE)]
 SNAPSHOTS = "/var/backups/kubernetes_controller"

@@ -4,9 +4,10 @@ import base64
 import json
 
 import pytest
-import stored
 from kclab import binaries, worker
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+
+from tests.support.nodes import stored
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
 OLD, NEW = "1.36.3", "1.37.2"
 BETA = "networking.k8s.io/v1beta1"  # 1.37 removes it

@@ -3,12 +3,13 @@
 import json
 
 import pytest
-import stored
 import yaml
 from kclab import binaries
 from kclab.master import RELEASE
-from prepare import PREVIOUS_RELEASE
-from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+
+from tests.support.nodes import stored
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
+from tests.support.prepare import PREVIOUS_RELEASE
 
 OLD, NEW = PREVIOUS_RELEASE, RELEASE
 OBJECTS = """

@@ -1,16 +1,15 @@
 """The CIS Kubernetes Benchmark 1.12, and systemd's own, against what really runs; the table is ``hardening.yaml``."""
 
 import base64
-import collections
 import json
 import re
-import shutil
 
-import hardening
 import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from kclab import binaries, image
+
+from tests.support.nodes import hardening
+from tests.support.nodes.hardening import kube_bench
 
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----\n[\w+/=\n]+-----END CERTIFICATE-----")
 # Prints path and content (hex) of each file that has a certificate, those in kubeconfigs decoded.
@@ -58,18 +57,6 @@ def test_the_check_holds_or_its_deviation_is_justified(facts, present, row):
             assert faults, "this holds: the deviation can be taken out of the table"
         else:
             assert not faults
-
-
-def kube_bench(node, command):
-    """Return the result of each check."""
-    built = image.once(binaries.default_cache().absolute() / f"kube-bench-{binaries.KUBE_BENCH}", binaries.build_kube_bench)
-    benchmark = "cis-1.12" if (built / "cfg/cis-1.12").exists() else "cis-1.11"
-    shutil.copytree(built, node.root / "opt/kube-bench", dirs_exist_ok=True)
-    node.write("/opt/kube-bench/kube-bench.yaml", hardening.KUBE_BENCH.read_text().replace("cis-1.12", benchmark))
-    said = node.exec(["sh", "-c", f"cd /opt/kube-bench && {command.replace('cis-1.12', benchmark)}"]).stdout
-    found = {check: result for result, check in re.findall(r"^\[(PASS|WARN|FAIL)\] (\S+)", said, re.M)}
-    print(f"kube-bench {binaries.KUBE_BENCH}, {benchmark}: {dict(collections.Counter(found.values()))}")
-    return found
 
 
 def test_kube_bench_fails_the_checks_that_the_docs_name_and_no_other(cluster, code_blocks):

@@ -6,7 +6,8 @@ import json
 import threading
 
 import yaml
-from variants import SHORT_REHEARSAL
+
+from tests.support.nodes.variants import SHORT_REHEARSAL
 
 ISSUER, NEW = "https://kubernetes.default.svc.cluster.local", "https://new.example.com"
 PREFLIGHT = "kubernetes_controller.preflight"

@@ -54,7 +54,7 @@ def test_what_is_written_through_one_controller_is_watched_through_another(clust
     with subprocess.Popen(watch, stdout=subprocess.PIPE, text=True) as watching:
         try:
             # The watch may begin after any of them, and then shows the next.
-            cluster.wait_for("the watch", lambda: watched(cluster, first, namespace, watching), timeout_s=25)
+            cluster.wait_for("the watch", lambda: watched(cluster, first, namespace, watching))
         finally:
             watching.kill()
 
@@ -87,7 +87,7 @@ def test_a_user_may_do_what_a_role_says_and_nothing_else(cluster, namespace):
     assert 'User "jane" cannot list resource "pods"' in refused.stderr
     cluster.kubectl("-n", namespace, "create", "role", "reader", "--verb=list", "--resource=pods")
     cluster.kubectl("-n", namespace, "create", "rolebinding", "reader", "--role=reader", "--user=jane")
-    cluster.wait_for("the role", lambda: not exit_status(cluster, *as_jane, "auth", "can-i", "list", "pods"), timeout_s=10)
+    cluster.wait_for("the role", lambda: not exit_status(cluster, *as_jane, "auth", "can-i", "list", "pods"))
     assert exit_status(cluster, *as_jane, "auth", "can-i", "delete", "pods") == 1
     assert exit_status(cluster, "--as", "jane", "auth", "can-i", "list", "pods") == 1
 

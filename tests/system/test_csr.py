@@ -4,7 +4,8 @@ import base64
 
 import pytest
 from cryptography import x509
-from variants import UNREHEARSED
+
+from tests.support.nodes.variants import UNREHEARSED
 
 AUTHORITIES = "srv/kubernetes_controller/pki/authorities"
 

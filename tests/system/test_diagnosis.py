@@ -7,10 +7,11 @@ import shlex
 import subprocess
 import time
 
-import new_master
 import pytest
 import yaml
-from advice import await_health, documented, etcdctl, follow, problem, repair, run, status
+
+from tests.support.nodes import new_master
+from tests.support.nodes.advice import await_health, documented, etcdctl, follow, problem, repair, run, status
 
 WEBHOOK = """
 apiVersion: admissionregistration.k8s.io/v1
@@ -83,7 +84,7 @@ def healthy(cluster):
 def test_healthy_status(cluster):
     cluster.wait_for("endpoints and leaders", cluster.settled)
     before = cluster.processes()
-    record = cluster.wait_for("no problem", lambda: not (answer := status(cluster))["problems"] and answer, 120)
+    record = cluster.wait_for("no problem", lambda: not (answer := status(cluster))["problems"] and answer)
     overview = record["status"]
     for component in ("etcd", "kube-controller-manager", "kube-scheduler"):
         assert [states[component] for states in overview["nodes"].values()].count("leader") == 1

@@ -4,7 +4,9 @@ import json
 
 import pytest
 from kclab import packages
-from variants import UNREHEARSED
+
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes.variants import UNREHEARSED
 
 NODE, CONF, UNITS = "controller-2", "/var/lib/kubernetes", "/etc/systemd/system"
 EXEMPTION = "/etc/needrestart/conf.d/kubernetes_controller.conf"
@@ -59,7 +61,7 @@ def is_converged(cluster):
 
 def deploy(cluster):
     """Return the titles of the steps that updated a controller."""
-    process = cluster.lab.salt_run("k8s_rollout.deploy", "--out=json", timeout=600)
+    process = cluster.lab.salt_run("k8s_rollout.deploy", "--out=json", timeout=COMMAND_TIMEOUT_S)
     return [step["name"] for step in json.loads(process.stdout)["steps"] if " on controller-" in step["name"]]
 
 

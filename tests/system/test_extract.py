@@ -4,13 +4,13 @@ import base64
 import json
 import re
 import subprocess
-from pathlib import Path
 
-import leaks
 import pytest
-import stored
 import yaml
-from signals import signalled
+
+from tests.support import ROOT, TIMEOUT_S
+from tests.support.nodes import leaks, stored
+from tests.support.nodes.signals import signalled
 
 PASSWORD = "f3b1c0de-only-in-the-private-file-9a7e55d2"
 OUTPUT = "/root/extracted.yaml"
@@ -105,8 +105,8 @@ def extract(cluster, backup, *arguments):
 def follow(cluster, result, output):
     """Run the printed command with the lab's kubectl, which sees the file at its path on this machine."""
     command = re.search(r"Next: (.*)", result.stdout)[1].replace(OUTPUT, str(output))
-    function = f'kubectl() {{ {Path(__file__).parents[2]}/lab/lab --name {cluster.lab.name} kubectl "$@"; }}'
-    subprocess.run(["bash", "-c", f"{function}; {command}"], check=True, timeout=300)
+    function = f'kubectl() {{ {ROOT}/lab/lab --name {cluster.lab.name} kubectl "$@"; }}'
+    subprocess.run(["bash", "-c", f"{function}; {command}"], check=True, timeout=TIMEOUT_S)
     return command
 
 
@@ -129,7 +129,7 @@ def test_deleted_namespace_comes_back(cluster, backup, output):
 
     for _ in range(2):
         follow(cluster, result, output)
-        cluster.wait_for("a bound volume", lambda: is_bound(cluster), 60)
+        cluster.wait_for("a bound volume", lambda: is_bound(cluster))
     output.unlink()
     leaks.nowhere(cluster, watch, {"the password": PASSWORD})
     assert base64.b64decode(get(cluster, "secret", "db")["data"]["password"]).decode() == PASSWORD
@@ -146,7 +146,7 @@ def test_retained_volume_is_bound_by_a_server_side_apply(cluster, backup, output
     result = extract(cluster, backup, "kind=cm,pvc,job,svc,deploy", "name=large,data,import,web")
     for _ in range(2):
         assert "--server-side" in follow(cluster, result, output)
-        cluster.wait_for("a bound volume", lambda: is_bound(cluster), 60)
+        cluster.wait_for("a bound volume", lambda: is_bound(cluster))
 
 
 def test_deleted_definition_comes_with_its_objects(cluster, backup, output):

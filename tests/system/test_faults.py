@@ -5,9 +5,10 @@ The rows are in ``faults/table.py``; test_faults_chained.py runs the rest. CI ru
 """
 
 import pytest
-from faults import inject, trial
-from faults.judge import Witness
-from faults.table import REFUSED, SURVIVED
+
+from tests.support.nodes.faults import inject, trial
+from tests.support.nodes.faults.judge import Witness
+from tests.support.nodes.faults.table import REFUSED, SURVIVED
 
 
 @pytest.fixture(scope="module")

@@ -3,9 +3,10 @@
 import contextlib
 
 import pytest
-from faults import inject, trial
-from faults.judge import Witness
-from faults.table import CHAINED
+
+from tests.support.nodes.faults import inject, trial
+from tests.support.nodes.faults.judge import Witness
+from tests.support.nodes.faults.table import CHAINED
 
 
 @pytest.fixture(scope="module")

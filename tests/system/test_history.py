@@ -1,7 +1,8 @@
 """The check of the clients' history in tests/soak/power and robustness can fail. It needs Go, but no lab."""
 
 import pytest
-from robustness.history import INITIAL, History, build_checker
+
+from tests.support.nodes.robustness.history import INITIAL, History, build_checker
 
 
 def read(call, value):

@@ -1,9 +1,10 @@
 """The check of the workloads, and the renewal after its refusal, with three controllers. The tests go on from each other."""
 
-import busy
 import pytest
-from busy import flags, once, run
-from variants import SHORT_REHEARSAL, UNREHEARSED, merge, variant
+
+from tests.support.nodes import busy
+from tests.support.nodes.busy import flags, once, run
+from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, merge, variant
 
 BASELINE = busy.pod_security("baseline")
 

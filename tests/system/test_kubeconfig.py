@@ -23,7 +23,7 @@ def test_authenticates_as_user_and_groups(cluster):
         read = [*alice, "get", "namespaces"]
         assert "Forbidden" in cluster.kubectl(*read, check=False).stderr
         cluster.kubectl("create", "clusterrolebinding", "on-call", "--clusterrole=view", "--group=on-call")
-        cluster.wait_for("the rights of the group", lambda: not cluster.kubectl(*read, check=False).returncode, 30)
+        cluster.wait_for("the rights of the group", lambda: not cluster.kubectl(*read, check=False).returncode)
     finally:
         cluster.kubectl("delete", "clusterrolebinding", "on-call", "--ignore-not-found")
         master.exec(["rm", "-f", PATH])

@@ -15,6 +15,8 @@ from kclab import host
 from kclab.lab import CHECKOUT, LOCKS, STATE, Lab
 from kclab.network import NETNS
 
+from tests.support import TIMEOUT_S
+
 NAME = f"{os.environ.get('KC_LAB', 'systest')}-alone"
 WORD = f"kclab-{NAME}"
 
@@ -83,7 +85,7 @@ def test_boot_again_changes_nothing(alone):
 def cut(node):
     """Kill the node's PID 1, as if from outside, and wait until it is gone."""
     os.kill(node.pid, signal.SIGKILL)
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + TIMEOUT_S
     while node.pid:
         assert time.monotonic() < deadline, f"{node.name} does not die"
         time.sleep(0.05)
@@ -122,7 +124,7 @@ def record_is_lost(lab):
 def making_was_cut_off(lab):
     lab.down()
     making = subprocess.Popen([sys.executable, "-c", f"from kclab.lab import Lab; Lab({NAME!r}).boot(1)"], cwd=CHECKOUT / "lab")
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + TIMEOUT_S
     while not list(lab.directory.glob("*/root/etc/hostname")):
         assert making.poll() is None and time.monotonic() < deadline
         time.sleep(0.01)
@@ -148,7 +150,7 @@ def test_a_lab_is_changed_by_nobody_while_a_killed_command_still_runs_what_it_be
     last = f"touch {begun}; sleep 5; touch {ended}"
     program = f"from kclab.lab import Lab, run\nwith Lab({NAME!r})._alone(): run(['sh', '-c', {last!r}])"
     changing = subprocess.Popen([sys.executable, "-c", program], cwd=CHECKOUT / "lab")
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + TIMEOUT_S
     while not begun.exists():
         assert changing.poll() is None and time.monotonic() < deadline
         time.sleep(0.01)

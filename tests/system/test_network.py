@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from tests.support import TIMEOUT_S
+
 LIVE, ETCD = "var/lib/kubernetes/live", "var/lib/kubernetes-etcd/live"
 PORTS = {2379, 2380, 6443, 10257, 10259}
 SCAN = """
@@ -56,7 +58,7 @@ print(json.dumps({"old": old, "taken": taken, "end": end, "known": known, "new":
 def from_neighbour(cluster, script, *words):
     """Run a Python script in the network of the second controller, and return the JSON that it prints."""
     inside = ["nsenter", f"--net=/run/netns/{cluster.nodes[1].netns}", sys.executable, "-c", script, *map(str, words)]
-    done = subprocess.run(inside, capture_output=True, text=True, check=False, timeout=150)
+    done = subprocess.run(inside, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
@@ -94,7 +96,7 @@ def test_without_a_credential_the_api_server_tells_its_health_and_nothing_else(c
     config = "".join(f'url = "https://{node.address}:6443{path}"\noutput = /dev/null\n' for path in paths)
     words = ["curl", "-sk", "-m", "5", "--path-as-is", "-w", "%{url_effective} %{http_code}\n", "-K", "-"]
     inside = ["nsenter", f"--net=/run/netns/{cluster.nodes[1].netns}", *words]
-    done = subprocess.run(inside, input=config, capture_output=True, text=True, check=False, timeout=60)
+    done = subprocess.run(inside, input=config, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     answers = dict(line.split() for line in done.stdout.splitlines())
     answers = {url.split(":6443", 1)[1]: status for url, status in answers.items()}
     assert {path for path, status in answers.items() if status == "200"} == health

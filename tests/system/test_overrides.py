@@ -7,7 +7,8 @@ import uuid
 
 import pytest
 from cryptography import x509
-from variants import SHORT_REHEARSAL, UNREHEARSED, merge
+
+from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, merge
 
 KEYS = {
     "etcd": "etcd",

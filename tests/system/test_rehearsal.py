@@ -6,9 +6,10 @@ import secrets
 import time
 
 import pytest
-from faults import deaths, inject
-from faults.judge import Judge, Witness
-from watching import Watching
+
+from tests.support.nodes.faults import deaths, inject
+from tests.support.nodes.faults.judge import Judge, Witness
+from tests.support.nodes.watching import Watching
 
 OBJECTS = (
     "namespaces", "configmaps", "secrets", "serviceaccounts", "pods", "endpoints", "endpointslices", "leases",

@@ -2,9 +2,10 @@
 
 import json
 
-import new_master
 import pytest
-from variants import UNREHEARSED, variant
+
+from tests.support.nodes import new_master
+from tests.support.nodes.variants import UNREHEARSED, variant
 
 KEYS = ["var/lib/kubernetes/live/tls.key", "var/lib/kubernetes/live/etcd-client.key", "var/lib/kubernetes-etcd/live/server.key"]
 PORTS = {"etcd": 2379, "kube-apiserver": 6443, "kube-controller-manager": 10257, "kube-scheduler": 10259}

@@ -6,11 +6,11 @@ import json
 import re
 import tarfile
 
-import new_master
 import pytest
-import stored
-from advice import ETCDCTL, await_health, documented, etcdctl, follow, problem, repair, run, status
-from variants import UNREHEARSED
+
+from tests.support.nodes import new_master, stored
+from tests.support.nodes.advice import ETCDCTL, await_health, documented, etcdctl, follow, problem, repair, run, status
+from tests.support.nodes.variants import UNREHEARSED
 
 NO_PEERS = "table inet no_peers { chain input { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }"
 
@@ -28,7 +28,7 @@ def test_rbac_defaults_are_restored(cluster):
     assert f"the subject of {binding}" in problem(cluster, "RBACDefaultsMissing")["message"]
     others = "clusterrolebindings?fieldSelector=metadata.name%21%3Dsystem%3Akube-scheduler"
     cluster.kubectl("delete", "--raw", f"/apis/rbac.authorization.k8s.io/v1/{others}", check=False)
-    cluster.wait_for("the loss of all rights", lambda: cluster.kubectl("get", "nodes", check=False).returncode, 30)
+    cluster.wait_for("the loss of all rights", lambda: cluster.kubectl("get", "nodes", check=False).returncode)
     repair(cluster, problem(cluster, "RBACDefaultsMissing"))
     assert cluster.kubectl("auth", "can-i", "*", "*").stdout.strip() == "yes"
     assert cluster.kubectl("get", binding, "-o", "jsonpath={.subjects[*].name}").stdout == "system:kube-scheduler"
@@ -101,7 +101,7 @@ def test_member_restored_alone_gives_no_backup_and_is_rebuilt(cluster):
     new_master.run(node, script)
     cluster.wait_for("the member", lambda: not node.exec(["systemctl", "is-active", "etcd"], check=False).returncode)
     cluster.pillar()
-    entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"], 120)[0]
+    entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"])[0]
     assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
     etcdctl(node, "put /only-here written-during-the-split")
     etcdctl(cluster.nodes[1], "put /of-the-majority written-during-the-split")

@@ -5,12 +5,13 @@ import re
 import shlex
 from types import SimpleNamespace
 
-import new_master
 import pytest
-from stored import SETS, confirmed, differing, last_set, objects, runner
-from variants import SHORT_REHEARSAL
 
-UNIT, LOG = "interrupted-restore", "/root/interrupted-restore.log"
+from tests.support.nodes import new_master
+from tests.support.nodes.interrupted_restore import UNIT, attempt, interrupt, next_command, output
+from tests.support.nodes.stored import SETS, confirmed, differing, last_set, objects, runner
+from tests.support.nodes.variants import SHORT_REHEARSAL
+
 PKI = "srv/kubernetes_controller/pki"
 
 
@@ -23,41 +24,6 @@ def backup(cluster):
     yield SimpleNamespace(path=path, stored=objects(cluster.nodes[0], revision))
     cluster.pillar(None)
     cluster.wait_for("leaders and endpoints", cluster.settled)
-
-
-def note(node):
-    path = node.root / "var/lib/kubernetes-etcd/restore.json"
-    return json.loads(path.read_text()) if path.exists() else {}
-
-
-def interrupt(cluster, words, node, **fields):
-    """Start a confirmed restore, and return when the note of a node has these fields."""
-    expected = {"name": words[-1].partition("=")[2], **fields}
-    command = ["systemd-run", "--quiet", f"--unit={UNIT}", "--collect", f"--property=StandardOutput=truncate:{LOG}", "salt-run"]
-    cluster.lab.master.exec([*command, *words])
-    cluster.wait_for(f"the note {expected}", lambda: note(node).items() >= expected.items(), 300)
-
-
-def output(cluster):
-    """Wait for the end of the interrupted restore."""
-    master = cluster.lab.master
-    cluster.wait_for("its end", lambda: master.exec(["systemctl", "is-active", UNIT], check=False).stdout.strip() == "inactive")
-    print(text := (master.root / LOG[1:]).read_text())
-    return text
-
-
-def attempt(cluster, *words):
-    done = cluster.lab.salt_run(*words, check=False, timeout=900)
-    print(f"$ salt-run {shlex.join(words)}\n{done.stdout}")
-    return done
-
-
-def next_command(cluster):
-    done = cluster.lab.salt_run("k8s_rollout.status", "timeout_s=60", "--out=json", check=False)
-    print(done.stderr)
-    problem = json.loads(done.stdout)["problems"][0]
-    assert (done.returncode, problem["cause"]) == (1, "OperationUnfinished")
-    return shlex.split(problem["next"])[1:]
 
 
 def revive(cluster, node):

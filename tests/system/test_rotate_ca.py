@@ -2,7 +2,7 @@
 
 import json
 
-from credentials import TOP, stands
+from tests.support.nodes.credentials import TOP, stands
 
 ROTATE_CA = ["state.orchestrate", "kubernetes_controller.orchestrate.rotate_ca"]
 ROTATE_SERVICE_ACCOUNT = ["state.orchestrate", "kubernetes_controller.orchestrate.rotate_service_account"]

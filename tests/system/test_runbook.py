@@ -6,14 +6,15 @@ tests/README.md names the tests of all other entries.
 
 import json
 import re
-from pathlib import Path
 
-import new_master
 import pytest
-from advice import problem
-from faults import inject
 
-RUNBOOK = Path(__file__).parents[2] / "docs/runbook.md"
+from tests.support import ROOT
+from tests.support.nodes import new_master
+from tests.support.nodes.advice import problem
+from tests.support.nodes.faults import inject
+
+RUNBOOK = ROOT / "docs/runbook.md"
 ADMINS = "kubernetes-controller:admins"
 HEAD = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "large-", "labels": {"large": ""}}}
 LARGE = json.dumps({**HEAD, "data": {"x": "x" * 900_000}})
@@ -73,7 +74,7 @@ def test_a_full_disk_gets_room_and_etcd_comes_back_by_itself(cluster, code_block
         node.exec(["systemctl", "start", "etcd"])
         free = f"$(($(df --output=avail --block-size=1M {logs} | tail -n 1) - 8))M"
         node.exec(["bash", "-c", f"cd {logs}; fallocate -l {free} audit-1.log; cat /dev/zero >audit-2.log; exit 0"])
-        cluster.wait_for("the end of etcd", lambda: restarts() or not cluster.kubectl("create", "-f", "-", input=LARGE), 60)
+        cluster.wait_for("the end of etcd", lambda: restarts() or not cluster.kubectl("create", "-f", "-", input=LARGE))
         status, table = cluster.health(node.name, tries=1)
         assert status == 1
         assert "no space left on device" in table[node.name]["etcd"]

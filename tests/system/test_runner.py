@@ -3,10 +3,12 @@
 import json
 import re
 
-import new_master
 import pytest
-from signals import signalled
-from variants import UNREHEARSED, merge
+
+from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes import new_master
+from tests.support.nodes.signals import signalled
+from tests.support.nodes.variants import UNREHEARSED, merge
 
 NODES = ["controller-1", "controller-2", "controller-3"]
 DEPLOY = ["k8s_rollout.deploy"]
@@ -124,7 +126,7 @@ def test_runner_waits_for_state_orchestrate(cluster):
         kill -CONT $first
         wait $first; echo $?; wait $second; echo $?; cat /run/second
     """
-    first, second, output = cluster.lab.master.exec(["bash", "-c", script], timeout=600).stdout.split("\n", 2)
+    first, second, output = cluster.lab.master.exec(["bash", "-c", script], timeout=COMMAND_TIMEOUT_S).stdout.split("\n", 2)
     assert (first, second) == ("0", "0"), output
     assert "waiting for the rollout started at " in output
 

@@ -5,10 +5,12 @@ import json
 import tarfile
 import uuid
 
-import leaks
 import pytest
 import yaml
-from faults.table import over
+
+from tests.support import TIMEOUT_S
+from tests.support.nodes import leaks
+from tests.support.nodes.faults.table import over
 
 PKI = "srv/kubernetes_controller/pki"
 KEY = {"pillar": "kubernetes_controller_pki:encryption-key1"}
@@ -141,11 +143,11 @@ def test_support_archive_has_no_secret(cluster, given):
     lines = [f"planted {planted[name]}" for name in ("variable", "file", "referenced")]
     node.exec(["/opt/salt/bin/python", "-c", LOG, *lines, f"planted https://me:{planted['login']}@proxy.invalid"])
     journal = ["journalctl", "-u", "salt-minion.service", "-n", "100"]
-    cluster.wait_for("the planted lines", lambda: planted["login"] in node.exec(journal).stdout, 30)
+    cluster.wait_for("the planted lines", lambda: planted["login"] in node.exec(journal).stdout)
     with leaks.watched(cluster) as watch:
         try:
             cluster.lab.pillar(yaml.safe_dump({"kubernetes_controller": declared, "mine": {"b": planted["referenced"]}}))
-            done = watch.said(cluster.lab.salt_run("k8s_rollout.support", f"path={path}", check=False, timeout=300))
+            done = watch.said(cluster.lab.salt_run("k8s_rollout.support", f"path={path}", check=False, timeout=TIMEOUT_S))
             assert done.returncode == 0, done.stdout + done.stderr
             assert master.exec(["stat", "-c", "%a", path]).stdout.strip() == "600"
             with tarfile.open(master.root / path.lstrip("/")) as archive:
@@ -205,7 +207,7 @@ def shares(cluster):
 def test_a_minion_gets_its_own_files_and_no_others(cluster):
     share = shares(cluster)
     for node, other in zip(cluster.nodes, [*cluster.nodes[1:], cluster.nodes[0]], strict=True):
-        said = node.exec(["/opt/salt/bin/python", "-c", ASK, other.name], timeout=60).stdout
+        said = node.exec(["/opt/salt/bin/python", "-c", ASK, other.name], timeout=TIMEOUT_S).stdout
         mine, others = json.loads(said.splitlines()[-1])
         assert mine == share[node.name]
         assert others == "AuthenticationError"  # whoever asks in another's name is refused

@@ -7,7 +7,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from variants import UNREHEARSED, variant
+
+from tests.support.nodes.variants import UNREHEARSED, variant
 
 SAMPLER = """
 import http.client, json, ssl, sys, threading, time

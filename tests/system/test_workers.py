@@ -11,14 +11,14 @@ import subprocess
 import time
 from types import SimpleNamespace
 
-import by_hand
-import credentials
-import leaks
 import pytest
-from credentials import ALL, Client, Sampler, a_kubelet_lets_in
 from kclab import packages, worker
-from variants import UNREHEARSED
-from watching import Watching
+
+from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
+from tests.support.nodes import by_hand, credentials, leaks
+from tests.support.nodes.credentials import ALL, Client, Sampler, a_kubelet_lets_in
+from tests.support.nodes.variants import UNREHEARSED
+from tests.support.nodes.watching import Watching
 
 SECRETS = "/var/run/secrets/kubernetes.io/serviceaccount"
 WHO = (
@@ -160,7 +160,7 @@ def test_a_kubelet_that_starts_with_new_cas_is_never_without_a_client_certificat
 def lead(cluster, node, address):
     """Let a worker ask the API servers at another address."""
     server = f"https://{address}:6443"
-    done = cluster.lab.salt_run("k8s_rollout.worker", node.name, node.address, f"server={server}", check=False, timeout=300)
+    done = cluster.lab.salt_run("k8s_rollout.worker", node.name, node.address, f"server={server}", check=False, timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stdout[-2000:]
     answers = cluster.apply(sls="kubernetes_controller.worker", target=node.name)
     assert answers[node.name].ok, answers[node.name].failures
@@ -215,7 +215,7 @@ def rotation(cluster, web, pinned, tmp_path_factory):
 
     def rotate(*arguments):
         words = ["k8s_rollout.rotate_ca", json.dumps(ALL), "ignore_pods=True", *arguments]
-        done = seen.watch.said(cluster.lab.salt_run(*words, check=False, timeout=1500))
+        done = seen.watch.said(cluster.lab.salt_run(*words, check=False, timeout=COMMAND_TIMEOUT_S))
         assert done.returncode == 0, done.stdout[-4000:]
         return done.stdout
 

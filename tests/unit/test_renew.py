@@ -11,6 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.support import TIMEOUT_S
+
 NAMES = ("model/first", "model/second", "node/third")
 
 
@@ -91,7 +93,7 @@ def test_threads_and_their_children_get_the_same(core):
 
     with ThreadPoolExecutor() as pool:
         loads = [pool.submit(core.load) for _ in range(8)]
-        assert pool.submit(child).result(timeout=20) == 0
+        assert pool.submit(child).result(timeout=TIMEOUT_S) == 0
         assert [load.result() for load in loads] == [[2] * 3] * 8
 
 

@@ -1,4 +1,4 @@
-# Written by tests/contract/interface.py. A release does not change: never edit this file to make a test pass.
+# Written by tests/support/interface.py. A release does not change: never edit this file to make a test pass.
 commit: bbdc428
 version: 0.2.0
 modules:

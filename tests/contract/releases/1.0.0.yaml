@@ -1,4 +1,4 @@
-# Written by tests/contract/interface.py. A release does not change: never edit this file to make a test pass.
+# Written by tests/support/interface.py. A release does not change: never edit this file to make a test pass.
 commit: f4cf141
 version: 1.0.0
 modules:

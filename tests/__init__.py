@@ -1,0 +1,1 @@
+"""These are the tests of the formula. README.md says how to run them."""

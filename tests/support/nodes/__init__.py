@@ -1,0 +1,1 @@
+"""These modules set up and examine the real machines of a lab."""

@@ -1,0 +1,26 @@
+"""Bootstraps a simulated cluster with workers, and lists what a run did to their kubelets."""
+
+from k8s_core.master.nodes.roll import PassGate
+from k8s_core.master.nodes.update import KubeletUpdate
+from tests.support.simulated.simulation import Cluster, Machine, address
+
+OLD, NEW = "1.36.3", "1.37.2"
+WORKERS = ["w1", "w2", "w3", "w4"]
+MORE_PODS = {"files": {"kubelet.yaml": {"maxPods": 200}}}
+
+
+def founded(directory, names=WORKERS, **pillar):
+    cluster = Cluster(directory, ["c1", "c2"], {"release": OLD, "workers": {name: address(name) for name in names}, **pillar})
+    cluster.machines |= {name: Machine() for name in names}
+    cluster.responses["k8s_upgrade.usage"] = {"release": OLD, "apis": {}, "kubelets": {}}
+    assert cluster.run("deploy").errors == []
+    return cluster
+
+
+def of_kubelets(cluster, field):
+    return {name: getattr(machine.kubelet, field) for name, machine in cluster.machines.items()}
+
+
+def batches(trace, action=KubeletUpdate):
+    gates = [step for step in trace.steps if isinstance(step, PassGate) and isinstance(step.roll.action, action)]
+    return [[task.name for task in step.batch] for step in gates]

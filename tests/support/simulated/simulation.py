@@ -1,0 +1,670 @@
+"""
+A simulated cluster, on which the real workflows run through the real engine, with the master's real files in a directory.
+
+It stands in for the transport. Its nodes do what they are told, and have no restart lock and no quorum check. So the order of
+the steps alone has to be safe, and ``Cluster.violations`` lists where it was not. It proves nothing about real nodes.
+``simulated_data`` has what etcd stores, and what nodes do in backups and restores. ``simulated_nodes`` has the kubelets.
+"""
+
+import contextlib
+import copy
+import functools
+import itertools
+import json
+import shutil
+import time
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import NamedTuple
+from unittest import mock
+
+import yaml
+
+from k8s_core import errors
+from k8s_core.master.backup import making, transfer
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine import loop
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.workflows.catalog import WORKFLOWS
+from k8s_core.model import bootstrap, restore
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config import resolve
+from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER
+from k8s_core.model.config.sections import TABLE
+from k8s_core.model.encryption import configuration
+from k8s_core.model.etcd import transition
+from k8s_core.model.etcd.types import State
+from k8s_core.model.request import OVERRIDES, Request, Workflow, with_overrides
+from k8s_core.model.status import file_fingerprint
+from k8s_core.node.operations import takeover
+from k8s_core.system.pki import fingerprints
+from tests.support import ROOT
+from tests.support.simulated import simulated_data, simulated_leftovers, simulated_nodes
+from tests.support.simulated.simulated_data import Etcd
+from tests.support.simulated.simulated_nodes import Kubelet, public_keys
+
+DEFAULTS = TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
+BUNDLES = ("kubernetes-ca.crt", "signer-ca.crt", "etcd-ca.crt", "front-proxy-ca.crt", "service-account.pub")  # the first signs
+FORMULA = SimpleNamespace(
+    saltenv="base", node_digests={}, defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: []
+)
+NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "recreate")} | {"until": ""}
+RESPONSES = {  # that do not depend on the node, by function
+    "test.ping": True,
+    "k8s_controller.trust": {"accepts": {}, "signs": []},
+    "k8s_controller.pods": {"now": "2026-01-01T00:00:00Z", "dependents": NO_PODS},
+    "k8s_controller.kubelets": {},
+    "k8s_review.listed": {},
+    "k8s_support.collect": {"versions": {}, "journals": {}, "missing": []},
+    "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
+    "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
+    "k8s_adoption.purge": True,
+    "k8s_adoption.proxy_server": {"server": ""},
+    "k8s_adoption.connect": {"error": ""},
+    "k8s_reboot.problems": [],
+    "k8s_reboot.settle": True,
+}
+HARMFUL = "disable-admission-plugins"  # a flag of the API server with which the rehearsal finds a loss
+REAL_TIME, REAL_GMTIME = time.time, time.gmtime
+trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(text)))
+
+
+def address(node):
+    return f"10.8.0.{node[1:]}" if node.startswith("c") else f"10.8.{1 + int(node[1:]) // 250}.{int(node[1:]) % 250}"
+
+
+@contextlib.contextmanager
+def _fast():
+    """Without flushes, and without a debug message for each file that does not exist yet."""
+    with (
+        mock.patch("os.fsync", lambda descriptor: None),
+        mock.patch.object(loop, "flush", lambda config: None),
+        mock.patch.object(errors.log, "disabled", True),
+    ):
+        yield
+
+
+class Generation(NamedTuple):
+    release: str
+    settings: str
+    files: dict
+
+
+@dataclass
+class Machine:
+    live: dict = field(default_factory=dict)  # generations by component
+    running: set = field(default_factory=set)
+    responds: bool = True
+    is_minion: bool = True
+    is_on: bool = True  # its kubelet runs, whether or not its minion responds
+    kubelet: Kubelet = field(default_factory=Kubelet)
+    is_adopted: bool = False  # and can still be given back
+    leftovers: dict = field(default_factory=dict)  # by path
+    untrusted: tuple = ()  # errors about its directories
+    is_expiring: bool = False  # the certificates that its components run with
+    boots: int = 0
+    on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
+    requires_reboot: bool | None = None  # None: always
+    patches: int = 0  # how often it got an SLS of the operator's
+    data: int | None = None  # the index of the etcd whose data it has
+    damaged: bool = False  # these data
+    note: dict = field(default_factory=dict)  # of the last restore
+    snapshots: dict = field(default_factory=dict)  # by the name of a backup or restore, the writes in them
+    prepared: dict = field(default_factory=dict)  # by the name of a restore, the data that it makes
+    aside: dict = field(default_factory=dict)  # and those that it has moved aside
+
+
+class Refused(Exception):
+    """A state fails on a node."""
+
+
+class Killed(BaseException):
+    """The master's process ends at once."""
+
+
+class Interruption(NamedTuple):
+    """
+    After so many steps, or at the first step of a class: ``stop`` as by Ctrl-C, ``kill``, ``fail``: the next state run fails,
+    ``silence``: the minion of ``node`` takes no more jobs, or ``crash``: it dies in the middle of the next one.
+    """
+
+    kind: str
+    after: int | str
+    node: str = ""
+
+
+@dataclass
+class Trace:
+    """The engine's observer. ``outcome`` is None after a kill."""
+
+    interruption: Interruption | None
+    after_master_step: object
+    steps: list = field(default_factory=list)
+    results: list = field(default_factory=list)
+    outcome: object = None
+    advice: list = field(default_factory=list)
+    runs: list = field(default_factory=list)
+    is_killed: bool = False
+
+    def is_due(self, kind):
+        if not self.interruption or self.interruption.kind != kind:
+            return False
+        after = self.interruption.after
+        return after in [type(step).__name__ for step in self.steps] if isinstance(after, str) else len(self.results) >= after
+
+    def planning(self, plan):
+        pass
+
+    def started(self, step):
+        self.steps.append(step)
+        if self.is_due("kill"):
+            self.steps.pop()
+            self.is_killed = True
+            self.runs[0].undo.clear()
+            raise Killed
+
+    def advise(self, warnings):
+        self.advice += warnings
+
+    def ended(self, step, result):
+        self.results.append(result)
+        if not isinstance(step, Apply) and step.part not in ("nodes", "drain"):
+            self.after_master_step()
+
+    def skipped(self, steps):
+        pass
+
+    @property
+    def errors(self):
+        return [(result.message, result.responses) for result in self.results if not result.passed]
+
+    @property
+    def text(self):
+        """What the operator reads at the end."""
+        texts = [[*result.warnings, result.summary if result.passed else result.message] for result in self.results]
+        return "\n".join(filter(None, [*itertools.chain(*texts), *self.advice]))
+
+
+class Cluster:
+    def __init__(self, directory, nodes, pillar=None):
+        self.directory = directory
+        self.pillar = with_overrides({"release": "1.37.2", "interface": "tap0", "etcd": {"managed": True}}, pillar or {})
+        self.machines, self.etcds, self.ids = {}, [], itertools.count(1)
+        self.lacks_rbac, self.writes_backups, self.backups, self.offset_s = False, False, 0, 0
+        self.leader, self.etcd_full, self.rejected = None, False, set()
+        self.responses, self.backup_error = dict(RESPONSES), ""
+        self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
+        self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
+        self.shares, self.violations, self.jobs = {}, [], []
+        self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
+        self.declare(nodes)
+
+    # -- the operator
+
+    def declare(self, nodes=None, **pillar):
+        self.nodes = list(nodes or self.nodes)
+        self.pillar = with_overrides(self.pillar, pillar)
+        self.machines |= {node: Machine() for node in self.nodes if node not in self.machines}
+        place = {"controllers": {node: address(node) for node in self.nodes}, "pki": {"directory": str(self.directory)}}
+        place["backups"] = {"sets": str(self.state / "sets")}
+        self.config = resolve.resolve(DEFAULTS, with_overrides(self.pillar, place), master_id="master")
+
+    def run(self, workflow, interruption=None, **arguments):
+        request, trace = Request(Workflow(workflow), **arguments), Trace(interruption, self._read_shares)
+        declaration = SimpleNamespace(
+            formula=FORMULA,
+            opts=self.opts,
+            record_dir=lambda cluster: str(self.state),
+            stored={"kubernetes_controller": self.pillar, "site": {"password": "open-sesame"}},
+            declared=lambda *_: self.pillar,
+            unchecked=lambda *_: self.pillar,
+        )
+        self.state.mkdir(exist_ok=True)
+        run = Run(request, copy.deepcopy(self.config), declaration, self, lambda: trace.is_due("stop"))
+        self.trace, self.rehearsed, self.shares, self.silenced = trace, {}, {}, False
+        self.silent, self.alive = set(), set()
+        trace.runs.append(run)
+        keys = {"_list": lambda opts: self.salt_keys, "reject": lambda opts, node: self.rejected.add(node)}
+        make = making.make if self.writes_backups and workflow == "backup" else self._back_up
+        with (
+            mock.patch.multiple(minion_keys, **keys),
+            mock.patch.object(making, "make", make),
+            mock.patch.multiple(transfer, fetch=simulated_data.fetch, deliver=simulated_data.deliver),
+            _fast(),
+            self._clock(),
+        ):
+            try:
+                with run.cleanup:
+                    trace.outcome = loop.perform(WORKFLOWS[request.workflow].steps, run, trace)
+            except Killed:
+                trace.outcome = None
+        assert not (bugs := [message for message, _ in trace.errors if message.startswith("Internal error")]), bugs
+        return trace
+
+    def snapshot(self):
+        """Return the state of the machines, for a comparison."""
+        return copy.deepcopy(self.machines)
+
+    def copy(self, directory):
+        """Return the same cluster, whose master has a copy of the files."""
+        other = copy.copy(self)
+        other.directory = directory
+        shutil.copytree(self.directory, directory, symlinks=True)
+        shutil.copytree(self.state, other.state)
+        for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs"):
+            setattr(other, name, copy.deepcopy(getattr(self, name)))
+        other.declare()
+        return other
+
+    def now(self):
+        return REAL_TIME() + self.offset_s
+
+    def wait(self, seconds):
+        self.offset_s += seconds
+
+    def _clock(self):
+        return mock.patch.multiple(
+            time, time=self.now, monotonic=self.now, sleep=self.wait, gmtime=lambda at=None: REAL_GMTIME(at or self.now())
+        )
+
+    def boot(self, node):
+        """systemd starts whatever is live. etcd ends without data that it can use."""
+        machine = self.machines[node]
+        self.lacks_rbac &= API in machine.running or API not in machine.live  # an API server restores them at its start
+        machine.running = {name for name in machine.live if name != "etcd" or machine.data is not None and not machine.damaged}
+
+    # -- what there is
+
+    @property
+    def kubelets(self):
+        return simulated_nodes.Nodes(self, address)
+
+    @property
+    def salt_keys(self):
+        minions = [node for node, machine in self.machines.items() if machine.is_minion and node not in self.rejected]
+        return {"minions": minions, "minions_rejected": [*self.rejected]}
+
+    @property
+    def state(self):
+        """The master's directory of records, with that of backups in it."""
+        return self.directory.with_name(f"{self.directory.name}-state")
+
+    @property
+    def etcd(self):
+        """The one whose data most controllers run with, or have."""
+
+        def weight(index):
+            holders = [node for node in self.etcds[index].members if self.machines[node].data == index]
+            return self._is_quorate(index), len(holders), index
+
+        return self.etcds[max(range(len(self.etcds)), key=weight)] if self.etcds else Etcd({})
+
+    @property
+    def members(self):
+        """The ids by node."""
+        return self.etcd.members
+
+    @property
+    def serves(self):
+        return any(self.serving(node) for node in self.machines)
+
+    def serving(self, node):
+        return API in self.machines[node].running and self.has_quorum()
+
+    def _is_quorate(self, index, without=()):
+        members = self.etcds[index].members
+        voters = [node for node in members.keys() & self.running("etcd") - {*without} if self.machines[node].data == index]
+        return len(voters) > len(members) // 2
+
+    def share(self, node):
+        if node not in self.shares:
+            kind = "kubernetes_controller_pki" if node.startswith("c") else "*"
+            self.shares[node] = {path.name: path.read_text() for path in (self.directory / "hosts" / node).glob(f"{kind}/*")}
+        return dict(self.shares[node])
+
+    def running(self, component):
+        return {node for node, machine in self.machines.items() if component in machine.running}
+
+    def has_quorum(self, without=()):
+        return not self.config["etcd"]["managed"] or any(self._is_quorate(index, without) for index in range(len(self.etcds)))
+
+    def declared(self, node, overrides=None):
+        """Return the generations that a node is to run."""
+        config, files = with_overrides(self.config, overrides or {}), self.share(node)
+        files.pop(bootstrap.FILE, None)
+        more = {API: [config["encryption"], config["controllers"]]}
+        return {
+            name: Generation(
+                config[key].get("release", config["release"]), json.dumps([config[key]["settings"], more.get(name)]), files
+            )
+            for key, name in CONTROL_PLANE.items()
+            if name != "etcd" or config["etcd"]["managed"]
+        }
+
+    def due(self, node):
+        machine = self.machines[node]
+        return [
+            name
+            for name, generation in self.declared(node).items()
+            if machine.live.get(name) != generation or name not in machine.running or (name == "etcd" and self.etcd_full)
+        ]
+
+    def _read_shares(self):
+        self.shares = {}
+        for node in self.machines.keys() - self.rejected:
+            for name, text in self.share(node).items():  # of a CA that does not sign yet, a machine has only what is public
+                self.exposed.setdefault(node, set()).update(public_keys(text)[: 1 if name in BUNDLES else None])
+
+    # -- etcd
+
+    def _etcd(self):
+        """Return the members as ``node.etcd.survey`` finds them."""
+        members, asked = [], {}
+        for node, member in self.members.items():
+            client, runs = f"https://{address(node)}:2379", node in self.running("etcd")
+            urls = {"peer_urls": [f"https://{address(node)}:2380"], "client_urls": [client]}
+            members.append({"id": member, "name": node, "learner": False, "started": True, **urls})
+            state = State.ANSWERS if runs else State.REFUSES
+            asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "reason": ""}
+        return {"members": members, "asked": asked}
+
+    def _back_up(self, run, resume, prune=True):
+        """Only `backup` writes a file, and only with ``writes_backups``."""
+        nodes, warnings = making.sources(run.config, run.cluster)
+        self.backups += 1
+        if self.backup_error:
+            raise errors.FormulaError(self.backup_error)
+        return making.Backup("/backups/kubernetes.tar", nodes[0], warnings, [])
+
+    def _member_changes(self, lost=()):
+        known = bootstrap.traces(bootstrap.parsed((self.directory / bootstrap.FILE).read_text()))
+        return transition.changes(self.config["controllers"], self._etcd(), known, lost)
+
+    def _change_member(self, change):
+        if reason := transition.hindrance(change, self._etcd()):
+            raise Refused(f"{change}: {reason}")
+        if change.how == "add":
+            self.members[change.minion] = f"{next(self.ids):x}"
+        else:
+            del self.members[change.minion]
+            self.machines[change.minion].running.discard("etcd")
+
+    def _join(self, node, lost):
+        for change in self._member_changes(lost):
+            if change.minion == node:
+                self._change_member(change)
+                if change.how == "add":
+                    self.machines[node].data = self.etcds.index(self.etcd)
+                    return
+        raise Refused(f"{node} is a member, and has no data")
+
+    # -- the transport
+
+    def limited(self, seconds):
+        return contextlib.nullcontext()
+
+    def _begin_job(self, nodes):
+        """Return the nodes that take a job, and the one that dies in it."""
+        if self.trace.is_killed:
+            raise Killed
+        victim = self.trace.interruption and self.trace.interruption.node
+        if self.silenced or victim not in self._responding(nodes):
+            return self._responding(nodes), None
+        self.silenced, takers = self.trace.is_due("silence") or self.trace.is_due("crash"), self._responding(nodes)
+        self.machines[victim].responds = not self.silenced
+        return (takers, victim) if self.trace.is_due("crash") else (self._responding(nodes), None)
+
+    def _responding(self, nodes):
+        return [node for node in nodes if node in self.machines and node not in self.rejected and self.machines[node].responds]
+
+    def call(self, nodes, function, *arguments, meanwhile=lambda: None, **keywords):
+        meanwhile()
+        takers, victim = self._begin_job([*nodes])
+        self.jobs += [function] * bool(takers)
+        handlers = {
+            **simulated_leftovers.handlers(self),
+            "k8s_adoption.finish": lambda node, *_: setattr(self.machines[node], "is_adopted", False) or [],
+            "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
+            "service.status": lambda node, name, **_: name in self.machines[node].running,
+            "k8s_component.start": lambda node, **_: self.boot(node) or [],
+            "k8s_controller.survey": self._survey,
+            "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(),
+            "k8s_adoption.inspect": self._inspect,
+            "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
+            "k8s_reboot.start": lambda node, **_: self.boot(node) or True,
+            "k8s_reboot.begin": self._reboot,
+            "k8s_reboot.required": lambda node, **_: self.machines[node].requires_reboot is not False,
+            "k8s_backup.step": lambda node, what, order, **_: simulated_data.step(self, node, what, order, node == victim),
+            "k8s_controller.diagnose": self._diagnose,
+            "k8s_controller.issuers": lambda node, *_, **__: self._live_settings(node)[0].get("service-account-issuer"),
+            "k8s_encryption.live": self._live_encryption,
+            "k8s_repair.move_data_aside": self._move_data_aside,
+            "k8s_repair.restart_apiserver": lambda node, **_: setattr(self, "lacks_rbac", False) or ["restarted"],
+            "file.is_link": lambda node, path, **_: bool(self.machines[node].live),
+            "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
+        } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
+        self.silent |= {node for node in nodes if node not in takers and node.startswith("w")}
+        handler = handlers.get(function) or functools.partial(self.kubelets.call, function.removeprefix("k8s_node."))
+        keywords = {key: value for key, value in keywords.items() if key not in ("give_up", "activity")}
+        responses = {node: handler(node, *arguments, **keywords) for node in takers}
+        return {node: response for node, response in responses.items() if node != victim}
+
+    def _inspect(self, node, recipient, **_):
+        machine = self.machines[node]
+        predecessors = {API: {"flags": {}, "sources": {"/manifest": {"text": "kind: Pod"}}}} if machine.is_adopted else {}
+        nothing = {"files": {}, "large": [], "server": "", "errors": [], "addresses": []}
+        facts = {"installed": [name for name in machine.live if name in ORDER], "leftovers": [*machine.leftovers.values()]}
+        return takeover.seal({**nothing, **facts, "components": predecessors}, recipient)
+
+    def _unknown_flags(self):
+        return ["kube-scheduler has no such flag."] if "no-such-flag" in self.config["scheduler"]["settings"] else []
+
+    def _live_settings(self, node):
+        return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]
+
+    def _live_encryption(self, node, **_):
+        return {"serves": self.serving(node), "providers": configuration.flat(self._live_settings(node)[1][0])}
+
+    def _member_fault(self, node):
+        machine = self.machines[node]
+        if "etcd" not in machine.live or not self.has_quorum(without=[node]):
+            return None
+        if machine.damaged or machine.data is None and node in self.members:
+            return Cause.MEMBER_DAMAGED
+        return Cause.MEMBER_REMOVED if machine.data is not None and self.etcds[machine.data] is not self.etcd else None
+
+    def _diagnose(self, node, *_, **__):
+        machine, fault = self.machines[node], self._member_fault(node)
+        stopped = [name for name in self.declared(node) if name not in machine.running and not (fault and name == "etcd")]
+        findings = [Finding(Cause.STOPPED, f"{name} is stopped.", name, name) for name in stopped]
+        findings += [Finding(cause) for cause in (fault, self.lacks_rbac and self.serving(node) and Cause.RBAC_DEFAULTS) if cause]
+        if self.has_quorum() and self.members.keys() != {*self.nodes}:
+            findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
+        member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
+        kubelets = {"nodes": self.kubelets.call("listed", node), "sandboxes": {}} if self.serving(node) else {}
+        kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
+        return {
+            "findings": findings,
+            "restore": machine.note,
+            "leftovers": [*machine.leftovers.values()],
+            **kubelets,
+            **({"etcd": member} if "etcd" in machine.running else {}),
+        }
+
+    def _move_data_aside(self, node, **_):
+        if not self._member_fault(node):
+            return "This member is not broken any more."
+        machine = self.machines[node]
+        machine.data, machine.damaged = None, False
+        machine.running.discard("etcd")
+        return ["/var/lib/etcd.before-repair"]
+
+    def keys(self, node):
+        files = self.machines[node].live[API].files if API in self.machines[node].live else {}
+        return {"encryption": {}, "trusted": {name: trusted_keys(files[name]) for name in BUNDLES if name in files}}
+
+    def pending(self, node):
+        live, declared = self.machines[node].live, self.declared(node)
+        flags = {name: [json.loads(generation.settings)[0] for generation in (live[name], declared[name])] for name in live}
+        changes = {name: [flag for flag in old | new if old.get(flag) != new.get(flag)] for name, (old, new) in flags.items()}
+        return {name: ", ".join(f"flag {flag}" for flag in names) for name, names in changes.items() if names}
+
+    def _reboot(self, node, boot_id, overrides, **_):
+        if down := [other for other in self.nodes if other not in self._responding(self.running(API))]:
+            self.violations.append(f"{node} was rebooted while {down} did not serve")
+        machine = self.machines[node]
+        machine.responds = machine.on_reboot in ("boot", "stay")
+        if machine.on_reboot.startswith("stay"):
+            machine.running.clear()
+        else:
+            self.kubelets.boot(node)
+            machine.boots += 1
+            machine.requires_reboot = machine.requires_reboot and False
+        return True
+
+    def _declared_members(self):
+        return {node: member for node, member in self.members.items() if node in self.nodes}
+
+    def _survey(self, node, known=None, lost=(), compare=None, pending=False, **_):
+        machine, due = self.machines[node], self.due(node)
+        live = {name: machine.live[name].release for name in (API, "etcd") if name in machine.live}
+        changes = self._member_changes(lost) if known and self.running("etcd") else []
+        changes = [{"how": change.how, "minion": change.minion, "said": str(change)} for change in changes]
+        certificates = {API: {"tls.crt": {"days": 3, "until": "soon"}}} if machine.is_expiring else {}
+        return {
+            **{"code": {}, "errors": [], "notes": [], "test": False, "saltenv": "base"},
+            **({"converged": True} if compare is not None and not due else {}),
+            "controllers": self.config["controllers"],
+            "files": {name: file_fingerprint(text) for name, text in self.share(node).items()},
+            "runs": [name for name in live if name in machine.running],
+            "stopped": [name for name in machine.live if name not in machine.running],
+            "live": live,
+            "good": [*live],
+            "data": machine.data is not None,
+            "keys": self.keys(node),
+            "restore": dict(machine.note),
+            "adoption": dict.fromkeys(machine.live if machine.is_adopted else (), "adopted"),
+            **({"pending": self.pending(node), "untrusted": [*machine.untrusted]} if pending else {}),
+            "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
+            "due": due,
+            "health": {"serving": API in machine.running if API in live else None, "certificates": certificates},
+        }
+
+    def apply(self, nodes, sls, pillar, test):
+        state = {"result": True, "changes": {}, "comment": ""}
+        takers, _ = self._begin_job(nodes)
+        self.served = self.has_quorum() and bool(self.running(API) & {*self.nodes})
+        try:
+            if self.trace.is_due("fail") and not self.trace.errors:
+                raise Refused("the injected failure")
+            for name in () if test else sls:
+                if name.startswith("kubernetes_controller"):
+                    self._apply(takers, name.partition(".")[2], pillar)
+                for node in () if name.startswith("kubernetes_controller") else takers:
+                    self.machines[node].patches += 1
+                    self.kubelets.patch(node, name)
+        except Refused as exc:
+            state |= {"result": False, "comment": str(exc)}
+        return {node: {"state": state} if self._responding([node]) else None for node in nodes}
+
+    # -- the SLS
+
+    def _apply(self, nodes, sls, pillar):
+        for node in nodes if sls == "runtime" else ():
+            self.machines[node].kubelet.prepared = True
+        if sls in ("binaries", "runtime"):
+            return
+        if any(restore.is_held(self.machines[node].note) for node in nodes):
+            raise Refused("a restore is unfinished")
+        overrides = pillar.get(OVERRIDES, {})
+        rollout = with_overrides(self.config, overrides)["rollout"]
+        declared = {node: self.declared(node, overrides) for node in nodes}
+        if sls == "rehearsal":
+            if unknown := self._unknown_flags():
+                raise Refused(unknown[0])
+            if any(self.machines[node].untrusted for node in nodes):
+                raise Refused("a directory is open to another account")
+            if "overlap" not in rollout["ignore"]:
+                self._check_trust(declared)
+            if any(self._harms(node, declared[node]) for node in nodes) and "workloads" not in rollout["ignore"]:
+                raise Refused("This change would harm 1 workload")
+            self.rehearsed |= {} if pillar.get("kubernetes_controller_preview") else declared
+        elif sls == "renewal":
+            for node in nodes:
+                self.machines[node].is_expiring = False
+        elif sls in ("", "switch", *CONTROL_PLANE):
+            for component in [CONTROL_PLANE[sls]] if sls in CONTROL_PLANE else ORDER:
+                generations = {node: declared[node][component] for node in nodes if component in declared[node]}
+                self._promote(component, generations, rollout, start=sls != "switch")
+        elif sls == "members":
+            for change in self._member_changes(rollout["replace"]):
+                if change.how == "remove" or (change.how == "release" and pillar.get("kubernetes_controller_release")):
+                    self._change_member(change)
+        elif sls == "clean":
+            for change in self._member_changes() if self.members else ():
+                if change.minion in nodes:
+                    self._change_member(change)
+            self.machines |= {node: Machine(kubelet=self.machines[node].kubelet) for node in nodes}
+        if sls in ("", "health") and not all(self.machines[node].running >= {*declared[node]} for node in nodes):
+            raise Refused("not every component serves")
+        if sls in ("", "health") and self.members and self.members.keys() != {*self.nodes}:
+            raise Refused("the members are not the declared controllers")
+
+    def _harms(self, node, declared):
+        live = self.machines[node].live
+        return self.serves and API in live and HARMFUL in declared[API].settings and HARMFUL not in live[API].settings
+
+    def _check_trust(self, declared):
+        """As the preflight does: running components and new generations accept each other's signatures."""
+        running = [self.machines[node].live[name] for node in self.nodes for name in self.machines[node].running]
+        for generations, live, name in itertools.product(declared.values(), running, BUNDLES):
+            new, present = public_keys(generations[API].files[name]), public_keys(live.files[name])
+            if new[0] not in present or present[0] not in new:
+                raise Refused(f"{name} does not overlap")
+
+    def _promote(self, component, generations, rollout, start):
+        live = {node: self.machines[node].live.get(component) for node in generations}
+        for node, generation in generations.items():
+            if rollout["mode"] != "automatic" and live[node] and live[node][:2] != generation[:2]:
+                generations[node] = live[node]
+        changed = [node for node, generation in generations.items() if generation != live[node]]
+        if changed:
+            self._check_order(component, changed, interrupts=start)
+        if component == "etcd" and generations and not self.etcds:
+            self.etcds.append(Etcd({node: f"{next(self.ids):x}" for node in generations}))
+            for node in generations:
+                self.machines[node].data = 0
+        for node in sorted(generations, key=lambda node: self.machines[node].data is None):
+            machine = self.machines[node]
+            if component == "etcd" and start and (machine.damaged or self._member_fault(node) is Cause.MEMBER_REMOVED):
+                raise Refused(f"etcd cannot use its data on {node}")
+            if component == "etcd" and start and machine.data is None:
+                self._join(node, rollout["replace"])
+            machine.live[component] = generations[node]
+            if start:
+                machine.running.add(component)
+            elif node in changed:
+                machine.running.discard(component)
+        self.etcd_full &= component != "etcd"
+        if start and generations and not self.has_quorum():
+            raise Refused("etcd has no quorum")
+
+    def _check_order(self, component, nodes, interrupts):
+        if not any(self.machines[node].live for node in self.nodes):
+            self.rehearsed = dict.fromkeys(self.nodes)  # the first rollout has nothing to rehearse on
+        if missing := [node for node in self.nodes if node not in self.rehearsed]:
+            self.violations.append(f"{component} changed on {nodes} before the rehearsal of {missing}")
+        elif stale := [node for node in nodes if self.rehearsed[node] and self.rehearsed[node][API].files != self._files(node)]:
+            self.violations.append(f"{component} changed on {stale}, which rehearsed with other files")
+        if not (interrupts and self.served):
+            return
+        # Of one or two members, none can restart without an interruption.
+        unavoidable = len(nodes) == 1 and len(self.members) < 3 and self.members.keys() <= self.running("etcd")
+        if component == "etcd" and not self.has_quorum(without=nodes) and not unavoidable:
+            self.violations.append(f"etcd lost its quorum when {nodes} restarted")
+        if component == API and len(self.nodes) > 1 and self.running(API) & {*self.nodes} <= {*nodes}:
+            self.violations.append(f"no API server was left when {nodes} restarted")
+
+    def _files(self, node):
+        return self.declared(node)[API].files

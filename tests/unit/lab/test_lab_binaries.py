@@ -1,0 +1,100 @@
+"""Which Go builds the lab's binaries where they cannot be downloaded; no registry is asked."""
+
+import hashlib
+import json
+import os
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+from kclab import binaries
+from kclab.shell import LabError
+
+
+@pytest.fixture
+def path(monkeypatch, tmp_path):
+    """A PATH on which there is no Go."""
+    directory = tmp_path / "bin"
+    directory.mkdir()
+    monkeypatch.setenv("PATH", str(directory))
+    monkeypatch.setattr(binaries, "USUAL_GO", str(tmp_path / "nowhere/go"))
+    return directory
+
+
+@pytest.fixture
+def toolchain(tmp_path):
+    """A function that asks for a Go; it returns its path."""
+    for name in ("cache", "work"):
+        (tmp_path / name).mkdir()
+    return lambda: binaries._toolchain(tmp_path / "cache", tmp_path / "work")
+
+
+@pytest.fixture
+def download(tmp_path):
+    """What `go mod download -json` prints for the toolchain, whose files are in place."""
+    root = tmp_path / "module"
+    for name in ("bin/go", "pkg/tool/linux/compile", "src/_go.mod"):
+        (root / name).parent.mkdir(parents=True)
+        (root / name).touch(0o444)
+    return {"Dir": str(root), "Sum": binaries.GO_SUMS[binaries.ARCH]}
+
+
+def go(directory, version, download=None):
+    path, status = directory / "go", int(not download or "Error" in download)
+    path.write_text(
+        f'#!/bin/sh\n[ "$1" = version ] && echo go version go{version} linux/amd64 && exit\n'
+        f"echo '{json.dumps(download or {})}'; exit {status}\n"
+    )
+    path.chmod(0o755)
+    return str(path)
+
+
+@pytest.mark.parametrize("version", ["1.26", "1.26.8", "1.27rc1", "1.30.0", "2.0"])
+def test_recent_go_is_used(path, toolchain, version):
+    installed = go(path, version)
+    assert toolchain() == installed
+
+
+def test_old_go_fetches_the_pinned_one_once(path, toolchain, download, tmp_path):
+    root = tmp_path / "cache" / f"go{binaries.GO_VERSION}"
+    go(path, "1.19.8", download)
+    assert toolchain() == str(root / "bin/go")
+    assert all(os.access(root / name, os.X_OK) for name in ("bin/go", "pkg/tool/linux/compile"))
+    assert (root / "src/go.mod").exists()
+    go(path, "1.19.8", {"Error": "asked again"})
+    assert toolchain() == str(root / "bin/go")
+
+
+def test_missing_go_is_installed_to_fetch_the_pinned_one(path, toolchain, download, monkeypatch):
+    monkeypatch.setattr(binaries.host, "install", lambda packages: packages == ["golang-go"] and go(path, "1.19.8", download))
+    assert Path(toolchain()).is_file()
+
+
+@pytest.mark.parametrize(("fault", "reason"), [({"Error": "404 Not Found"}, "404 Not Found"), ({"Sum": "h1:other"}, "h1:other")])
+def test_failed_or_wrong_download_is_not_kept(path, toolchain, download, tmp_path, fault, reason):
+    go(path, "1.19.8", download | fault)
+    with pytest.raises(LabError, match=reason):
+        toolchain()
+    assert not list((tmp_path / "cache").iterdir())
+
+
+def test_kubernetes_own_tests_come_from_the_tarball_of_the_release_and_only_the_rest_is_built(tmp_path, monkeypatch):
+    site, target, built = tmp_path / "site/v1.37.2", tmp_path / "tests", []
+    programs = site / "kubernetes/test/bin"
+    for directory in (programs, target):
+        directory.mkdir(parents=True)
+    for name in ("e2e.test", "ginkgo"):
+        (programs / name).write_text(name)
+    archive = site / f"kubernetes-test-linux-{binaries.ARCH}.tar.gz"
+    with tarfile.open(archive, "w:gz") as tar:
+        tar.add(site / "kubernetes", "kubernetes")
+    (site / f"{archive.name}.sha256").write_text(hashlib.sha256(archive.read_bytes()).hexdigest())
+    monkeypatch.setitem(binaries.SITES, "Kubernetes", (tmp_path / "site").as_uri())
+    monkeypatch.setattr(binaries, "_toolchain", lambda *_: "go")
+    monkeypatch.setattr(binaries, "_build_kubernetes", lambda go, version, work, names: built.extend(names) or [])
+    monkeypatch.setattr(binaries, "_build_coredns", lambda go, work: shutil.copy(programs / "ginkgo", work / "coredns"))
+    binaries.ensure_tests("1.37.2", target)
+    texts = {path.name: path.read_text() for path in target.iterdir()}
+    assert texts == {"e2e.test": "e2e.test", "ginkgo": "ginkgo", "coredns": "ginkgo"}
+    assert built == ["agnhost", "sample-apiserver"]

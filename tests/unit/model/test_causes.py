@@ -1,0 +1,186 @@
+"""The table of causes, the screen of the status, and what a repair plans."""
+
+import re
+from unittest.mock import Mock
+
+import pytest
+
+from k8s_core.master.diagnosis.repair import MoveDataAside
+from k8s_core.master.diagnosis.status import diagnose
+from k8s_core.master.engine.step import Report
+from k8s_core.master.report import status
+from k8s_core.master.workflows import pending, repair
+from k8s_core.model import causes
+from k8s_core.model.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
+from k8s_core.model.config.schema import API
+from k8s_core.model.request import Request, Workflow
+from k8s_core.model.result import Outcome
+from tests.support import ROOT
+
+RUNBOOK = (ROOT / "docs/runbook.md").read_text()
+CONFIG = {"etcd": {"data_dir": "/var/lib/etcd"}}
+STATES = {"etcd": "follower", "kube-apiserver": "ready", "kube-controller-manager": "standby", "kube-scheduler": "leader"}
+
+
+def problems(**nodes):
+    return causes.problems(findings(**nodes))
+
+
+def findings(**nodes):
+    return [(node, Finding(entry) if isinstance(entry, Cause) else entry) for node, listed in nodes.items() for entry in listed]
+
+
+def down(component, *needs, cause=Cause.NOT_READY):
+    return Finding(cause, component, component=component, needs=needs)
+
+
+def unhealthy(peer):
+    return Finding(Cause.MEMBERS, peer, needs=(ETCD, causes.at(ETCD, peer)))
+
+
+def shown(entries):
+    return [f"{problem['cause']} {' '.join(problem['nodes'])}" for problem in causes.problems(entries)]
+
+
+@pytest.mark.parametrize("cause", Cause)
+def test_cause_has_command_and_section(cause):
+    assert causes.TABLE[cause].section in re.findall(r"^## (.+)$", RUNBOOK, re.M)
+    assert re.match(r"salt c1 |salt-run k8s_rollout\.|kubectl ", Finding(cause, subject="c1").problem("c1")["next"])
+
+
+def test_no_problem_is_hidden_entirely():
+    for first in Cause:
+        for second in Cause:
+            assert problems(c1=[first], c2=[second])
+
+
+NO_API, DIFFER = causes.unknown("objects", "down", (API, READS)), Finding(Cause.MEMBERS_DIFFER, needs=(SAME_DATA,))
+
+
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [
+        ({"c1": [unhealthy("c3"), DIFFER], "c3": [Cause.MEMBER_DAMAGED, unhealthy("c1")]}, ["MemberDamaged c3"]),
+        ({"c1": [unhealthy("c3")], "c2": [unhealthy("c3")], "c3": [Cause.NOT_SYNCED]}, ["NotSynced c3"]),
+        ({"c1": [down(API, cause=Cause.STOPPED), down("kube-scheduler", API, WRITES), NO_API]}, ["Stopped c1"]),
+        ({"c1": [Cause.MEMBER_CUT_OFF], "c2": [down(API, READS), NO_API, unhealthy("c1")]}, ["MemberCutOff c1"]),
+        ({"c1": [Cause.BACKUP], "c2": [Cause.UPLOAD]}, ["BackupOverdue c1"]),
+        ({"c1": [down(API, cause=Cause.STOPPED)], "c2": [NO_API]}, ["Stopped c1", "CheckFailed c2"]),
+        ({"c1": [unhealthy("c2")], "c3": [Cause.NO_RESPONSE]}, ["NoResponse c3", "MembersUnhealthy c1"]),
+        ({"c1": [Cause.ETCD_FULL, down("kube-scheduler", WRITES)], "c2": [down(API, READS)]}, ["EtcdFull c1", "NotReady c2"]),
+        ({"c1": [down(ETCD, cause=Cause.STOPPED)], "c2": [DIFFER]}, ["MembersDiffer c2", "Stopped c1"]),
+        (
+            {"c1": [Cause.RBAC_DEFAULTS], "c2": [down(API, READS)], "c3": [Cause.BACKUP]},
+            ["RBACDefaultsMissing c1", "NotReady c2", "BackupOverdue c3"],
+        ),
+    ],
+)
+def test_a_problem_hides_only_its_own_consequences(nodes, expected):
+    assert shown(findings(**nodes)) == expected
+
+
+@pytest.mark.parametrize(
+    ("has_leader", "expected"),
+    [
+        ({"c1": False, "c2": True, "c3": True}, ["MemberCutOff c1"]),
+        ({"c1": False, "c2": True}, ["NotReady c1"]),
+        ({"c1": False, "c2": False}, ["NoQuorum c1 c2"]),
+    ],
+)
+@pytest.mark.parametrize("symptom", [down(ETCD, READS), down(ETCD, READS, cause=Cause.TIMEOUT), Finding(Cause.NO_QUORUM)])
+def test_a_member_is_stopped_only_if_a_quorum_was_seen_without_it(has_leader, expected, symptom):
+    assert shown(causes.with_quorum(findings(c1=[symptom]), has_leader, 3)) == expected
+
+
+def test_a_member_that_leads_itself_is_no_part_of_that_quorum():
+    entries = findings(c1=[Cause.NO_QUORUM], c3=[Cause.MEMBER_DIVERGED])
+    assert "MemberCutOff c1" not in shown(causes.with_quorum(entries, {"c1": False, "c2": True, "c3": True}, 3))
+
+
+def test_finding_of_a_node_with_an_older_formula():
+    assert Finding.load(["Stopped", "a", "b"]) == Finding(Cause.STOPPED, "a", "b")
+    assert Finding.load(["Stopped", "a", "b", API, [ETCD]]) == Finding(Cause.STOPPED, "a", "b", API, (ETCD,))
+
+
+@pytest.mark.parametrize(
+    ("error", "cause", "command"),
+    [
+        ("this minion has version 1.0.0 of the formula's modules; sync them.", "NotSynced", "deploy"),  # as that release says it
+        ("kubernetes_controller:relaese: unknown key.", "InvalidPillar", "plan"),
+    ],
+)
+def test_modules_of_another_version_are_no_invalid_pillar(error, cause, command):
+    run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
+    run.transport.call.return_value = {"c1": {"findings": [["InvalidPillar", error, ""]]}}
+    (problem,) = diagnose(run, None)[1]
+    assert (problem["cause"], problem["next"]) == (cause, f"salt-run k8s_rollout.{command}")
+
+
+def test_equal_findings_are_merged():
+    (problem,) = problems(c1=[Cause.WEBHOOK, Cause.WEBHOOK], c2=[Finding(Cause.WEBHOOK, "other evidence")])
+    assert problem["nodes"] == ["c1", "c2"]
+
+
+def test_command_is_safe_to_paste():
+    problem = Finding(Cause.UNREADABLE_OBJECT, subject="/registry/a;b $(c)").problem("c1", "east")
+    assert problem["next"] == "salt c1 k8s_etcd.quarantine '/registry/a;b $(c)'"
+    assert Finding(Cause.MEMBER_DAMAGED).problem("c1", "east")["next"] == "salt-run k8s_rollout.repair cluster=east"
+
+
+def test_screen_of_seven_controllers():
+    member = {"role": "follower", "has_leader": True, "size": 1 << 29, "quota": 1 << 31}
+    reports = {f"c{number}": {"components": STATES, "releases": {"etcd": "3.7.3"}, "etcd": member} for number in range(7)}
+    overview = status.overview(list(reports), reports, [], [])
+    screen = status.screen(overview, [], 0)
+    assert len(screen.splitlines()) <= 24
+    assert "(25%)" in screen
+    assert status.line(overview, []).startswith("healthy (7/7")
+
+
+def test_screen_without_any_response():
+    overview, silent = status.overview(["c1"], {}, [], []), problems(c1=[Cause.NO_RESPONSE])
+    assert "Next: salt c1 test.ping" in status.screen(overview, silent, 0)
+    assert re.search(r"Drift: +unknown on c1", status.screen(overview, silent, 0))
+    assert status.line(overview, silent).startswith("1 problem: NoResponse (0/1")
+
+
+@pytest.mark.parametrize(
+    ("nodes", "confirm", "outcome"),
+    [
+        ({}, True, Outcome.OK),
+        ({"c3": [Cause.MEMBER_DAMAGED]}, False, Outcome.UNCONFIRMED),
+        ({"c1": [Cause.RBAC_DEFAULTS]}, False, Outcome.UNCONFIRMED),
+        ({"c1": [Cause.NO_QUORUM], "c3": [Cause.MEMBER_DAMAGED]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS, Cause.UNREADABLE_OBJECT]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS, Cause.HOST_SETTING]}, True, Outcome.FAILED),
+        ({"c1": [Cause.WEBHOOK]}, True, Outcome.FAILED),
+        ({"c1": [Cause.CHECK_FAILED]}, True, Outcome.FAILED),
+        ({"c1": [Cause.MEMBER_CUT_OFF]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS, Cause.MISSING_KEY]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS], "c2": [Cause.CHECK_FAILED]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS], "c2": [Cause.NO_RESPONSE]}, True, Outcome.FAILED),
+        ({"c1": [Cause.TIMEOUT], "c3": [Cause.MEMBER_DAMAGED]}, True, Outcome.FAILED),
+    ],
+)
+def test_repair_touches_nothing(nodes, confirm, outcome):
+    steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, confirm=confirm), problems(**nodes))
+    (step,) = [step for step in steps if step.title != pending.TITLE]
+    assert isinstance(step, Report)
+    assert step.result.outcome is outcome
+
+
+@pytest.mark.parametrize("cause", causes.BROKEN_MEMBER)
+def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
+    _, preview = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
+    steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, test=True), problems(c3=[cause]))
+    (move,) = [step for step in steps if isinstance(step, MoveDataAside)]
+    (warning,) = move.describe(new_run(), ["/var/lib/etcd.before-repair-1"]).warnings
+    for text in (preview.result.message, warning):
+        assert "/var/lib/etcd.before-repair-" in text
+        assert ("only this member accepted" in text) is (cause is not Cause.MEMBER_DAMAGED)
+
+
+def test_repair_restarts_one_server():
+    listed = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
+    _, _, _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
+    assert [(step.node, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]
