@@ -65,7 +65,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for kind, sentences in (("note", dict.fromkeys(findings.notes)), ("error", dict.fromkeys(findings.errors))):
         for sentence in sentences:
             print(f"{kind}: {sentence.removeprefix(os.getcwd() + os.sep)}")
-        counts.append(f"{len(sentences) or 'no'} {kind}{'s' * (len(sentences) != 1)}")
+        noun = kind if len(sentences) == 1 else f"{kind}s"
+        counts.append(f"{len(sentences) or 'no'} {noun}")
     print(f"{', '.join(map(str, options.files))}: {counts[1]}, {counts[0]}.")
     return 1 if findings.errors else 0
 

@@ -39,7 +39,9 @@ def store(directory: str, stamp: str, snapshot: str, members: Mapping[str, File]
     ``snapshot`` is the path of the compressed snapshot. Without ``members``, the backup is that file alone.
     """
     name = f"kubernetes-{stamp}" if members else f"etcd-{stamp}"
-    path = os.path.join(directory, name + (".tar" if members else ".db.gz") + ".age" * bool(recipients))
+    path = os.path.join(directory, name + (".tar" if members else ".db.gz"))
+    if recipients:
+        path += ".age"
     try:
         with (
             open(f"{path}.part", "xb", opener=files.private) as file,

@@ -126,7 +126,8 @@ def _unasked(command: list[str], reason: str) -> FormulaError:
 
 
 def _asked(command: list[str]) -> str:
-    return f"{command[0]} {command[-1] if command[-1] in ('--help', '--version') else 'with its flags'}"
+    arguments = command[-1] if command[-1] in ("--help", "--version") else "with its flags"
+    return f"{command[0]} {arguments}"
 
 
 def _step_back(account: Account | None = None) -> None:

@@ -165,7 +165,8 @@ class Destination:
                 continue
             if read == digest or read in digests:
                 return read == digest
-            digests += [read] * (read != EMPTY)
+            if read != EMPTY:
+                digests.append(read)
         raise FormulaError(f"{name} was copied, but cannot be verified, so it was kept and nothing was pruned: {reason}")
 
     def _delete(self, *names: str) -> None:

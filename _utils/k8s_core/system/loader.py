@@ -37,7 +37,8 @@ def state(subject: str = "") -> Callable[[Callable[..., Outcome]], Callable[...,
             try:
                 outcome = function(**{key: JOB.bind(value) if key in BOUND else value for key, value in given.items()})
             except (CommandExecutionError, OSError) as exc:
-                outcome = {"result": False, "comment": f"{subject}: ".format(**given) * bool(subject) + describe(exc)}
+                prefix = f"{subject}: ".format(**given) if subject else ""
+                outcome = {"result": False, "comment": prefix + describe(exc)}
             return {
                 "name": given["name"],
                 "result": None if JOB.test and outcome.get("changes") else True,

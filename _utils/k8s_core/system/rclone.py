@@ -53,7 +53,10 @@ class Rclone:
         """Return what rclone prints, or with ``digest`` the SHA-256 of that. Raises FormulaError with rclone's reason."""
         timeout_s = max(round(min(timeout_s, self._deadline - time.monotonic())), 1)
         # Copies are encrypted, and a master that does not run as root has to read what a controller's root wrote.
-        shell = ["bash", "-o", "pipefail", "-c", 'umask 022; "$@"' + " | sha256sum" * digest, "bash"]
+        script = 'umask 022; "$@"'
+        if digest:
+            script += " | sha256sum"
+        shell = ["bash", "-o", "pipefail", "-c", script, "bash"]
         with tempfile.TemporaryDirectory() as directory:
             files.write(f"{directory}/rclone.conf", self._config)
             command = [*shell, "rclone", f"--config={directory}/rclone.conf", *OPTIONS, *arguments]
@@ -82,7 +85,9 @@ def _follow(path: str, config: str) -> tuple[list[Mapping[str, str]], str]:
         if options.get("type") == "local":
             path = os.path.join("/", inner)
         elif "remote" in options:  # alias, crypt and others wrap another one; only an alias keeps the names below
-            path = options["remote"] + f"/{inner}" * (options.get("type") == "alias")
+            path = options["remote"]
+            if options.get("type") == "alias":
+                path += f"/{inner}"
         else:
             break
     return remotes, os.path.normpath(path) if path.startswith("/") else ""

@@ -178,7 +178,7 @@ class _Guard:
                     limits.check_yaml(document, path, None if is_nested else LIMITED)
                 self.checked = document
             if is_ours and name in ("yaml", "yamlex"):
-                for loss in spellings.losses(text, f"{PILLAR}:" * is_nested)[:SHOWN]:
+                for loss in spellings.losses(text, f"{PILLAR}:" if is_nested else "")[:SHOWN]:
                     log.warning("%s, line %s: %s", path, loss.line, masking.without_private_key(loss.message))
             result = renderer(source, saltenv, sls, **kwargs)
             if isinstance(result, Mapping):
@@ -265,7 +265,8 @@ def _describe(path: str, text: str, imports: list[str], exc: BaseException) -> s
             reason = re.sub(pattern, words, reason, flags=re.S)
     else:
         line, reason = getattr(exc, "line_num", 0), (str(getattr(exc, "error", exc)).splitlines() or [type(exc).__name__])[0]
-    return f"{path}{f', line {line}' if line else ''}: {reason}. Salt cannot read the pillar until this is corrected."
+    position = f", line {line}" if line else ""
+    return f"{path}{position}: {reason}. Salt cannot read the pillar until this is corrected."
 
 
 @contextlib.contextmanager

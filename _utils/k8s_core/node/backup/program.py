@@ -42,9 +42,10 @@ elif "--check" not in sys.argv:
 def outdated(conf_dir: str, masterless: bool) -> dict[str, bytes]:
     """Return the content of the files that differ, by path."""
     program = os.path.join(conf_dir, schedule.PROGRAM)
+    options = ["--masterless"] if masterless else []
     launcher = (
         "#!/bin/sh\n# Takes a scheduled backup. Written by the formula kubernetes_controller.\n"
-        f'exec {shlex.join([_python(), "-B", program, *["--masterless"] * masterless])} "$@"\n'
+        f'exec {shlex.join([_python(), "-B", program, *options])} "$@"\n'
     )
     contents = {program: _archive(), os.path.join(conf_dir, schedule.LAUNCHER): launcher.encode()}
     return {path: data for path, data in contents.items() if not os.path.isfile(path) or Path(path).read_bytes() != data}

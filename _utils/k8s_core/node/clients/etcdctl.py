@@ -131,8 +131,9 @@ def get(component: Component, prefix: str, directory: str | None = None) -> dict
 def scan(component: Component, prefix: bytes, access: Access, revision: int = 0) -> Iterator[Pair]:
     """Yield all that etcd holds below a prefix, page by page."""
     end, last, limit = prefix[:-1] + bytes([prefix[-1] + 1]), b"", min(PAGE, SMALL_PAGE)
+    at_revision = [f"--rev={revision}"] if revision else []
     while True:  # each page begins with the last key of the one before: the next possible key cannot be an argument of a process
-        arguments: run.Command = ["get", last or prefix, end, f"--limit={limit}", *[f"--rev={revision}"] * bool(revision)]
+        arguments: run.Command = ["get", last or prefix, end, f"--limit={limit}", *at_revision]
         page = pairs(query(component, arguments, access, timeout_s=60, most_mib=PAGE_MIB))
         yield from (pair for pair in page if pair.key != last)
         if len(page) < limit:

@@ -115,7 +115,8 @@ def locate(api: Component, key: str, resources: Iterable[str]) -> tuple[str, str
 def object_path(collection: str, place: str) -> str:
     root, _, plural = collection.rpartition("/")
     namespace, _, name = (urllib.parse.quote(part, safe="") for part in place.rpartition("/"))
-    return f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{name}"
+    scope = f"namespaces/{namespace}/" if namespace else ""
+    return f"{root}/{scope}{plural}/{name}"
 
 
 def values(
@@ -123,8 +124,9 @@ def values(
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the place (namespace/name, or name) and the stored bytes of each object at a revision; "" is any namespace."""
     root = schema.prefix(disk.flags(api["home"]))
+    scope = f"{namespace}/".encode() if namespace else b""
     for prefix in [f"{root}/{resource.group}/{resource.plural}/".encode()] if resource.custom else _prefixes(api, resource.name):
-        for key, value in _stored(api, prefix + f"{namespace}/".encode() * bool(namespace), access, revision):
+        for key, value in _stored(api, prefix + scope, access, revision):
             yield key[len(prefix) :].decode(errors="replace"), value
 
 

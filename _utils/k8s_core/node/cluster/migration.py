@@ -156,7 +156,9 @@ def _rewrite(client: Client, path: str) -> list[str]:
         except FormulaError as exc:
             failures.setdefault(_without_name(exc, place), []).append(place)
     errors = [f"{resource} {messages.some(names, NAMED)} cannot be rewritten: {error}" for error, names in failures.items()]
-    return errors + [f"{resource}: {skipped} more were not tried."] * bool(skipped)
+    if skipped:
+        errors.append(f"{resource}: {skipped} more were not tried.")
+    return errors
 
 
 def _without_name(error: FormulaError, place: str) -> str:

@@ -74,7 +74,8 @@ def _path(client: Client, document: Object) -> str:
     if plural is None:
         raise FormulaError(f"the API server knows no {document['kind']} in {version}")
     name, namespace = (urllib.parse.quote(str(document["metadata"].get(key) or ""), safe=":") for key in ("name", "namespace"))
-    return f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{name}"
+    scope = f"namespaces/{namespace}/" if namespace else ""
+    return f"{root}/{scope}{plural}/{name}"
 
 
 def _covers(present: object, wanted: object) -> bool:

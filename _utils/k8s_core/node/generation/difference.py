@@ -130,7 +130,11 @@ def _to_be_made(old: str, new: str) -> str:
     before, after = pem.valid_for(old), pem.valid_for(new)
     removed = [san.partition(":")[2] for san in before if san not in after]
     added = [san.partition(":")[2] for san in after if san not in before]
-    parts = [f"with {', '.join(added)}"] * bool(added) + [f"without {', '.join(removed)}"] * bool(removed)
+    parts = []
+    if added:
+        parts.append(f"with {', '.join(added)}")
+    if removed:
+        parts.append(f"without {', '.join(removed)}")
     if not parts:
         return "a new one, for the same names" if before else "a new one"
     return f"a new one, {' and '.join(parts)}"

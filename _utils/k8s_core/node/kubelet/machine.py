@@ -43,7 +43,8 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     arch, lacking = pillar.architecture(job), needs(job, question)
     rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in nodes.RUNTIME_PROGRAMS]
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
-    units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
+    runtime_units = ["containerd"] if nodes.RUNTIME_CONFIG in live else []
+    units = [*runtime_units, *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
     directories = dict.fromkeys((KUBELET, PROXY), manifests[0].get("directory")) | containerd.downloaded(live)
     running = processes.of_unit(containerd.UNIT).binary if nodes.RUNTIME_UNIT in live else None

@@ -42,7 +42,8 @@ def run(etcd: Component, before: Usage) -> str:
             progress.tell(etcd["job"], etcd["name"], "compact", "removes old revisions")
             quota.compact(etcd)
         leader = etcd_leader.hand_over(etcd)
-        progress.tell(etcd["job"], etcd["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
+        new_leader = f"; {leader} leads now" if leader else ""
+        progress.tell(etcd["job"], etcd["name"], "defragment", f"{before.in_full()}{new_leader}")
         if holder:
             holder.confirm()
         started = time.monotonic()

@@ -37,7 +37,7 @@ def move_aside(components: Components, key: str, test: bool, force: bool) -> str
     if not finding:
         raise FormulaError(f"key: the API server can read {key}. {UNTOUCHED}")
     if finding.cause is not Cause.UNREADABLE_OBJECT and not (finding.uncertain and force):
-        override = " If you are sure that it can never be read again, add force=True." * finding.uncertain
+        override = " If you are sure that it can never be read again, add force=True." if finding.uncertain else ""
         raise FormulaError(f"key: {key} may be sound. {finding.explain(api['minion'])}.{override} {UNTOUCHED}")
     path = _path(api, entry.value)
     if test:
@@ -58,12 +58,15 @@ def put_back(components: Components, path: str, test: bool, replace: bool) -> st
         raise FormulaError(f"etcd has a newer {key}. To save that one and overwrite it, add replace=True. {UNTOUCHED}")
     newer = _path(api, present.value) if present else ""
     if test:
-        return f"{key} would be restored." + f" The newer object would be saved to {newer}." * bool(present)
+        if present:
+            return f"{key} would be restored. The newer object would be saved to {newer}."
+        return f"{key} would be restored."
     if present:
         _save(api, newer, key, present.value)
     _change(api, key, present.revision if present else 0, f"put {_literal(key.encode())} {_literal(value)}")
     sentences = [f"{key} is back in etcd."]
-    sentences += [f"The newer object was saved. To return to it: `{_undo(api, newer)} replace=True`."] * bool(present)
+    if present:
+        sentences.append(f"The newer object was saved. To return to it: `{_undo(api, newer)} replace=True`.")
     findings = checks.attempt(key, lambda: storage.judge(api, key, value))
     return " ".join([*sentences, findings[0].explain(api["minion"]) if findings else "The API server can read it."])
 

@@ -151,6 +151,8 @@ def _is_served_elsewhere(endpoint: vip.Address, api: Component) -> bool:
 
 def _schedule(units: list[str]) -> None:
     """The service remains after its exit, as logind may delay the shutdown for a program that inhibits it."""
-    script = "systemctl reboot" + f" || {{ systemctl start --no-block {' '.join(units)}; exit 1; }}" * bool(units)
+    script = "systemctl reboot"
+    if units:
+        script += f" || {{ systemctl start --no-block {' '.join(units)}; exit 1; }}"
     timer = [f"--on-active={DELAY_S}", "--timer-property=AccuracySec=100ms"]
     run.output(run.program(["systemd-run", f"--unit={UNIT}", "--collect", "--remain-after-exit", *timer, "sh", "-c", script]))

@@ -78,7 +78,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
             raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
 
     try:
-        result = dict(steps.on_snapshot(components, path, inspect, [API] * joins))
+        result = dict(steps.on_snapshot(components, path, inspect, [API] if joins else []))
     except steps.NoSandbox as exc:
         result = {"untried": str(exc)}
     except Failed as exc:

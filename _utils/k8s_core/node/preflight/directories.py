@@ -27,8 +27,9 @@ def refusals(component: Component) -> Iterator[str]:
             continue
         # systemd changes the owner of everything below its directories, the formula only that of the directory.
         if paths := sorted(path for path, entry in own.others(directory).items() if option or _is_used_by_others(entry, status)):
+            setting = f"unit:Service:{option}" if option else "directories"
             yield (
-                f"{key}:{f'unit:Service:{option}' if option else 'directories'}: {directory} would belong to "
+                f"{key}:{setting}: {directory} would belong to "
                 f"{component['user']}, but has files of others: {messages.some(paths, MAX_NAMES)}. Give {component['name']} a "
                 "directory of its own, or move them."
             )

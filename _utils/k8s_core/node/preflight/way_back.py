@@ -27,8 +27,9 @@ def refusals(component: Component, directory: str) -> Iterator[str]:
     name, is_pending = component["name"], bool(adoption.pending(component))
     advice = "Declare what runs, and change it after the adoption." if is_pending else FINISH
     if record["release"] and minor(record["release"]) != minor(component["release"]):
+        key = "etcd:release" if name == "etcd" else "release"
         yield (
-            f"{PILLAR}:{'etcd:' * (name == 'etcd')}release: {component['release']} is declared, and there would be no way back "
+            f"{PILLAR}:{key}: {component['release']} is declared, and there would be no way back "
             f"to the {record['release']} of before the adoption. {advice}"
         )
     declared = disk.staged_flags(component, directory)

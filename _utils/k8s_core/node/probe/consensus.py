@@ -104,7 +104,9 @@ def _of_external(api: Component) -> list[Finding]:
     responses: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
     results = [Finding(Cause.MEMBERS_DIFFER, error) for error in faults.data_faults({"members": None, "asked": responses})]
     silent = [url for url in reachable if url not in statuses and not _denies_status(api, etcdctl.at(access, url))]
-    return results + [_unknown(f"no status from {', '.join(silent)}")] * bool(silent)
+    if silent:
+        results.append(_unknown(f"no status from {', '.join(silent)}"))
+    return results
 
 
 def _denies_status(api: Component, access: etcdctl.Access) -> bool:

@@ -65,7 +65,7 @@ def probe(shared: Address, api: Component, others: bool = True) -> Check:
             return failed(f"{url}: {exc}", Cause.ENDPOINT)
         if response["status"] not in (200, 401, 403):  # 401: anonymous requests are off; 403: they may not ask this
             return failed(f"{url}: /readyz returned {response['status']}", Cause.ENDPOINT)
-    return Check(url + "  this node has it" * here)
+    return Check(f"{url}  this node has it" if here else url)
 
 
 def wait(shared: Address, api: Component, timeout_s: float, others: bool = True) -> Check:
@@ -123,7 +123,9 @@ def identify(claimants: Collection[str], controllers: Mapping[str, Collection[st
             proxies.append(mac)
         else:
             names.add(minions[0] if minions else mac)
-    return [HERE] * here + sorted(names) or proxies[:1]
+    if here:
+        return [HERE, *sorted(names)]
+    return sorted(names) or proxies[:1]
 
 
 def _holder_error(address: str, names: list[str], controllers: Collection[str]) -> str:

@@ -377,12 +377,14 @@ def _etcdctl(program: str, arguments: list[str], access: etcdctl.Access, **optio
     try:
         return inside(etcdctl.execute, program, arguments, access, within=SLICE, **options)
     except etcdctl.EtcdError as exc:
-        _STATE.killed += ["etcdctl"] * exc.killed
+        if exc.killed:
+            _STATE.killed.append("etcdctl")
         raise
 
 
 def _bounded(command: list[str], **options: Any) -> None:
     """Run a command within the bounds of the sandbox. One that is killed there had no memory left."""
     process = run.program(command, within=SLICE, **options)
-    _STATE.killed += [os.path.basename(command[0])] * (process.returncode == -signal.SIGKILL)
+    if process.returncode == -signal.SIGKILL:
+        _STATE.killed.append(os.path.basename(command[0]))
     run.output(process)

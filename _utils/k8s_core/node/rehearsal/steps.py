@@ -236,7 +236,8 @@ def explain(error: Exception) -> str:
         return str(error)
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
-        return f"{error.component}: {message} {BUSY if _timed_out(error) else CORRECT}"
+        advice = BUSY if _timed_out(error) else CORRECT
+        return f"{error.component}: {message} {advice}"
     return f"{message} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else message
 
 
@@ -375,7 +376,8 @@ def _run(
         read_all = "; the new release read the stored objects" + (" that could be checked" if unread else "")
     others = [name for name in generations if name not in names]
     companions = f", beside the live {', '.join(others)}" if others else ""
-    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{companions}{read_all}", warnings
+    tested_on = "a copy of the data" if data else "empty data"
+    return f"{', '.join(names)} passed on {tested_on}{companions}{read_all}", warnings
 
 
 def _check_apiserver(component: Component, api: Component, revision: int, has_data: bool, is_backup: bool) -> None:

@@ -74,7 +74,10 @@ def _prepare(job: Job, config: NodeConfig) -> bool:
     backups, exemption = config["backups"], f"{NEEDRESTART}/conf.d/kubernetes_controller.conf"
     programs = [*balancer.CHECKS] if config["endpoint"]["managed"] and config["rollout"]["mode"] == "automatic" else []
     if backups["schedule"]:
-        programs += ["age"] * bool(backups["recipients"]) + ["rclone"] * bool(backups["destination"])
+        if backups["recipients"]:
+            programs.append("age")
+        if backups["destination"]:
+            programs.append("rclone")
     return (
         not os.path.isdir(logs := config["log_dir"])
         or (not os.path.islink(logs) and not os.stat(logs).st_mode & stat.S_IXOTH)  # Salt leaves a link's target alone

@@ -80,7 +80,7 @@ def run(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = 
     def record_unknown(name: str, table: dict[str, Check], finding: Finding) -> None:
         is_component = name in components
         if not is_component or name not in table or table[name].ok:  # otherwise the symptom stays
-            table[name] = _failed(finding._replace(component=name * is_component))
+            table[name] = _failed(finding._replace(component=name if is_component else ""))
 
     def collect(name: str) -> None:
         probe, needs = probes[name]

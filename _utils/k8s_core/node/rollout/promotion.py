@@ -140,9 +140,10 @@ def revert(component: Component, record: adoption.Record) -> None:
             recovery = _promote_and_gate(component, Plan("start", adopted=True), generation, lock)
             if recovery.ok:
                 _mark_good(component, generation)
+            serves = "serves" if recovery.ok else "does not serve either"
             message = (
                 f"its {origin(record)} does not serve: {check.message}. Generation {generation} was started again, and "
-                f"{'serves' if recovery.ok else 'does not serve either'}: {recovery.message}"
+                f"{serves}: {recovery.message}"
             )
             _report(component, plan, check, before, "old serving" if recovery.ok else "not serving", message)
             raise FormulaError(message)
@@ -301,7 +302,9 @@ def _still_serves(component: Component, test: bool) -> Outcome:
             if component["name"] == "kube-apiserver":
                 _publish(component["job"])
         return {"comment": f"{component['name']} runs as declared: {check.message}"}
-    reason = check.message + ". Next: `salt-run k8s_rollout.status`" * check.blames_generation
+    reason = check.message
+    if check.blames_generation:
+        reason += ". Next: `salt-run k8s_rollout.status`"
     message = f"{component['name']} is as declared but does not serve: {reason}"
     if test and not (check.finding and causes.TABLE[check.finding.cause].final) and _dependency_is_down(component):
         message += ". Nor does a component that it needs; a real run would start that one first."

@@ -77,7 +77,9 @@ def _encryption_errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
 def secret_path(pki: Pki, texts: Texts, name: str, node: str) -> str:
     """Return where an encryption key is, or else belongs. The pillar may have changed between managed and brought since."""
     file = pki["files"].get(name, name)
-    brought = [f"brought/{node}/{file}"] * (f"brought/{node}/{file}" in texts) + [f"brought/{file}"]
+    brought = [f"brought/{file}"]
+    if f"brought/{node}/{file}" in texts:
+        brought.insert(0, f"brought/{node}/{file}")
     paths = [f"shared/{name}", *brought] if pki["encryption"]["managed"] else [*brought, f"shared/{name}"]
     return next((path for path in paths if path in texts), paths[0])
 
@@ -94,7 +96,8 @@ def _pair_errors(pki: Pki, texts: Texts, reports: Reports) -> Iterator[str]:
         paired = _keys(texts, paths["key"]) & _keys(texts, paths["public"], paths["next_public"])
         if lost or (live and managed and paths["mark"] not in texts and not live & present):
             path = paths["public"] if managed else f"brought/{file}"
-            yield f"{path} {'differs from the one in use' if path in texts else 'is missing, but in use'} on the controllers."
+            problem = "differs from the one in use" if path in texts else "is missing, but in use"
+            yield f"{path} {problem} on the controllers."
         elif managed and paths["public"] in texts and not paired:
             yield f"{paths['key']} is missing, or not the key of {paths['public']}."
 

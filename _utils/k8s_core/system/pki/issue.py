@@ -149,7 +149,8 @@ def read_text(path: str, expected: str = "PEM") -> str:
     except FormulaError as exc:
         if not expected or encoding.PEM.search(encoding.plain(data)):
             raise FormulaError(f"{path}: {exc}.") from None
-        raise FormulaError(f"{path}: not a text{' (DER?)' * (expected == 'PEM')}. Put {expected} there.") from None
+        hint = " (DER?)" if expected == "PEM" else ""
+        raise FormulaError(f"{path}: not a text{hint}. Put {expected} there.") from None
 
 
 def read_key(path: str) -> Private:

@@ -146,8 +146,9 @@ def pair(text: str) -> tuple[str, str]:
         return certificate, key
     except (yaml.YAMLError, AttributeError, IndexError, KeyError, RecursionError, TypeError, ValueError) as exc:
         mark = getattr(exc, "problem_mark", None)
+        position = f" (line {mark.line + 1})" if mark else ""
         raise FormulaError(
-            f"not a kubeconfig with a client's certificate and key{f' (line {mark.line + 1})' if mark else ''}"
+            f"not a kubeconfig with a client's certificate and key{position}"
         ) from None  # a parser's own words quote the text
 
 
