@@ -6,7 +6,8 @@
 {% if not needs %}
 
 A rollout has prepared this node:
-{{ refused("It lacks its files or the modules. Declare it in kubernetes_controller:workers, and run on the master: salt-run k8s_rollout.deploy") }}
+{{ refused("This node lacks its files from the master, or the formula's modules. Declare the node in "
+            ~ "kubernetes_controller:workers, and run on the master: salt-run k8s_rollout.deploy") }}
 {% elif needs.error %}
 
 Only root can change the CNI plugins:

@@ -7,7 +7,8 @@
 {% if opts.get("disabled_requisites") | string | regex_search("\\b(require|watch|onchanges)\\b") %}
 
 Salt's settings are safe for this worker:
-{{ refused("disabled_requisites is " ~ opts.disabled_requisites ~ ", but this SLS needs require, watch and onchanges. Remove them from it.") }}
+{{ refused("disabled_requisites is " ~ opts.disabled_requisites ~ ", but this SLS needs require, watch and onchanges. "
+            ~ "Remove them from that setting.") }}
 {% elif "node.json" in share %}
 
 Rollouts manage this node:
@@ -15,7 +16,7 @@ Rollouts manage this node:
 {% elif not files %}
 
 The master has files for this worker:
-{{ refused("Its pillar has none. On the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
+{{ refused("This worker's pillar has no files. On the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
 {% else %}
 {# A worker that is served is not led to where nobody answers. Where its present server is silent, too, nothing is lost. #}
 {% set server, kubeconfig = "https://(\\[.+?\\]|[^:/\\s]+):(\\d+)", "/var/lib/kubelet/kubeconfig" %}
@@ -28,9 +29,10 @@ The master has files for this worker:
 {% if answers and answers[0].result and not answers[1].result %}
 
 The API servers answer where the new files lead:
-{{ refused("The new files lead to " ~ new | join(":") ~ ", but nobody answers there (" ~ answers[1].comment ~ "). Nothing was touched: "
-            ~ "this worker stays with " ~ present | join(":") ~ ". If the address is right, let it answer, and run this again. If not, "
-            ~ "correct kubernetes_controller:endpoint, and run on the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
+{{ refused("The new files point to " ~ new | join(":") ~ ", but nothing responds there (" ~ answers[1].comment ~ "). "
+            ~ "Nothing was touched: this worker stays with " ~ present | join(":") ~ ". If the address is right, "
+            ~ "make it reachable, and run this again. If not, correct kubernetes_controller:endpoint, and run on the master: "
+            ~ "salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
 {% else %}
 {% for name in files %}
 {% set place = "/etc/systemd/system" if name.endswith(".service") else "/etc/kubernetes" %}

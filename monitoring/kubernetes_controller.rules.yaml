@@ -68,7 +68,7 @@ groups:
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.component }} has not run as declared for a day"
+          summary: "{{ $labels.instance }}: {{ $labels.component }} has differed from the pillar for a day"
           run: salt-run k8s_rollout.plan
 
       - alert: ControllerReleasesDiffer
@@ -178,7 +178,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "only {{ $value }} members of etcd answer; if one more fails, etcd accepts no writes"
+          summary: "only {{ $value }} members of etcd respond; if one more fails, etcd accepts no writes"
           run: salt 'controller-*' k8s_etcd.members
 
       - alert: EtcdChangesItsLeader
@@ -201,5 +201,5 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: one sync of etcd's log in a hundred takes over {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: 1% of the syncs of etcd's write-ahead log take over {{ $value | humanizeDuration }}"
           run: salt 'controller-*' disk.iostat 5 2

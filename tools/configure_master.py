@@ -274,7 +274,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
         yield from timers.install(str(master.main.parent), declared, salt_run, options.dry_run)
         for name in wanted:
             yield f"The {name} is scheduled: {declared[name]['schedule']}" if name in declared else f"No {name} is scheduled."
-        yield "The controllers' metrics know of this after the next `salt-run k8s_rollout.deploy`, renewal or drill."
+        yield "The controllers' metrics show this schedule after the next `salt-run k8s_rollout.deploy`, renewal or drill."
         for name, job in (site.get("schedule") or {}).items():
             if re.search(r"k8s_rollout\.(drill|renew)|orchestrate\.(drill|renew)", str(job)):
                 yield f"Remove {name!r} from the master's own schedule. With `days` or `hours`, Salt never starts it."
@@ -323,11 +323,11 @@ def main() -> int:
     parser.add_argument("--config-dir", type=Path, default=Path("/etc/salt"), help="default: %(default)s")
     group = parser.add_argument_group("scheduled tasks", "An option that is left out keeps its value. See docs/schedule.md.")
     group.add_argument(
-        "--renewal", metavar="WHEN", help="renew certificates then, as systemd's OnCalendar, such as 03:00; or off"
+        "--renewal", metavar="WHEN", help="when to renew certificates, in systemd's OnCalendar format, such as 03:00; or off"
     )
-    group.add_argument("--drill", metavar="WHEN", help="prove the newest backup then; or off")
+    group.add_argument("--drill", metavar="WHEN", help="when to test the newest backup in a drill; or off")
     group.add_argument("--identity", metavar="FILE", help="with --drill: the file with the private key of the backups")
-    group.add_argument("--timeout", metavar="SECONDS", type=int, help="stop a task that takes longer (at first: 7200)")
+    group.add_argument("--timeout", metavar="SECONDS", type=int, help="stop a task that takes longer (initially 7200)")
     options = parser.parse_args()
     if bool(options.gitfs) != bool(options.ref):
         parser.error("give both --gitfs and --ref, or neither")

@@ -19,7 +19,7 @@ import salt.version
 if sys.version_info < (3, 10):  # noqa: UP036 (a minion may be older than this formula; Salt passes the sentence on)
     raise ImportError(
         f"Salt runs with Python {sys.version_info[0]}.{sys.version_info[1]} there, and this formula needs 3.10 or newer. Upgrade "
-        "Salt: its own packages have that since 3006."
+        "Salt: its official packages include such a Python since 3006."
     )
 
 # Older releases lack parts of the loader that the formula uses. map.jinja has the same limits, for machines

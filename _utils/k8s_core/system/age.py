@@ -41,7 +41,7 @@ def decrypting(source: IO[bytes], identity: str, label: str) -> Iterator[IO[byte
     if not identity:
         raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
     if not os.path.isfile(identity) or not os.access(identity, os.R_OK, effective_ids=True):
-        raise FormulaError(f"identity: {identity} is no file that the salt-master's user {files.account()} can read.")
+        raise FormulaError(f"identity: {identity} is not a file that the salt-master's user {files.account()} can read.")
     os.lseek(source.fileno(), 0, os.SEEK_SET)
     failure = f"{label} cannot be decrypted with {identity}"
     with (

@@ -122,7 +122,7 @@ def _popen(command: list[str], before: Callable[[], None]) -> subprocess.Popen[b
 
 
 def _unasked(command: list[str], reason: str) -> FormulaError:
-    return FormulaError(f"{_asked(command)} did not finish: {reason} (is the node busy, or out of memory?). Run this again.")
+    return FormulaError(f"{_asked(command)} did not finish: {reason} (is the machine busy, or out of memory?). Run this again.")
 
 
 def _asked(command: list[str]) -> str:
@@ -209,4 +209,4 @@ def _without_network() -> None:
             probe.bind((NOWHERE, 0))
         except OSError:
             return
-    raise OSError("an address that is nobody's can be bound")
+    raise OSError("an unassigned address can be bound")

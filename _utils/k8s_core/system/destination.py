@@ -64,7 +64,7 @@ class Destination:
         """Copy a backup and its note, and read both back. Only then prune to ``keep``; with None, prune nothing."""
         with self._reaching():
             if self.holds(path):
-                raise FormulaError("this is the directory in which the backup lies already, so it would hold no second copy.")
+                raise FormulaError("the backup is already stored in this directory, so it would hold no second copy.")
             self._open_to_the_master()
             target = self._upload(path)
         name, pruned, warnings = target.partition(".")[0], list[str](), list[str]()
@@ -154,7 +154,7 @@ class Destination:
 
         Raises FormulaError if that cannot be told.
         """
-        digests, reason = [], "it is not there yet, or each read gives other bytes."
+        digests, reason = [], "it is not there yet, or each read returns different content."
         for attempt in range(READS):
             time.sleep(attempt * PAUSE_S)
             try:

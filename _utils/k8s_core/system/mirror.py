@@ -31,8 +31,8 @@ WHOLE = 20  # a whole download may take this many times the limit for one respon
 PIECE = 1 << 16  # bytes that are read at once
 UNVERIFIED = "CERTIFICATE_VERIFY_FAILED"
 WAYS = {  # what requests says, and what helps
-    UNVERIFIED: "Put the mirror's CA on each node, and its path into kubernetes_controller:binaries:ca",
-    "401 ": "The mirror requires a login: put it into .netrc in the home of the minion's user on each node, mode 0600",
+    UNVERIFIED: "Put the mirror's CA on each machine, and its path into kubernetes_controller:binaries:ca",
+    "401 ": "The mirror requires a login: put it into .netrc in the home of the minion's user on each machine, mode 0600",
     "407 ": "The proxy requires a login: add it to HTTPS_PROXY in the environment of salt-minion",
 }
 
@@ -106,7 +106,7 @@ def unreachable(download: Download) -> str | None:
         place = os.path.join(download["directory"], os.path.basename(download["source"]))
         return (
             f"{_no_fetch(request, exc)}. Without a mirror, serve the files from the master ({download['mirror_key']}: "
-            f"salt://PATH), or put each on the node, such as {place}, and pin it ({download['checksum_key']})."
+            f"salt://PATH), or put each on the machine, such as {place}, and pin it ({download['checksum_key']})."
         )
     return None
 
@@ -195,7 +195,7 @@ def _refuse_to_fill(download: Download, path: str) -> None:
 def _trusted(download: Download) -> str | bool:
     """Return the CA file to verify a mirror with: the pillar's, the environment's, or this system's."""
     if download["ca"] and not os.path.isfile(download["ca"]):
-        raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {download['ca']} on this node.")
+        raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {download['ca']} on this machine.")
     known = (download["ca"], *map(os.environ.get, ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")))
     return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(dict(download["job"].opts)) or True
 
@@ -208,7 +208,7 @@ def _no_fetch(request: Request, exc: requests.RequestException) -> str:
     if download["ca"] and UNVERIFIED in message:
         advice = (
             f". Only the CAs in {download['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this "
-            "mirror's CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
+            "mirror's CA to that file on each machine; /etc/ssl/certs/ca-certificates.crt has those of public servers"
         )
     reason = message.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in message else message  # requests nests what it tells
     return f"{download['mirror_key']}: cannot fetch {request}: {reason}{advice}"

@@ -31,8 +31,8 @@ KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
 ENVIRONMENT = "k8s_environment"
 SLS_SALTENV = "k8s_sls_saltenv"
 OUTDATED = (
-    "this salt-master caches pillars (pillar_cache: True), and gave this run an old one of {id}. That copy is deleted now: run "
-    "this again."
+    "this salt-master caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
+    "now: run this again."
 )
 UNSYNCED = "of the formula's modules; sync them."  # the master recognizes it, also in the errors of earlier releases
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."

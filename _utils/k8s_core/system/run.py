@@ -108,7 +108,7 @@ def as_account(account: Account, end: str = "KILL") -> list[str]:
 def output(result: subprocess.CompletedProcess[str]) -> str:
     """Return the output of a program that had to succeed. Raises Failed with its last line, or CutOff after a signal."""
     if result.returncode == -signal.SIGKILL:
-        raise Killed(result.args, "it was killed by SIGKILL (is this node out of memory?)")
+        raise Killed(result.args, "it was killed by SIGKILL (is this machine out of memory?)")
     if result.returncode < 0:
         raise CutOff(result.args, f"it was killed by {signal.Signals(-result.returncode).name}")
     if result.returncode:

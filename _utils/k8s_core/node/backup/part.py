@@ -28,13 +28,13 @@ def for_backup(conf_dir: str, recipients: list[str], in_use: InUse) -> tuple[dic
         return {}, ""
     members, signature = _read(conf_dir)
     if not members:
-        return {}, "it has no keys, since this controller lacks the master's part."
+        return {}, "it has no keys, since this controller has no intact copy of the master's keys."
     if signature.get("recipients") != schedule.recipients_digest(recipients):
-        return {}, "it has no keys, since the master's part was encrypted for other recipients."
+        return {}, "it has no keys, since the master encrypted them for other recipients."
     needed = {**{name: [key] for name, key in in_use["encryption"].items()}, **in_use["trusted"]}
     # A part of release 1.0.0 has no list. The next rollout or renewal replaces it.
     missing = [name for name, keys in needed.items() if not {*keys} <= {*signature.get("keys", keys)}]
-    return members, f"the master's part in it is older than the cluster's {', '.join(missing)}." if missing else ""
+    return members, f"the master's keys in it are older than the cluster's {', '.join(missing)}." if missing else ""
 
 
 def _read(conf_dir: str) -> tuple[dict[str, File], dict[str, Any]]:

@@ -72,7 +72,7 @@ def checks(cfg: NodeConfig) -> dict[str, Check]:
         return {"last backup": Check(finding.detail, finding)} if expected else {}
     except OSError as exc:
         log_ignored(exc)
-        message = "none is scheduled on this node yet. Apply kubernetes_controller here"
+        message = "none is scheduled on this controller yet. Apply kubernetes_controller here"
     return {"last backup": causes.failed(message, Cause.BACKUP)} if cfg["backups"]["schedule"] else {}
 
 

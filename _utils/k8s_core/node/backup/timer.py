@@ -124,7 +124,7 @@ class Backup:
         try:
             self.record(records.TAKEN, file=path, keys=facts["totalKey"])
         except FormulaError as exc:
-            _log(f"The backup is good, but health does not know of it: {exc}")
+            _log(f"The backup is good, but could not be recorded for the health checks: {exc}")
 
     def record(self, name: str, **fields: Any) -> None:
         entry = {"at": int(time.time()), "node": self._settings["node"], **fields}

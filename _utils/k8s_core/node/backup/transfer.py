@@ -115,7 +115,7 @@ def received(components: Components, order: Order) -> str:
         command = ["gzip", "--force", "--synchronous", "--decompress", f"{path}.gz"]
         run.output(run.program(command, timeout_s=TIMEOUT_S, within="system.slice"))
     if not os.path.exists(path):
-        raise FormulaError("the snapshot is not on this node. Run this again.")
+        raise FormulaError("the snapshot is not on this controller. Run this again.")
     return path
 
 
@@ -163,7 +163,7 @@ def _scratch(beside: str) -> IO[bytes]:
 
 def _window_key(job: Job, order: Order) -> bytes:
     if not files.text(PRIVATE_KEY):
-        raise FormulaError("this node was rebooted during the transfer. Run this again.")
+        raise FormulaError("this controller was rebooted during the transfer. Run this again.")
     return sealed.unwrap(order["keys"][job.minion], bytes.fromhex(files.text(PRIVATE_KEY)))
 
 

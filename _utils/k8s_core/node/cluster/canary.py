@@ -112,7 +112,7 @@ def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict
         return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, node["metadata"]["name"], pod)}
     if pod["status"].get("reason", "").startswith("OutOf"):
         raise _Skipped(FULL)
-    reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not taken it"
+    reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not picked up the pod"
     with suppress(ApiError):
         for event in client.items(f"{NAMESPACE}/events", f"involvedObject.uid={pod['metadata']['uid']},type=Warning"):
             reason = reason if event.get("reason") == "MissingClusterDNS" else event.get("message", reason)[:700]

@@ -152,7 +152,7 @@ def rewrite(api: Component) -> dict[str, int]:
         for resource, pairs in configuration.flat(configured(api)).items():
             if places := _strangers(api, resource, pairs, begin):
                 if not (collection := inventory.collection(resource, client.call)):
-                    raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
+                    raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds objects of it.")
                 for place in places:
                     put_back(client, collection, place)
                 done[resource] = len(places)
@@ -161,7 +161,7 @@ def rewrite(api: Component) -> dict[str, int]:
 
 def _api(components: Components) -> Component:
     if "kube-apiserver" not in components:
-        raise FormulaError("this node runs no kube-apiserver")
+        raise FormulaError("this controller runs no kube-apiserver")
     return components["kube-apiserver"]
 
 
@@ -222,7 +222,7 @@ def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], s
     key that it has ``since`` then.
     """
     if "*" in resource:
-        error = f"kubernetes_controller:encryption: {resource}: what etcd holds of it is not known; name each resource."
+        error = f"kubernetes_controller:encryption: {resource}: objects cannot be listed by a wildcard; name each resource."
         raise FormulaError(error)
     if configuration.is_among(_elsewhere(api), resource):
         raise FormulaError(configuration.not_asked([resource]))

@@ -31,7 +31,7 @@ def in_use(api: Component, name: str, since: float) -> str:
         if time.monotonic() > deadline:
             raise FormulaError(
                 f"KMS {name} has not responded to the API server for {time.time() - reported:.0f} s, so the key in use is not "
-                "known. Fix the plugin on this node, and run this again."
+                "known. Fix the plugin on this controller, and run this again."
             )
         apiserver.is_ready(api)
         observations.pause(PAUSE_S)

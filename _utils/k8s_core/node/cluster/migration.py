@@ -112,7 +112,7 @@ def _await_migrations(client: Client, path: str) -> dict[str, dict[str, str]]:
             ended, since = count, time.monotonic()
         idle_s = time.monotonic() - since
         if idle_s > START_S and not any(migration.get("status") for migration in migrations):
-            raise FormulaError(f"its controller in kube-controller-manager did not respond within {START_S} s.")
+            raise FormulaError(f"the migration controller in kube-controller-manager did not respond within {START_S} s.")
         running = any("Running" in types for types in conditions.values())
         if idle_s > STALL_S or (not pending and (not running or idle_s > CLEANUP_S)):
             return conditions

@@ -63,7 +63,7 @@ def regression(component: Component, access: etcdctl.Access | None = None) -> st
         if not (position := read(component, access, consistency)).is_behind(saved):
             return ""
     return (
-        f"etcd's data have gone back: they are at revision {position.revision}, and lack what this node saw at revision "
+        f"etcd's data have gone back: they are at revision {position.revision}, and lack what this controller saw at revision "
         f'{saved.revision}. Start etcd on the current data (docs/runbook.md, "The data have gone back"). '
         f"{messages.override('identity').rstrip('.')}"
     )

@@ -29,7 +29,7 @@ def component(job: Job, component: Component | str) -> Component:
         return job.bind(component)
     components = pillar.valid(job, fresh=True)["components"]
     if component not in components:
-        raise FormulaError(f"No component {component} is declared on this node{messages.nearest(component, components)}.")
+        raise FormulaError(f"No component {component} is declared on this controller{messages.nearest(component, components)}.")
     return components[component]
 
 

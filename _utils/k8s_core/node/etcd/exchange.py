@@ -73,7 +73,7 @@ def exchange(etcd: Component, name: str) -> bool:
     if step == "in":
         return False
     if step not in ("ready", "aside"):
-        raise FormulaError(f"there are no data of the restore {name} on this node")
+        raise FormulaError(f"there are no data of the restore {name} on this controller")
     if step == "ready":
         for place in places:
             _move(place, files.aside(place, f"{BEFORE}-{name}"), place)

@@ -220,5 +220,5 @@ def plan_first_start(etcd: Component, cluster: Survey | None) -> FirstStart:
 
 def managed(components: Components) -> Component:
     if "etcd" not in components:
-        raise FormulaError("kubernetes_controller:etcd:managed is false: its data are restored where it runs.")
+        raise FormulaError("kubernetes_controller:etcd:managed is false: restore an external etcd on its own machines.")
     return components["etcd"]

@@ -53,8 +53,8 @@ class Holder(run.Companion):
                 observations.pause(1)
         if not (exists and self.runs()):
             raise LockLost(
-                "the restart lock was lost (was this node frozen, or cut off from etcd?), so nothing was interrupted. "
-                "Run this again."
+                "the restart lock was lost (was this controller frozen, or cut off from etcd?), so nothing was interrupted. Run "
+                "this again."
             )
 
 

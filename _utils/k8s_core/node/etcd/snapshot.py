@@ -27,7 +27,7 @@ ALL_S = 300  # for a program that reads or writes all of the data
 ROOM = 2.2  # the snapshot, and what is restored from it
 ROOM_MOVED, LOG_MIB = 1.1, 192  # for a rehearsal, which frees the one as it writes the other; and a new etcd's log
 ELSEWHERE = (
-    "The data of a rehearsal may take half of the memory that is available, or lie in a directory on a disk "
+    "A rehearsal's copy of the data may use half of the available memory. For more room, put it in a directory on a disk "
     "(kubernetes_controller:rollout:rehearsal:directory)."
 )
 

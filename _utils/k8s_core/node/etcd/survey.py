@@ -92,7 +92,7 @@ def _diagnose(url: str, access: Access) -> Answer:
         return {"state": State.STRANGER, "reason": reason}
     if outcome == "none":
         return {"state": State.WAITS, "reason": "it listens, but does not respond yet"}
-    return {"state": State.MUTE, "reason": "it accepts this node's certificate, but responds to no request"}
+    return {"state": State.MUTE, "reason": "it accepts this controller's certificate, but responds to no request"}
 
 
 def _members(etcd: Component, access: Access, responses: Answers) -> list[Member] | None:

@@ -111,7 +111,10 @@ def awaited(download: Download) -> str | None:
     runs = download["runs"]
     if not runs or disk.release(runs["home"]) == runs["release"]:
         return None
-    return f"{', '.join(download['links'])}: moved once {runs['name']} of this node is promoted to {runs['release']}."
+    return (
+        f"{', '.join(download['links'])}: will be updated once {runs['name']} of this controller is promoted to "
+        f"{runs['release']}."
+    )
 
 
 def link(download: Download) -> list[str]:

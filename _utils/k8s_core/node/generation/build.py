@@ -125,7 +125,7 @@ def _checksum(component: Component) -> str:
     except CommandExecutionError as exc:
         if component["binary_managed"] and not os.path.lexists(component["binary"]):
             raise NotYetAvailable(
-                f"{component['name']} {component['release']} is fetched first" if component["job"].test else str(exc)
+                f"{component['name']} {component['release']} has to be downloaded first" if component["job"].test else str(exc)
             ) from exc
         raise
 

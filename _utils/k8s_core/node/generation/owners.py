@@ -221,7 +221,7 @@ def _judge(path: str, owner: Account, mode: int) -> Iterator[Drift]:
         return
     status = os.stat(path)
     if is_foreign_link(path):
-        yield Drift(path, "a link that is not root's", new, functools.partial(_refuse, path))
+        yield Drift(path, "a link that root does not own", new, functools.partial(_refuse, path))
     elif (status.st_uid, status.st_gid) != _known_ids(owner) or modes.S_IMODE(status.st_mode) != mode:
         yield Drift(path, _describe(status), new, functools.partial(_set, path, owner, mode))
 

@@ -89,7 +89,7 @@ def promote(home: str, name: str, link: str = "live") -> None:
         os.rename(scratch, os.path.join(home, link))
     except OSError as exc:
         leads_to = disk.target(home, link) or "nothing"
-        raise FormulaError(f"{home}/{link}: {exc.strerror}; it still leads to {leads_to}, not to {name}.") from exc
+        raise FormulaError(f"{home}/{link}: {exc.strerror}; it still points to {leads_to}, not to {name}.") from exc
     files.sync(home)
 
 

@@ -54,7 +54,7 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
     if clock.epoch(lease["spec"].get("renewTime") or clock.timestamp(0)) < started:
         return "the kubelet has not renewed its lease since it started"
     if release and node["release"] != release:
-        return f"its Node has the release {node['release'] or 'of no kubelet'}"
+        return f"its Node has the release {node['release'] or '(none reported)'}"
     is_tolerated = expected == "connected" or expected == "registered" and nodes.lacks_only_network(node)
     return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
 

@@ -78,8 +78,10 @@ def own_member(etcd: Component) -> Change | None:
     if own is None:
         return None
     if len(cluster["members"]) == 1:
-        raise FormulaError(f"etcd: member {data} of this node is the last one: removing it would destroy the cluster. {override}")
-    change = Change("release", etcd["minion"], data, "its node is cleaned")
+        raise FormulaError(
+            f"etcd: member {data} of this controller is the last one: removing it would destroy the cluster. {override}"
+        )
+    change = Change("release", etcd["minion"], data, "its controller is being uninstalled")
     if transition.is_gone(own, cluster["asked"]):
         change = change._replace(how="remove")
     reason = transition.hindrance(change, cluster)

@@ -75,7 +75,7 @@ def save(components: Components, order: Order) -> dict[str, Any]:
     else:
         clients = stamps.sources(components)
         if not clients:
-            raise FormulaError("no component of the formula is live here, so etcd cannot be asked")
+            raise FormulaError("no component of the formula is live here, so etcd cannot be queried")
         candidates = source.members(clients[0], etcdctl.neighbours(components["etcd"]) if "etcd" in components else (), scan=True)
         sources = [member for member in candidates if member.quorum or not order.get("quorum")]
         if not sources:

@@ -38,7 +38,7 @@ def move_aside(components: Components, key: str, test: bool, force: bool) -> str
         raise FormulaError(f"key: the API server can read {key}. {UNTOUCHED}")
     if finding.cause is not Cause.UNREADABLE_OBJECT and not (finding.uncertain and force):
         override = " If you are sure that it can never be read again, add force=True." if finding.uncertain else ""
-        raise FormulaError(f"key: {key} may be sound. {finding.explain(api['minion'])}.{override} {UNTOUCHED}")
+        raise FormulaError(f"key: {key} may be intact. {finding.explain(api['minion'])}.{override} {UNTOUCHED}")
     path = _path(api, entry.value)
     if test:
         return f"{key} would be saved to {path}, and deleted in etcd."
@@ -73,7 +73,7 @@ def put_back(components: Components, path: str, test: bool, replace: bool) -> st
 
 def _api(components: Components) -> Component:
     if schema.API not in components:
-        raise FormulaError("This node runs no kube-apiserver.")
+        raise FormulaError("This controller runs no kube-apiserver.")
     return components[schema.API]
 
 
@@ -110,8 +110,8 @@ def _load(api: Component, path: str) -> tuple[str, bytes]:
     names = sorted(glob.glob("*.json", root_dir=_directory(api)), reverse=True)
     saved = [f"{name} ({files.load(os.path.join(_directory(api), name)).get('key')})" for name in names]
     raise FormulaError(
-        f"file: {path} is not an object of this cluster that k8s_etcd.quarantine has saved. {_directory(api)} on this node has "
-        f"{messages.some(saved, 20) or 'none'}. {UNTOUCHED}"
+        f"file: {path} is not an object of this cluster that k8s_etcd.quarantine has saved. {_directory(api)} on this controller "
+        f"has {messages.some(saved, 20) or 'none'}. {UNTOUCHED}"
     )
 
 

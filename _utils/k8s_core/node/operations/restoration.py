@@ -26,8 +26,9 @@ from k8s_core.system import files, pillar, processes, run
 
 RESULT = "restored"
 UNREADABLE = (
-    "the data are encrypted with {keys}, which the API servers would not have. Name that in kubernetes_controller:encryption, "
-    "behind the keys that are live now (`salt 'controller-*' k8s_encryption.live`), and run this again."
+    "the data are encrypted with {keys}, which the API servers would not have. Declare each such key in "
+    "kubernetes_controller:encryption, after the keys that are live now (`salt 'controller-*' k8s_encryption.live`), and run "
+    "this again."
 )
 
 
@@ -35,7 +36,7 @@ def check(components: Components, order: Order) -> dict[str, Any]:
     """Verify the snapshot that was received, and tell its ``revision``, ``totalKey`` and ``hash``."""
     facts = snapshot.facts(members.managed(components), transfer.received(components, order))
     if not facts.get("totalKey"):  # as a member leaves it that found no data at its start
-        raise FormulaError("there is nothing in these data")
+        raise FormulaError("the data to restore is empty")
     return facts
 
 
@@ -126,7 +127,7 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
     etcd = members.managed(components)
     if (step := hold.noted(etcd, order["name"]).get("step")) != restore.IN:
         if step not in (restore.READY, restore.ASIDE):
-            raise FormulaError(f"there are no data of the restore {order['name']} on this node")
+            raise FormulaError(f"there are no data of the restore {order['name']} on this controller")
         hold.note(etcd, order["name"], held=True)
         _stop(components, kill=True)  # somebody may have started them again
         exchange.exchange(etcd, order["name"])
@@ -197,7 +198,7 @@ def finish(components: Components, order: Order) -> dict[str, Any]:
     etcd = members.managed(components)
     step = hold.noted(etcd, order["name"]).get("step")
     if step not in (None, restore.IN, restore.BACK):
-        raise FormulaError(f"the restore {order['name']} is neither complete nor rolled back on this node")
+        raise FormulaError(f"the restore {order['name']} is neither complete nor rolled back on this controller")
     if step:
         hold.note(etcd, order["name"], held=False)
     exchange.discard(etcd, order["name"])

@@ -100,7 +100,9 @@ def record(components: Components, places: Collection[str] = ()) -> list[str]:
         raise FormulaError(" ".join(inspection["errors"]))
     names = [name for name, component in components.items() if not disk.is_installed(component)]
     if absent := [name for name in names if name not in inspection["components"]]:  # it ran when the master inspected the node
-        raise FormulaError(f"{', '.join(absent)} does not run now, so it would have no way back. Wait until it has restarted.")
+        raise FormulaError(
+            f"{', '.join(absent)} does not run now, so its adoption could not be abandoned later. Wait until it has restarted."
+        )
     shared = owners.permissions(places)
     for earlier in filter(None, map(adoption.load, ORDER)):  # a run that is resumed has changed them already
         shared |= earlier.get("places", {})

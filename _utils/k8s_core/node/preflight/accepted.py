@@ -86,7 +86,8 @@ def _binary_advice(component: Component) -> str:
         if _starts_from(component, link):
             return (
                 f" Keep the file: {component['home']}/{link} starts from it, and it has not changed since. Run this again. If "
-                f"that does not help, see what `{component['binary']} --version` says on this node, or declare another release."
+                f"that does not help, see what `{component['binary']} --version` says on this controller, or declare another "
+                "release."
             )
     return f" Remove {component['binary']}, and the next run fetches it again."
 
@@ -137,8 +138,8 @@ def _by_help(component: Component, known: Known) -> tuple[list[str], Settings]:
 def _not_lists(component: Component, known: dict[str, Flag]) -> list[str]:
     """Return an error for each list given to a flag of one value, which would read it with its commas."""
     return [
-        f"{dry_run.pillar_key(component, flag)}: {dry_run.title(component)} takes one value, found several, which it would read "
-        "as one. Give one."
+        f"{dry_run.pillar_key(component, flag)}: {dry_run.title(component)} takes one value, found several. It would read them "
+        "as a single value, so give only one."
         for flag in component["joined"]
         if flag in known and not _accepts_list(component, flag, known[flag])
     ]

@@ -37,7 +37,7 @@ def memory(components: Components, due: Collection[str]) -> list[str]:
     return [
         f"memory: {available} MiB are available, expected at least {needed} for the rehearsal of {', '.join(due)}: {minimum} "
         f"(kubernetes_controller:rollout:preflight:min_available_memory_mib) and {FOR_DATA} times the {data} MiB of etcd's data. "
-        "Free memory on this node. If there is no more, put the copy of the data on a disk "
+        "Free memory on this controller. If there is no more, put the copy of the data on a disk "
         "(kubernetes_controller:rollout:rehearsal:directory), or rehearse without it (data: empty). "
         f"{messages.override({'preflight': {'min_available_memory_mib': 0}})}"
     ]

@@ -63,9 +63,9 @@ def passes_as_apiserver(component: Component, directory: str) -> list[str]:
     if pem.problems(served, authority=trusted, usage="serverAuth", sans=[component["address"]]):
         return []
     return [
-        f"{_label(component, name)}: it is valid for {component['address']}, and signed by the CA "
-        f"that clients of the API server trust, so {component['name']} could pass as the API server of this node. Bring one that "
-        f"has only the name {component['name']}."
+        f"{_label(component, name)}: it is valid for {component['address']}, and signed by the CA that clients of the API server "
+        f"trust, so {component['name']} could pass as the API server of this controller. Supply a certificate that has only the "
+        f"name {component['name']}."
     ]
 
 

@@ -19,7 +19,10 @@ RANGES = "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"
 NODES = "/api/v1/nodes?limit=500"
 PORT = "6443"  # of kube-apiserver, if --secure-port says nothing else
 NAMES = "kubernetes_controller:pki:certificates:apiserver:sans (kube-apiserver, tls.crt)"
-NAMES_ADVICE = "Add them to this list, which replaces the formula's, to extra_sans beside it, or to a certificate of your own."
+NAMES_ADVICE = (
+    "Add the names to this list (it replaces the formula's default list), to extra_sans beside it, or to a certificate of your "
+    "own."
+)
 NAMED = 4  # of the names that it lacks
 # Flags that name CAs, and what fails if one of these CAs is no longer trusted.
 TRUSTS = {
@@ -75,9 +78,10 @@ def bind_address_warnings(component: Component, directory: str) -> list[str]:
     if not known or old not in net.WILDCARDS or new in net.WILDCARDS:
         return []
     return [
-        f"{guarantees.SETTINGS}:bind-address: the API server listens at all addresses of this node now, and then only at {new}. "
-        "Clients that use another one, such as 127.0.0.1, a virtual address or that of a second network, would be refused. "
-        'If there are any, declare "0.0.0.0", or let the controllers share an address (kubernetes_controller:endpoint:managed).'
+        f"{guarantees.SETTINGS}:bind-address: the API server listens at all addresses of this controller now, and then only at "
+        f"{new}. Clients that use another one, such as 127.0.0.1, a virtual address or that of a second network, would be "
+        'refused. If there are any, declare "0.0.0.0", or let the controllers share an address '
+        "(kubernetes_controller:endpoint:managed)."
     ]
 
 
@@ -173,9 +177,9 @@ def _lost_authorities(component: Component, before: Settings, after: Settings) -
         return []
     return [
         f"kubernetes_controller:pki ({component['name']}): {'; '.join(errors)}. Let both CAs be trusted until nobody has a "
-        "certificate from the old one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If you "
-        "bring it, put both into its one file in brought/. If you disable it, put it into brought/ under another name, and add "
-        "that name to kubernetes_controller:apiserver:files:client-ca.crt:pki (and kubelet-ca.crt). "
+        "certificate from the old one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If it is your "
+        "own CA, put both certificates into its file in brought/. If you disable the CA, put its certificate into brought/ under "
+        "another name, and add that name to kubernetes_controller:apiserver:files:client-ca.crt:pki (and kubelet-ca.crt). "
         f"{messages.override('client-ca')}"
     ]
 

@@ -73,9 +73,9 @@ def unverified(known: identity.Identity, declared: identity.Identity, process: S
         old, new = (identity.places(flags, flag) for flags in (process, settings))
         if old != new:
             errors.append(
-                f"kubernetes_controller:{key}: {', '.join(sorted(new)) or 'none'} (the process to be adopted has "
+                f"kubernetes_controller:{key}: {', '.join(sorted(new)) or 'none'} (the process to be taken over has "
                 f"{', '.join(sorted(old)) or 'none'}), and etcd could not be asked whether these are the same data. {LOST} "
-                "Declare what it has."
+                "Declare the value that this process uses."
             )
     return errors
 

@@ -29,9 +29,8 @@ def refusals(component: Component) -> Iterator[str]:
         if paths := sorted(path for path, entry in own.others(directory).items() if option or _is_used_by_others(entry, status)):
             setting = f"unit:Service:{option}" if option else "directories"
             yield (
-                f"{key}:{setting}: {directory} would belong to "
-                f"{component['user']}, but has files of others: {messages.some(paths, MAX_NAMES)}. Give {component['name']} a "
-                "directory of its own, or move them."
+                f"{key}:{setting}: {directory} would belong to {component['user']}, but holds unrelated files: "
+                f"{messages.some(paths, MAX_NAMES)}. Give {component['name']} a directory of its own, or move them."
             )
 
 

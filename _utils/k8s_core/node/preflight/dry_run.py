@@ -64,7 +64,9 @@ def problems(component: Component, directory: str, settings: Settings, known: Kn
     for _ in range(TRIES):
         output = _start(component, directory, settings)
         if output is None:
-            warning = "this node cannot create namespaces, so values and feature gates are not checked before the rehearsal."
+            warning = (
+                "this controller cannot create namespaces, so values and feature gates are not checked before the rehearsal."
+            )
             return errors, [f"{title(component)}: {warning}"]
         warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", output, re.M)
         complaint = _complaint(output)

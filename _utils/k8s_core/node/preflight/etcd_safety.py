@@ -20,8 +20,8 @@ from k8s_core.system import namespaces, processes
 MOVE = 'docs/controllers.md, "Move a controller to another address"'
 CERTIFICATE_TROUBLE = re.compile(r"TLS|tls: |x509: |certificate|authentication|permission denied|user name")
 NO_ACCESS = (
-    "An API server with it would reach no etcd: declare a certificate that a CA of etcd's (--trusted-ca-file) signed, and the CA "
-    "that signed etcd's own."
+    "An API server with this certificate would reach no etcd: declare a certificate from a CA that etcd trusts "
+    "(--trusted-ca-file), and the CA that signed etcd's serving certificate."
 )
 
 
@@ -67,7 +67,8 @@ def _stale_copy(etcd: Component) -> list[str]:
         if (copied := snapshot.facts(etcd, copy)["revision"]) < present:
             return [
                 f"kubernetes_controller:etcd:data_dir: {new} has revision {copied}, and the live {old} has {present}, so the "
-                f"data would go back. Stop etcd on this node, and copy them again. {messages.override('identity')}"
+                "newer writes would be lost. Stop etcd on this controller, and copy the data again. "
+                f"{messages.override('identity')}"
             ]
     return []
 
@@ -82,7 +83,7 @@ def _parted(etcd: Component, has_data: bool) -> list[str]:
             return []
     return [
         "etcd: all controllers have new addresses, no member serves, and each knows only the old addresses of the others, so "
-        "they would not find each other. Give all of them the data of one, which tells them the new addresses: "
+        "they would not find each other. Restore all members from the data of one, which also sets the new addresses: "
         f"`salt-run k8s_rollout.restore from={etcd['minion']}` ({MOVE})."
     ]
 

@@ -29,10 +29,11 @@ def refusals(etcd: Component, directory: str) -> list[str]:
     # A machine resolves its own name to all its addresses. Only a member that serves shows that the others do so, too.
     own_name = f"DNS:{socket.gethostname()}" if neighbours and not readiness.serves(etcd) else None
     return [
-        f"kubernetes_controller:controllers: this node is declared as {etcd['address']}, but connects to {', '.join(minions)} "
-        f"from {source}. Its etcd peer certificate does not cover that address, so they would reject it. Make {etcd['address']} "
-        f"the source address of the route (`ip route get {etcd['neighbours'][minions[0]]}`), declare {source} instead, or add it "
-        f"to kubernetes_controller:pki:certificates:etcd-peer:sans. {messages.override('source-address')}"
+        f"kubernetes_controller:controllers: this controller is declared as {etcd['address']}, but connects to "
+        f"{', '.join(minions)} from {source}. Its etcd peer certificate does not cover that address, so they would reject it. "
+        f"Make {etcd['address']} the source address of the route (`ip route get {etcd['neighbours'][minions[0]]}`), declare "
+        f"{source} instead, or add it to kubernetes_controller:pki:certificates:etcd-peer:sans. "
+        f"{messages.override('source-address')}"
         for source, minions in neighbours.items()
         if sans and not _covers([san for san in sans if san != own_name], source)
     ]

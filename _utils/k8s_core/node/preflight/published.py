@@ -90,7 +90,9 @@ def _not_accepted_here(component: Component, credentials: dict[str, Credential],
     if component["name"] != "kube-apiserver":
         return []
     own = {name: credential for name, credential in credentials.items() if credential.kind in OWN}
-    return overlap.refusals(own, {f"this node ({component['minion']})": trust.accepts({component["name"]: component}, drafts)})
+    return overlap.refusals(
+        own, {f"this controller ({component['minion']})": trust.accepts({component["name"]: component}, drafts)}
+    )
 
 
 def read_records(component: Component, directory: str | None) -> dict[str, dict[str, list[str]]]:

@@ -201,7 +201,8 @@ def lost_keys(component: Component, directory: str) -> list[str]:
     for resource in dict.fromkeys([*present, *declared]) if present else ():
         kept = _read_with(declared, resource)
         for kind, key, _ in [known for known in _read_with(present, resource) if known not in kept and known[0] != "identity"]:
-            change = "another under the same name" if (kind, key) in {known[:2] for known in kept} else "not declared any more"
+            is_replaced = (kind, key) in {known[:2] for known in kept}
+            change = "replaced by another under the same name" if is_replaced else "not declared any more"
             lost.setdefault((kind, key, change), []).append(resource)
     return [
         f"kubernetes_controller:encryption: {kind} key {key} of the live configuration is {change} for {', '.join(resources)}: "

@@ -22,8 +22,8 @@ def refusals(components: Components) -> list[str]:
         added = [path for path in drop_ins if os.path.basename(os.path.dirname(path)) != FOR_ALL and path not in replaced]
         if added and "drop-ins" not in component["ignore"]:
             errors.append(
-                f"{component['name']}: {', '.join(added)} changes its unit, and a rehearsal does not know that. Write it as "
-                f"kubernetes_controller:{component['key']}:unit, remove the file, and run `systemctl daemon-reload`. "
+                f"{component['name']}: {', '.join(added)} changes its unit, and a rehearsal would run without that change. Write "
+                f"it as kubernetes_controller:{component['key']}:unit, remove the file, and run `systemctl daemon-reload`. "
                 f"{messages.override('drop-ins')}"
             )
     return errors + (_variables() if "etcd" in components else [])

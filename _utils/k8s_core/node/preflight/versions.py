@@ -27,7 +27,7 @@ def newer_than_api(component: Component) -> str | None:
     if live is None or minor(component["release"]) <= minor(live):
         return None
     return (
-        f"{component['name']} {component['release']} would be newer than this node's kube-apiserver {live}; apply "
+        f"{component['name']} {component['release']} would be newer than this controller's kube-apiserver {live}; apply "
         f"kubernetes_controller.apiserver first. {messages.override('skew')}"
     )
 

@@ -25,26 +25,26 @@ def refusals(component: Component, directory: str) -> Iterator[str]:
     if not (record := adoption.predecessor(component)):
         return
     name, is_pending = component["name"], bool(adoption.pending(component))
-    advice = "Declare what runs, and change it after the adoption." if is_pending else FINISH
+    advice = "Declare what runs now, and change it after the adoption." if is_pending else FINISH
     if record["release"] and minor(record["release"]) != minor(component["release"]):
         key = "etcd:release" if name == "etcd" else "release"
         yield (
-            f"{PILLAR}:{key}: {component['release']} is declared, and there would be no way back "
-            f"to the {record['release']} of before the adoption. {advice}"
+            f"{PILLAR}:{key}: {component['release']} is declared, but the former installer uses {record['release']}, so the "
+            f"adoption could no longer be abandoned. {advice}"
         )
     declared = disk.staged_flags(component, directory)
     for flag in ("data-dir", "wal-dir") if name == "etcd" else ():
         old, new = (os.path.realpath(flags.get(flag) or "/") for flags in (record["flags"], declared))
         if old != new:
             present = record["flags"].get(flag) or "none"
-            yield f"{PILLAR}:etcd: its {origin(record)} has another --{flag} than the pillar ({present}). {advice}"
+            yield f"{PILLAR}:etcd: its {origin(record)} has a different --{flag} than the pillar ({present}). {advice}"
     if name == "etcd" and live.address(component, record["flags"])[1] != component["port"]:
         yield f"{PILLAR}:etcd:client_port: its {origin(record)} listens on another port. {advice}"
     if name == API and "overlap" not in component["ignore"]:
         accepted = trust.of_predecessor(component)
         for credential in trust.writes(component, directory).values():
             if overlap.refusals({"": credential}, {"": accepted}):
-                yield f"{PILLAR}: the API servers of before the adoption do not accept {credential.message}. {advice}"
+                yield f"{PILLAR}: the former installer's API servers do not accept {credential.message}. {advice}"
     if is_pending:
         yield from (*obstacles(component, record), *_closed_sockets(component, declared))
     if is_pending and name == "etcd":
@@ -83,13 +83,13 @@ def _closed_sockets(component: Component, flags: Settings) -> Iterator[str]:
         if not (component["user"] in (user, "root") or status.st_mode & (0o022 if group in groups else 0o002)):
             yield (
                 f"{PILLAR}:apiserver:unit: {component['user']} may not write to {path}, so the API server would reach no node. "
-                "Give the socket a group that may, and name it in SupplementaryGroups."
+                "Give the socket a group with write access, and name that group in SupplementaryGroups."
             )
 
 
 def obstacles(component: Component, record: Record) -> Iterator[str]:
     """Yield why the predecessor would not start again."""
-    subject = f"{component['name']} could not go back to its {origin(record)}"
+    subject = f"{component['name']} could not be rolled back to its {origin(record)}"
     if not record["unit"] and not installer.running("kubelet"):
         yield f"{subject}: no kubelet runs here. Start it."
     if missing := [path for path in record["paths"] if not os.path.exists(path)]:

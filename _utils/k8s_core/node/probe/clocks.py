@@ -12,8 +12,8 @@ def skewed(others: Mapping[str, Neighbour], limit_s: float, here: str) -> Iterat
         if abs(neighbour.behind_s) > limit_s + 0.5:
             direction = "ahead of" if neighbour.behind_s > 0 else "behind"
             detail = (
-                f"the clock of {here} is {abs(neighbour.behind_s):.0f} s {direction} "
-                f"that of {minion} (at most {limit_s} s, kubernetes_controller:rollout:preflight:max_clock_skew_s): "
-                "certificates, tokens and leases would be judged differently. Correct the wrong clock, and let both run NTP."
+                f"the clock of {here} is {abs(neighbour.behind_s):.0f} s {direction} that of {minion} (at most {limit_s} s, "
+                "kubernetes_controller:rollout:preflight:max_clock_skew_s): the two machines would disagree on when "
+                "certificates, tokens and leases expire. Correct the wrong clock, and let both run NTP."
             )
             yield Finding(Cause.CLOCK, detail, minion)

@@ -50,7 +50,7 @@ def failure(etcd: Component, complaint: str, scan: bool = True) -> Finding | Non
     if not faults.others_have_quorum(etcd, cluster):
         return Finding(Cause.NO_QUORUM) if leader.is_isolated(etcd) else None
     if members.of_another(etcd, cluster):
-        return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(etcd)} at this node. {OWN_WRITES}")
+        return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(etcd)} at this controller. {OWN_WRITES}")
     if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint) and not OF_THE_FLAGS.search(complaint):
         return Finding(Cause.MEMBER_DAMAGED, LOG + complaint)
     return broken(etcd, cluster) or _cut_off(etcd, cluster)

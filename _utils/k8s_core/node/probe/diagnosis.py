@@ -86,7 +86,7 @@ def _of_kubernetes(component: Component, scan: bool) -> Finding | None:
         return finding
     if apiserver.is_ready(api):
         return None
-    return Finding(Cause.DEPENDENCY, f"{component['name']} waits for this node's API server.", needs=(API, READS))
+    return Finding(Cause.DEPENDENCY, f"{component['name']} waits for this controller's API server.", needs=(API, READS))
 
 
 def _unreadable(api: Component, scan_s: float) -> Finding | None:

@@ -77,7 +77,7 @@ def discover(name: str, api: Predecessor | None) -> Predecessor | None:
     try:
         predecessor.update(_ask(name, predecessor["flags"]))
     except (OSError, ValueError, KeyError, TypeError) as exc:
-        raise FormulaError(f"{name} does not tell its release ({exc}). Only a healthy control plane is adopted.") from exc
+        raise FormulaError(f"{name} does not report its release ({exc}). Only a healthy control plane is adopted.") from exc
     return predecessor
 
 
@@ -99,7 +99,7 @@ def _with_open_directories(pid: int, flags: Settings) -> Settings:
     for flag in ("data-dir", "wal-dir"):
         if flag not in directories:
             raise FormulaError(
-                f"etcd (process {pid}) has no data open that a lasting directory of this host holds. If it is starting, run this "
+                f"etcd (process {pid}) has no data open in a persistent directory of this host. If it is starting, run this "
                 "again. Otherwise take a snapshot before it stops, and move its data to such a directory."
             )
         named = flags.get(flag, "") if flag == "data-dir" else datadir.wal_directory(flags)
@@ -192,13 +192,16 @@ def _of_pod(name: str, pid: int, flags: Settings) -> Predecessor | None:
     container, differing = own[path], [copy for copy in copies if pods[copy] != pods[path]]
     for copy in differing:
         if pod_name(documents[copy]) != pod_name(documents[path]):
-            raise FormulaError(f"{copy} has a second pod of {name}, which could win a rollback. Move it out of that directory.")
+            raise FormulaError(
+                f"{copy} has a second pod of {name}, which could start instead of the right one in a rollback. Move it out of "
+                "that directory."
+            )
     if others := ", ".join(str(other.get("name")) for other in pods[path]["containers"] if other is not container):
         raise FormulaError(
             f"{path} has further containers ({others}), which would stop with {name}. Give them a static pod of their own."
         )
     remarks = [f"{copy} differs from {path}, and does not run. Move it out of that directory." for copy in differing]
-    remarks += [f"{other} has a further one, which stays a static pod. Upgrade it yourself." for other in further]
+    remarks += [f"{other} runs another instance, which stays a static pod. Upgrade it yourself." for other in further]
     return {
         "unit": "",
         "enabled": True,

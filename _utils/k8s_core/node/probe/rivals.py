@@ -26,8 +26,8 @@ def findings(components: Components) -> list[Finding]:
     return [
         Finding(
             Cause.HOST_SETTING,
-            f"{path} starts a second {name}, which can take the place of the formula's at a restart. Move it away, and stop "
-            "the installer that has written it.",
+            f"{path} starts a second {name}, which can take the place of the formula's process at a restart. Move it away, and "
+            "stop the installer that has written it.",
             shlex.join(["mv", "--backup=numbered", path, "/root/"]),
         )
         for path, name in manifests(components).items()

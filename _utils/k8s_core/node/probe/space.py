@@ -24,7 +24,7 @@ def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
         stat, named = os.statvfs(present), ", ".join(names)
         if stat.f_files and stat.f_favail < LEAST_FILES and least_mib:
             errors.append(
-                f"{named}: {stat.f_favail} more files can be created there (inodes, `df -i {present}`), expected at least "
+                f"{named}: only {stat.f_favail} more files can be created there (inodes, `df -i {present}`), expected at least "
                 f"{LEAST_FILES}. Remove files that nobody needs."
             )
         if _free_mib(stat) < least_mib:

@@ -14,7 +14,7 @@ from k8s_core.system import files, https, link, observations, processes
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
 WAITING = Check("waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master")
-HERE = "this node"
+HERE = "this controller"
 VRRP = 112  # its IP protocol number
 HANDOVER_S = 5  # while the address moves, it may have no holder or two; keepalived needs less than 2 s
 REPLY_S, ADVERTISEMENT_S = 0.6, 3  # timeouts for ARP replies, and for the holder's next VRRP advertisement
@@ -65,7 +65,7 @@ def probe(shared: Address, api: Component, others: bool = True) -> Check:
             return failed(f"{url}: {exc}", Cause.ENDPOINT)
         if response["status"] not in (200, 401, 403):  # 401: anonymous requests are off; 403: they may not ask this
             return failed(f"{url}: /readyz returned {response['status']}", Cause.ENDPOINT)
-    return Check(f"{url}  this node has it" if here else url)
+    return Check(f"{url}  this controller has it" if here else url)
 
 
 def wait(shared: Address, api: Component, timeout_s: float, others: bool = True) -> Check:
@@ -138,7 +138,7 @@ def _holder_error(address: str, names: list[str], controllers: Collection[str]) 
         return f"{address} has no holder: see `journalctl -u kubernetes-keepalived` on each controller."
     # A keepalived that has just started is not a second holder yet, but becomes one if it hears nothing.
     if not is_here(address) and not link.receives(VRRP, address, ADVERTISEMENT_S):
-        return f"{names[0]} holds {address}, but this node receives no advertisements from it. {ALLOW_VRRP}"
+        return f"{names[0]} holds {address}, but this controller receives no advertisements from it. {ALLOW_VRRP}"
     return ""
 
 

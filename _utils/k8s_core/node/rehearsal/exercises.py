@@ -53,7 +53,7 @@ CLOSED_KMS = (
     "The account {} may not write to this socket. Name the socket's group in "
     "kubernetes_controller:apiserver:unit:Service:SupplementaryGroups"
 )
-START_KMS = "Start the plugin on this node, so that it listens there, and run this again"
+START_KMS = "Start the plugin on this controller, so that it listens there, and run this again"
 Check = tuple[str, str, Callable[[], Any]]  # the component, its error, and whether the work is done
 
 
@@ -136,8 +136,8 @@ def tokens(api: Component, component: Component) -> None:
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
     status = _request(api, "POST", REVIEWS, body, "a TokenReview cannot be created")["status"]
     if not status.get("authenticated") and _account_uid(api) == _account_uid(component):
-        reason = status.get("error", "it is not known")
-        raise Failed(api["name"], f"it refuses a service account token that the live one signed just now: {reason}")
+        reason = status.get("error", "no reason given")
+        raise Failed(api["name"], f"it refuses a service account token that the live API server signed just now: {reason}")
 
 
 def _account_uid(api: Component) -> str:

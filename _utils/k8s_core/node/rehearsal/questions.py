@@ -22,7 +22,7 @@ TRIES, KUBELETS, MARGIN_S = 5, 50, 3
 MUTATORS = ("v1/mutatingwebhookconfigurations", "v1/mutatingadmissionpolicybindings", "v1beta1/mutatingadmissionpolicybindings")
 INCONCLUSIVE = (NO_ANSWER, TOO_MANY, 504)
 QUOTA = re.compile("exceeded quota|status unknown for quota")  # quota is the last plugin, so all others have admitted the pod
-SILENT = "the API server in the sandbox gave no answer"
+SILENT = "the API server in the sandbox did not respond"
 MERGE = "application/merge-patch+json"
 
 

@@ -342,7 +342,7 @@ def _lock(timeout_s: float) -> None:
             break
         except BlockingIOError:
             if time.monotonic() > deadline:
-                raise FormulaError(f"another rehearsal of this node holds {PLACE}.lock") from None
+                raise FormulaError(f"another rehearsal of this controller holds {PLACE}.lock") from None
             observations.pause(0.3)
     _STATE.lock = lock
 

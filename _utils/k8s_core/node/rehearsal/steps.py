@@ -30,11 +30,11 @@ from k8s_core.system import observations, processes
 
 BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
 CORRECT = (
-    "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
-    "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
+    "Correct the pillar: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more time, "
+    "raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
 GATEWAY_TIMEOUT = 504
-BUSY = "A node without a free processor core can cause this. Check its load, and run this again."
+BUSY = "A controller without a free processor core can cause this. Check its load, and run this again."
 # No kubelet reports to the sandbox. That must not make the controller manager taint their Nodes, or evict their pods.
 SILENT_KUBELETS: Settings = {"node-monitor-grace-period": "24h", "node-startup-grace-period": "24h"}
 # A leader has no rival in the sandbox. With the default deadline of 10 s, it would exit whenever the node is busy.
@@ -318,8 +318,8 @@ def _default_memory_mib(data: str | None) -> int:
 def _out_of_memory(units: list[str], memory_max_mib: int) -> str:
     return (
         f"{', '.join(units)} ran out of memory and was killed: the rehearsal may use {memory_max_mib} MiB "
-        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this node has that much. "
-        "Free memory here, or raise the limit. The generation itself was not tested"
+        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this controller has that "
+        "much. Free memory here, or raise the limit. The generation itself was not tested"
     )
 
 

@@ -229,7 +229,7 @@ def _clock(cfg: NodeConfig, on_request: bool = False) -> Results:
             yield "clock", _merged(findings)
         elif on_request and others and all(other.clock is None for other in others.values()):
             needs = [causes.at(API, peer) for peer in others]
-            yield "clock", _failed(causes.unknown("clocks", "no other API server tells its time", needs))
+            yield "clock", _failed(causes.unknown("clocks", "no other API server reports its time", needs))
 
 
 def _expiring_certificates(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
@@ -248,7 +248,7 @@ def of_members(job: Job, name: str = "etcd") -> dict[str, Any]:
     """Return the members as etcd lists them, and what is not in order; see ``k8s_etcd.members``."""
     cfg = pillar.valid(job, fresh=True)
     if name not in cfg["components"]:
-        raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
+        raise FormulaError("kubernetes_controller:etcd:managed is false, so the formula does not manage the members of etcd.")
     etcd = cfg["components"][name]
     cluster = survey.survey(etcd, hashes=True)
     return {

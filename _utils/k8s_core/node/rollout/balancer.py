@@ -86,8 +86,8 @@ def refuse(api: Component, declared: Files, test: bool) -> None:
     """
     if reason := store.failures(vip.home(api)).get(disk.digest_of(declared)):
         raise FormulaError(
-            f"generation {disk.digest_of(declared)} failed before and is not tried again: {reason}. Change the declaration, or "
-            f"run `salt {api['minion']} k8s_component.retry endpoint`. Nothing was changed."
+            f"generation {disk.digest_of(declared)} failed before and is not tried again: {reason}. Change the pillar, or run "
+            f"`salt {api['minion']} k8s_component.retry endpoint`. Nothing was changed."
         )
     with tempfile.TemporaryDirectory() as draft:
         for program in [program for program in CHECKS if shutil.which(program) or not test]:

@@ -72,7 +72,7 @@ def failed_before(component: Component, generation: str) -> str:
     if not reason or connections.is_loss(reason) and connections.OVERRIDE in component["ignore"]:
         return ""
     return (
-        f"generation {generation} failed before and is not tried again: {reason}. Change the declaration, or run "
+        f"generation {generation} failed before and is not tried again: {reason}. Change the pillar, or run "
         f"`salt {component['minion']} k8s_component.retry {component['name']}`."
     )
 

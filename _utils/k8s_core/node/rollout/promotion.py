@@ -307,7 +307,7 @@ def _still_serves(component: Component, test: bool) -> Outcome:
         reason += ". Next: `salt-run k8s_rollout.status`"
     message = f"{component['name']} is as declared but does not serve: {reason}"
     if test and not (check.finding and causes.TABLE[check.finding.cause].final) and _dependency_is_down(component):
-        message += ". Nor does a component that it needs; a real run would start that one first."
+        message += ". A component that it needs is down, too; a real run would start that one first."
         return {"result": None, "comment": message}
     return {"result": False, "comment": message}
 
@@ -363,7 +363,7 @@ def _await_manual_promotion(component: Component, plan: Plan, changes: Changes, 
     generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
     message = (
         f"{component['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is "
-        f"manual ({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this node alone with "
+        f"manual ({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this controller alone with "
         f"{messages.once({'mode': 'automatic'})}."
     )
     revived = None if test else _revive(component)
@@ -521,13 +521,15 @@ def _rollback(
     if is_lost_anyway or not check.blames_generation:
         message += ". It was not the generation's own fault, so the next run tries it again"
     elif lock and lock.holder and not lock.holder.runs():
-        message += ". The restart lock was lost meanwhile (was this node cut off from etcd?), so the next run retries the change"
+        message += (
+            ". The restart lock was lost meanwhile (was this controller cut off from etcd?), so the next run retries the change"
+        )
     else:
         try:
             store.record_failure(home, generation, check.message)
             message += ". Correct the pillar, and run this again"
         except OSError as exc:
-            message += f". The next run tries the failed one again, as its failure could not be recorded: {describe(exc)}"
+            message += f". The next run tries the failed generation again, as its failure could not be recorded: {describe(exc)}"
     if connections.is_loss(check.message):
         message += f". {messages.override({'ignore': [*component['ignore'], connections.OVERRIDE]})}"
     connections.forget(component)
