@@ -1,1 +1,1 @@
-"""Jobs on minions, their Salt keys, the formula on the file server, and what the pillar declares."""
+"""Runs jobs on minions, manages their Salt keys, and reads the formula and the pillar."""

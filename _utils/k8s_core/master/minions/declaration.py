@@ -1,4 +1,4 @@
-"""What the master's pillar declares, for one command."""
+"""Reads and resolves the master's pillar for one command."""
 
 import functools
 import os
@@ -27,7 +27,7 @@ def is_deployed(directory: str) -> bool:
 
 @dataclass
 class Declaration:
-    """Pillar and formula in the environments of a command, each read once. The pillar cache is bypassed."""
+    """Reads the pillar and the formula from a command's Salt environments, each only once. It bypasses the pillar cache."""
 
     opts: Mapping[str, Any]
     saltenv: str | None = None
@@ -43,12 +43,13 @@ class Declaration:
 
     @functools.cached_property
     def stored(self) -> Mapping[str, Any]:
-        """The pillar of the master's own id. Raises ``Unrendered`` with file and line."""
+        """Return the pillar of the master's own ID. Raises ``Unrendered`` with the file and line of each error."""
         # The grain fqdns takes a reverse lookup of each address, and logs an error for each that has no name.
         grains = self.opts.get("grains") or salt.loader.grains({**self.opts, "enable_fqdns_grains": False})
         return self._compile(self.opts["id"], grains)
 
     def reload(self) -> "Declaration":
+        """Return a new declaration, which reads the pillar and the formula again."""
         return Declaration(self.opts, self.saltenv, self.pillarenv)
 
     def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
@@ -57,7 +58,7 @@ class Declaration:
         return clusters.declared(merged, cluster, is_deployed)
 
     def unchecked(self, cluster: str | None) -> Any:
-        """Return what a cluster declares, as far as that is known, even if it does not render or conflicts with another one."""
+        """Return as much of a cluster's pillar as is known, even if it does not render or conflicts with another cluster's."""
         with suppress(ConfigError):
             return self.declared(cluster)
         return clusters.unchecked(normalise.of_whole(self.stored), cluster)
@@ -75,9 +76,10 @@ class Declaration:
 
     def record_dir(self, cluster: str | None) -> str:
         """
-        Return ``rollout:record_dir``, also of a pillar that is invalid: the record tells why.
+        Return ``rollout:record_dir``, even if the pillar is invalid, so that the record can report the errors.
 
-        Overrides do not count. The run lock is in there, and a run with another one would not wait.
+        Overrides on the command line are ignored. The directory holds the run lock, so a run with another directory would not
+        wait for other runs.
         """
         declared = self.unchecked(cluster)
         rollout = declared.get("rollout") if isinstance(declared, Mapping) else None
@@ -85,7 +87,7 @@ class Declaration:
         return directory if isinstance(directory, str) and directory.startswith("/") else RECORD_DIR
 
     def rendering_errors(self, minion: str) -> list[str]:
-        """Return file and line of what keeps Salt from rendering the pillar of a minion. The minion is not told these."""
+        """Return the errors in rendering a minion's pillar, with file and line. Salt hides these details from the minion."""
         try:
             self._compile(minion, salt.utils.minions.get_minion_data(minion, self.opts)[1] or {})
         except rendering.Unrendered as exc:

@@ -1,4 +1,4 @@
-"""The formula as the master's file server has it, and how its code gets to the controllers."""
+"""Reads the formula from the master's file server, and installs its code on minions."""
 
 import base64
 import io
@@ -22,6 +22,8 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Formula:
+    """Holds the formula's defaults and Python files, as one Salt environment serves them."""
+
     saltenv: str
     defaults: dict[str, Any]
     code: Mapping[str, bytes]  # by the path below extension_modules
@@ -29,9 +31,9 @@ class Formula:
 
     @classmethod
     def read(cls, opts: Mapping[str, Any], saltenv: str) -> "Formula":
-        """Raises FormulaError if the environment does not have the formula."""
+        """Read the formula from the file server. Raises FormulaError if the environment does not have the formula."""
         server = salt.fileserver.Fileserver(opts)
-        server.clear_file_list_cache({"saltenv": [saltenv]})  # for 20 s it would lack the files that an update has added
+        server.clear_file_list_cache({"saltenv": [saltenv]})  # for 20 s, the cache would miss files that an update added
 
         def content(path: str) -> bytes | None:
             location = server.find_file(path, saltenv)["path"]
@@ -50,7 +52,7 @@ class Formula:
         return cls(saltenv, TABLE.completed(salt.utils.yaml.safe_load(defaults.decode())), code, runners)
 
     def matches(self, digests: Mapping[str, str]) -> bool:
-        """Tell whether a machine with these files has this code. What else it has does not count."""
+        """Tell whether a machine whose files have these digests has the formula's code. Additional files are ignored."""
         return self.node_digests.items() <= digests.items()
 
     @property
@@ -59,14 +61,20 @@ class Formula:
 
     @property
     def sync_environments(self) -> list[str]:
-        """A sync removes the modules of every environment that it does not name."""
+        """
+        Return the environments to sync.
+
+        They include ``base``, because a sync removes the modules of all other environments.
+        """
         return [*dict.fromkeys(["base", self.saltenv])]
 
     @property
     def node_code(self) -> dict[str, bytes]:
+        """Return the files that minions need, which are all except the master's code."""
         return {path: data for path, data in self.code.items() if not path.startswith(synced.MASTER_ONLY)}
 
     def archive(self) -> bytes:
+        """Return a zip archive of the files that minions need."""
         buffer = io.BytesIO()
         with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
             for path, data in self.node_code.items():
@@ -75,9 +83,10 @@ class Formula:
 
     def install(self, transport: Transport, nodes: Sequence[str]) -> list[str]:
         """
-        Put the code where Salt's sync would, by one archive: the sync makes two requests for each file. Returns errors.
+        Install the code on minions where Salt's sync would put it, and return the errors.
 
-        A minion that cannot take the archive, for example because of ``disable_modules``, syncs.
+        The code is sent as one archive, because a sync makes two requests for each file. A minion that cannot unpack the archive,
+        for example because of ``disable_modules``, falls back to a sync.
         """
         by_root: dict[object, list[str]] = {}
         for node, root in transport.call(nodes, "config.get", "extension_modules").items():
@@ -95,8 +104,9 @@ class Formula:
         ]
 
     def _unpack(self, transport: Transport, nodes: list[str], root: str) -> list[str]:
+        """Send the archive and unpack it in ``root``. Return the minions on which that succeeded."""
         path = f"{root.rstrip('/')}.kubernetes_controller.zip"
-        jobs: dict[str, dict[str, Any]] = {  # one each: `salt-run jobs.list_jobs` fails on a job of several functions
+        jobs: dict[str, dict[str, Any]] = {  # separate jobs, as `salt-run jobs.list_jobs` fails on a compound job
             "hashutil.base64_decodefile": {"instr": base64.b64encode(self.archive()).decode(), "outfile": path},
             "file.remove": {"path": f"{root}/{synced.CORE}"},
             "archive.unzip": {"zip_file": path, "dest": root, "trim_output": 1},

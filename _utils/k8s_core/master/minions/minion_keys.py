@@ -1,4 +1,4 @@
-"""The Salt keys of minions on this master."""
+"""Lists and rejects the Salt keys of minions, and explains why a minion does not respond."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -9,7 +9,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import messages
 
 Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
-NO_RESPONSE = "kubernetes_controller:controllers:{node}: the minion did not answer"
+NO_RESPONSE = "kubernetes_controller:controllers:{node}: the minion did not respond"
 ADVICE = {
     "minions": (
         "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
@@ -24,14 +24,14 @@ ADVICE = {
 
 
 def known(opts: Mapping[str, Any]) -> Keys:
-    """Return the keys, or {} if they cannot be listed. For decisions that are safe without them."""
+    """Return the Salt keys, or {} if they cannot be listed. Use this only for decisions that are safe without the keys."""
     with suppress(FormulaError):
         return _list(opts)
     return {}
 
 
 def admitted(opts: Mapping[str, Any]) -> list[str]:
-    """Return the minions whose keys are accepted, or wait for that. Raises FormulaError if the keys cannot be listed."""
+    """Return the minions whose keys are accepted or pending. Raises FormulaError if the keys cannot be listed."""
     keys = _list(opts)
     if not keys.get("minions"):  # Salt lists a directory that it cannot read as an empty one
         raise FormulaError("Cannot list the Salt keys of this master: none is accepted. Check `salt-key -L`.")
@@ -39,7 +39,7 @@ def admitted(opts: Mapping[str, Any]) -> list[str]:
 
 
 def reject(opts: Mapping[str, Any], node: str) -> None:
-    """Reject a key, accepted or not. The master then replaces the key with which it publishes. Raises FormulaError."""
+    """Reject a minion's accepted or pending key. Salt then rotates the key that encrypts published jobs. Raises FormulaError."""
     try:
         with salt.key.get_key(opts) as keys:
             keys.reject(match_dict={state: [node] for state in ("minions", "minions_pre")}, include_accepted=True)
@@ -50,7 +50,7 @@ def reject(opts: Mapping[str, Any], node: str) -> None:
 
 
 def no_response(node: str, keys: Keys) -> str:
-    """Return the error for a declared controller that did not respond, with what its key tells of the cause."""
+    """Return the error for a declared controller that did not respond, with advice that fits the state of its Salt key."""
     error = NO_RESPONSE.format(node=node)
     if state := next((state for state in ADVICE if node in keys.get(state, ())), None):
         return f"{error}. {ADVICE[state].format(node=node)}"
@@ -62,7 +62,11 @@ def no_response(node: str, keys: Keys) -> str:
 
 
 def no_responses(nodes: Sequence[str], keys: Keys) -> list[str]:
-    """Of several minions whose keys are accepted, only the last gets the advice."""
+    """
+    Return an error for each controller that did not respond.
+
+    The advice for accepted keys appears only once, in the last such error.
+    """
     accepted = [node for node in nodes if node in keys.get("minions", ())]
     return [f"{NO_RESPONSE.format(node=node)}." if node in accepted[:-1] else no_response(node, keys) for node in nodes]
 

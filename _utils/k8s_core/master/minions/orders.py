@@ -1,4 +1,4 @@
-"""Let controllers execute a step of a backup or a restore."""
+"""Runs steps of a backup or a restore on controllers."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -18,7 +18,7 @@ ACTIVITIES = {  # each completes "waiting for NODE to"
 
 
 def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
-    """Let controllers do a step of ``k8s_backup.step``, and return their results. Raises FormulaError unless all have done it."""
+    """Run a step of ``k8s_backup.step`` on controllers, and return their results. Raises FormulaError if any fails."""
     results, errors = ask_any(transport, nodes, step, order)
     if errors:
         raise FormulaError("\n".join(errors))
@@ -28,7 +28,7 @@ def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> 
 def ask_any(
     transport: Transport, nodes: Sequence[str], step: str, order: Order, give_up: Callable[[], bool] = lambda: False
 ) -> tuple[dict[str, dict[str, Any]], list[str]]:
-    """Return the results of the controllers that have done a step, and an error for each other one."""
+    """Run a step on controllers. Return the results of those that succeeded, and an error for each of the others."""
     responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up)
     results, errors = {}, []
     for node in nodes:

@@ -1,4 +1,4 @@
-"""Jobs on minions. This is the only module that publishes them and reads the master's event bus."""
+"""Runs jobs on minions. This is the only module that publishes jobs and reads the master's event bus."""
 
 import collections
 import contextlib
@@ -20,18 +20,19 @@ from k8s_core.model.status import PROGRESS
 log = logging.getLogger(__name__)
 
 CONNECT_S = 10
-FIRST_CONTACT_S = 11  # for a minion that has given no sign of life in this run; the master's ``timeout`` raises it
-BUSY_S = 20  # for one that has; the master's ``timeout`` plus ``gather_job_timeout`` raises it
-PROBE_S = 5  # without a sign of a job, until its minion is asked whether it still runs; the master's ``timeout`` raises it
+# These three are minimums, which the master's ``timeout`` can raise. For BUSY_S, ``gather_job_timeout`` is added to that.
+FIRST_CONTACT_S = 11  # the timeout for a minion that has sent no event in this run
+BUSY_S = 20  # the timeout for a minion that has sent an event
+PROBE_S = 5  # how long a job may be quiet before its minion is asked whether the job still runs
 POLL_S = 0.2
-QUEUE = 9  # state runs of a minion, such as a scheduled highstate, for which ours waits. With True, Salt would not wait.
+QUEUE = 9  # how many other state runs, such as a scheduled highstate, a job waits for. With True, Salt would not wait.
 Event = tuple[str, Mapping[str, Any]]
 NO_MASTER = "Cannot reach the salt-master. Check that it runs, and that its disk is not full."
 
 
 @dataclass
 class _Wait:
-    """A response that has not come yet."""
+    """Tracks the wait for one minion's response."""
 
     idle_s: float = 0  # since the last sign that the job runs
     probes: int = 0  # since that sign
@@ -41,10 +42,10 @@ class _Wait:
 @dataclass
 class Transport:
     """
-    The connection to the salt-master, made when it is first needed.
+    Publishes jobs and waits for their responses. It connects to the salt-master on first use.
 
-    ``on_progress`` gets a node and its progress event. ``on_wait`` is called several times a second with the nodes that have
-    not responded yet, and what they do.
+    ``on_progress`` is called with a minion and its progress event. ``on_wait`` is called several times a second with the minions
+    that have not responded yet, and a description of their activity.
     """
 
     opts: Mapping[str, Any]
@@ -53,16 +54,16 @@ class Transport:
     on_progress: Callable[[str, Mapping[str, Any]], None] = lambda node, event: None
     on_wait: Callable[[Sequence[str], str], None] = lambda nodes, activity: None
     limit_s: float = math.inf  # for each job; a minion that exceeds it counts as silent
-    silent: set[str] = field(default_factory=set)  # not waited for a second time
+    silent: set[str] = field(default_factory=set)  # minions that did not respond; later jobs skip them
     alive: set[str] = field(default_factory=set)
     _listeners: dict[str, Callable[[Mapping[str, Any]], None]] = field(default_factory=dict)
-    _backlogs: dict[str, collections.deque[Event]] = field(default_factory=dict)  # by the job that waits for ``meanwhile``
+    _backlogs: dict[str, collections.deque[Event]] = field(default_factory=dict)  # events kept during ``meanwhile``, by job
     _client: Any = None
     _bus: Any = None
 
     @property
     def environment(self) -> dict[str, str]:
-        """The ``saltenv`` and ``pillarenv`` that the operator named. Without them, each minion keeps its own."""
+        """Return the ``saltenv`` and ``pillarenv`` that the operator named. Without them, each minion uses its own."""
         return {key: value for key, value in (("saltenv", self.saltenv), ("pillarenv", self.pillarenv)) if value}
 
     def call(
@@ -79,8 +80,8 @@ class Transport:
         """
         Call an idempotent function, and return the responses by minion. A minion that does not respond is left out.
 
-        A job is waited for as long as it runs, or until ``give_up``. ``timeout_s`` replaces the wait for a first sign of life.
-        ``meanwhile`` is called once the job is published, and may run other jobs beside it.
+        The call waits as long as the job runs, or until ``give_up`` returns True. ``timeout_s`` overrides the timeout for a
+        minion's first event. ``meanwhile`` is called once the job is published, and may run other jobs concurrently.
         """
         if function.startswith("k8s_") and self.environment:
             arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **self.environment}
@@ -95,7 +96,7 @@ class Transport:
 
     @contextlib.contextmanager
     def listening(self, tag: str, listener: Callable[[Mapping[str, Any]], None]) -> Iterator[None]:
-        """Pass on the data of the events with this tag that a minion sends while its job is waited for."""
+        """Call ``listener`` with the data of each event with this tag that a minion sends during its job."""
         self._listeners[tag] = listener
         try:
             yield
@@ -104,7 +105,11 @@ class Transport:
 
     @contextlib.contextmanager
     def limited(self, seconds: float) -> Iterator[None]:
-        """Do not wait longer for any job, even if its minion says that it still runs. The master's ``timeout`` raises this."""
+        """
+        Limit the wait for each job to ``seconds``, even if the job still runs.
+
+        If the master's ``timeout`` is longer, that is the limit.
+        """
         previous, self.limit_s = self.limit_s, seconds
         try:
             yield
@@ -128,6 +133,7 @@ class Transport:
         repeatable: bool = False,
         meanwhile: Callable[[], object] = lambda: None,
     ) -> dict[str, Any]:
+        """Publish a job, and return the responses by minion. A ``repeatable`` job is sent again to a minion that missed it."""
         targets = self._reachable(nodes)
         if not targets:
             meanwhile()
@@ -159,14 +165,15 @@ class Transport:
                     waits[node] = _Wait()
                 elif job == jids[node] or (tag == PROGRESS and self._take_progress(node, data, jids[node])):
                     waits[node] = _Wait()
-            if tag and time.monotonic() - clock < POLL_S:  # or each response of many minions would cost a pass over all
+            if tag and time.monotonic() - clock < POLL_S:  # otherwise each event would cost a pass over all minions
                 continue
             # Time in which this process was suspended does not count against a minion.
             elapsed_s, clock = min(time.monotonic() - clock, 1.0), time.monotonic()
             total_s += elapsed_s
             for node, wait in list(waits.items()):
                 wait.idle_s += elapsed_s
-                if repeatable and wait.denials == 2 and jids[node] == jid:  # it missed the job, as after a restart of the master
+                # The minion missed the job, for example after a restart of the master.
+                if repeatable and wait.denials == 2 and jids[node] == jid:
                     jids[node], waits[node] = self._publish([node], function, arguments, keywords), _Wait()
                 elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > max(self.limit_s, self._client.opts["timeout"]):
                     self.silent.add(node)
@@ -176,7 +183,7 @@ class Transport:
         return {node: responses[node] for node in targets if node in responses}
 
     def _reachable(self, nodes: Iterable[str]) -> list[str]:
-        """Leave out the minions for which waiting is useless."""
+        """Return the minions that can respond, leaving out those that were silent before or have no accepted key."""
         targets = [node for node in nodes if node not in self.silent]
         if not self.opts.get("order_masters") and not self.alive.issuperset(targets):  # a syndic has its minions' keys itself
             accepted = minion_keys.known(self.opts).get("minions")
@@ -190,10 +197,10 @@ class Transport:
         return first_contact_s or float(max(FIRST_CONTACT_S, settings["timeout"]))
 
     def _probe(self, waits: Mapping[str, _Wait], jids: Mapping[str, str], first_contact_s: float) -> list[str]:
-        """Ask the minions that have been quiet whether their job still runs. Returns the ids of these questions."""
+        """Ask the minions that have been quiet whether their job still runs. Return the job IDs of these probes."""
         quiet: dict[str, list[str]] = {}
         for node, wait in waits.items():
-            # Each question is a process on the minion. One that gets them faster than it answers never finishes its job.
+            # Each probe starts a process. A minion that gets probes faster than it responds never finishes its job.
             interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(node, first_contact_s)) / 3)
             if wait.idle_s > (wait.probes + 1) * interval_s:
                 wait.probes += 1
@@ -201,7 +208,11 @@ class Transport:
         return [self._publish(nodes, "saltutil.find_job", [jid], {}) for jid, nodes in quiet.items()]
 
     def _take_progress(self, node: str, data: Mapping[str, Any], jid: str) -> bool:
-        """Pass on a progress event, unless it is of another run's job. A minion whose jobs are threads cannot name the job."""
+        """
+        Pass on a progress event unless it belongs to another job, and return whether it was passed on.
+
+        An event without a job ID is accepted, because a minion that runs jobs in threads cannot name the job.
+        """
         event = data.get("data")
         if not isinstance(event, dict) or str(event.get("job") or jid) != jid:
             return False
