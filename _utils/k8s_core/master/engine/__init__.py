@@ -1,1 +1,1 @@
-"""Steps, the loop that executes them, and its bookkeeping."""
+"""Defines steps, executes them in a loop, and keeps track of progress and unfinished operations."""

@@ -1,4 +1,4 @@
-"""End an operation that the operator gives up."""
+"""Ends an operation that the operator abandons."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import command
 from k8s_core.model.result import Result
 
-# What is left when an operation is given up.
+# The state in which each kind of operation leaves the cluster when it is abandoned.
 CONSEQUENCES = {
     Kind.EVICTION: "The keys that the machine had stay TRUSTED. If its Salt key was rejected, it stays so.",
     Kind.REPAIR: "A member whose data were moved aside stays broken.",
@@ -23,6 +23,8 @@ CONSEQUENCES = {
 
 @dataclass(frozen=True)
 class Forget(Step):
+    """Removes an operation from the record of unfinished operations, and reports the consequences."""
+
     operation: Operation
 
     def execute(self, run: Run) -> Result:

@@ -1,4 +1,4 @@
-"""Collect the health of the controllers for the record of a run."""
+"""Collects the health of the controllers for the record of a run."""
 
 import time
 from collections.abc import Mapping
@@ -7,17 +7,18 @@ from typing import Any, cast
 from k8s_core.master.engine.step import Run
 from k8s_core.model.status import Health
 
-HEALTH_S = 20  # for what only completes the record
+HEALTH_S = 20  # a short timeout, because the result is needed only for the record
 
 
 def complete(run: Run) -> None:
-    """Ask the controllers that have changed since they last reported their health."""
+    """Fetch the health of the controllers that have not reported it since they were last changed."""
     nodes = [node for node in run.cluster.nodes if node not in run.health]
     deadline = time.monotonic() + HEALTH_S
     note(run, run.transport.call(nodes, "k8s_controller.health", give_up=lambda: time.monotonic() > deadline))
 
 
 def note(run: Run, responses: Mapping[str, Any]) -> None:
+    """Store the well-formed health reports among ``responses`` in ``run.health``."""
     for node, health in responses.items():
         if isinstance(health, dict) and "serving" in health and isinstance(health.get("certificates"), dict):
             run.health[node] = cast(Health, health)

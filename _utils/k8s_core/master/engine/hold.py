@@ -1,8 +1,8 @@
 """
-The hold on scheduled rollouts: hold.json, beside the run lock.
+Puts scheduled rollouts on hold while another rollout is unfinished.
 
-A command that rolls out the pillar is listed there from its start until it succeeds. While one is listed, a scheduled run renews
-certificates and changes nothing else, so it never finishes what an operator has stopped.
+A command that rolls out the pillar is listed in hold.json, beside the run lock, from its start until it succeeds. While any
+command is listed, a scheduled run only renews certificates, so it never finishes a change that an operator has stopped.
 """
 
 import json
@@ -51,7 +51,7 @@ def restrict(config: Config) -> None:
 
 
 def announce(record_dir: str, name: str) -> None:
-    """List a command that has yet to reach this cluster. A successful deploy of the cluster releases the hold."""
+    """Set a hold for a command that has not reached this cluster yet. A successful deploy of the cluster releases it."""
     path = os.path.join(record_dir, FILE)
     _write(path, {**files.load(path), name: clock.timestamp(time.time())})
 
@@ -62,13 +62,13 @@ def release(run: Run, name: str) -> None:
 
 
 def begin(run: Run) -> None:
-    """List an operator's command at its start, because it cannot record that it is killed."""
+    """Set the hold for an operator's command. This happens at its start, because a killed run could not set it later."""
     if _applies(run) and not run.request.scheduled:
         _write(_path(run), {**read(run), **_entry(run)})
 
 
 def conclude(run: Run, outcome: Outcome, before: Holds) -> None:
-    """Release or keep the hold at the end of a run. ``before`` is the hold that the run found."""
+    """Release or keep the hold at the end of a run. ``before`` has the holds that existed when the run began."""
     request = run.request
     if not _applies(run):
         return

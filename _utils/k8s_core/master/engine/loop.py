@@ -1,4 +1,4 @@
-"""The one loop that executes workflows. It owns the run lock, cancellation, progress and the record."""
+"""Executes all workflows in one loop, which handles the run lock, cancellation, progress and the record."""
 
 import collections
 import contextlib
@@ -31,6 +31,8 @@ VALID_PILLAR = "Validate the pillar"
 
 
 class Observer(Protocol):
+    """Receives the progress of the loop. ``Reporter`` implements it."""
+
     def planning(self, plan: Step) -> None: ...
     def started(self, step: Step) -> None: ...
     def ended(self, step: Step, result: Result) -> None: ...
@@ -39,11 +41,11 @@ class Observer(Protocol):
 
 
 def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:
-    """Run a workflow. ``reporter`` has the result then."""
+    """Run a workflow, and leave its result in ``reporter``."""
     try:
         declaration.declared(request.cluster)
         directory = declaration.record_dir(request.cluster)
-    except FormulaError as exc:  # nobody knows whose record it would be
+    except FormulaError as exc:  # the cluster is unknown, so there is no directory for the record
         reporter.refused(refusal(VALID_PILLAR, str(exc)))
         return
     with (
@@ -62,7 +64,7 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
         if not request.test and not stack.enter_context(run_lock(directory, reporter.description, keep_waiting)):
             reporter.refused(refusal("Acquire the run lock", "Another run is still changing this cluster. Nothing was started."))
             return
-        if reporter.has_lock():  # after a wait, in which the pillar may have changed
+        if reporter.has_lock():  # True if the run had to wait, so the pillar may have changed
             declaration = declaration.reload()
         try:
             config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
@@ -75,7 +77,7 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
         transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested(), bool(context.outage))
         stack.enter_context(context.cleanup)
         outcome = perform(workflow, context, reporter)
-        with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
+        with suppress(CommandExecutionError, OSError):  # an error here must not hide the result of the run
             health.complete(context)
         reporter.finish(outcome, context)
         if not request.test and request.workflow not in READ_ONLY:
@@ -84,13 +86,13 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
 
 
 def flush(config: Mapping[str, Any]) -> None:
-    """Flush the directories in which the master keeps a cluster. ``config`` may lack some of them."""
+    """Flush the master's directories of keys, backups and records to disk. ``config`` may lack some of them."""
     keys = (("pki", "directory"), ("backups", "sets"), ("rollout", "record_dir"))
     files.flush(path for section, key in keys if (path := config.get(section, {}).get(key)))
 
 
 def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
-    """Execute a workflow unless an unfinished operation refuses it, and keep the record of operations."""
+    """Execute a workflow unless an unfinished operation blocks it, and update the hold and the record of operations."""
     is_refused, holds = False, hold.read(run)
 
     def admit(_: Run) -> Iterator[Step]:
@@ -101,7 +103,7 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
             yield refusal("Check for unfinished operations", error)
             return
         if not run.test:
-            with suppress(OSError):  # what an expired preview has staged
+            with suppress(OSError):  # delete the files that an expired restore preview has staged
                 restoring.clear(run.config["backups"]["sets"])
         hold.begin(run)
         if holds and run.request.scheduled and run.request.workflow in ROLLOUTS:
@@ -117,7 +119,7 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
     try:
         warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
     except (CommandExecutionError, OSError) as exc:
-        warnings = [f"Cannot update the record of unfinished operations: {files.explain(exc)}"] * bool(run.operation)
+        warnings = [f"Cannot update the record of unfinished operations: {files.explain(exc)}"] if run.operation else []
     observer.advise(warnings)
     return outcome
 
@@ -129,7 +131,7 @@ def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
         outcome = _execute_queue(queue, run, observer)
         for step in _expand(run.fallback, run) if outcome is Outcome.FAILED and run.fallback else ():
             _execute_queue(collections.deque([step]), run, observer)
-    except BaseException:  # of the observer, which cannot report the undo either
+    except BaseException:  # the observer has failed, so recover and undo without reporting to it
         if run.outage:
             run.outage.attempt(run)
         while run.undo:
@@ -191,9 +193,10 @@ def _internal_error(error: Exception) -> str:
 
 def _is_soft_killed(opts: Mapping[str, Any], jid: str) -> bool:
     """
-    Tell whether somebody ran ``salt-run state.soft_kill JID``: the way to stop a run of a schedule, a reactor or salt-api.
+    Tell whether ``salt-run state.soft_kill JID`` was called, which stops a run of a schedule, a reactor or salt-api.
 
-    Salt looks for that request only between two states, and ``state.get_pauses`` deletes those of jobs that no minion runs.
+    This reads Salt's file directly. Salt itself checks it only between two states, and ``state.get_pauses`` deletes the requests
+    for jobs that no minion runs.
     """
     path = os.path.join(opts["cachedir"], "state_pause", jid)
     if os.path.exists(path):
@@ -203,7 +206,7 @@ def _is_soft_killed(opts: Mapping[str, Any], jid: str) -> bool:
 
 
 class _Stop(threading.Event):
-    """A signal handler."""
+    """Acts as a signal handler that records a request to stop."""
 
     def __call__(self, *_: object) -> None:
         self.set()
@@ -216,7 +219,7 @@ def stop_signals() -> Iterator[threading.Event]:
 
     Where Salt runs a workflow in a thread, as the reactor does, it handles the signals itself.
     """
-    outer = signal.getsignal(signal.SIGTERM)  # a request to stop one run of several is meant for all
+    outer = signal.getsignal(signal.SIGTERM)  # in a command with several runs, a request to stop applies to all
     stop, previous = outer if isinstance(outer, _Stop) else _Stop(), {}
     if threading.current_thread() is threading.main_thread():
         previous = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}

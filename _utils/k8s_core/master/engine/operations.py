@@ -1,8 +1,9 @@
 """
-The record of a cluster's unfinished operations: operation.json, beside the run lock.
+Keeps the record of a cluster's unfinished operations in operation.json, beside the run lock.
 
-It says what was begun, and which command continues it. How far an operation is comes from the files of the master and from the
-controllers, and these also show operations that the record lacks: those of earlier releases, or of a master that was lost.
+The record says which operations were begun, and which command continues each. Their progress is read from the master's files and
+from the controllers. Those sources also reveal operations that the record lacks, because an earlier release or a lost master
+began them.
 """
 
 import json
@@ -26,12 +27,16 @@ from k8s_core.model.result import Result
 from k8s_core.system import files
 
 FILE = "operation.json"
-FORMER_REBOOT = "reboot.json"  # of release 1.0.0
-MAX_DONE = 6  # steps that the record keeps of an operation
+FORMER_REBOOT = "reboot.json"  # written by release 1.0.0
+MAX_DONE = 6  # how many completed steps the record keeps for an operation
 
 
 def unfinished(run: Run, notes: Mapping[str, restore.Note] | None = None) -> list[Operation]:
-    """Return the operations, the most urgent first. ``notes`` are those of the controllers, by default as of the last survey."""
+    """
+    Return the unfinished operations, the most urgent first.
+
+    ``notes`` are the controllers' notes on a restore. By default, they come from the last survey.
+    """
     recorded = _load(run)
     by_kind = {operation.kind: operation for operation in recorded}
     operations = [
@@ -58,12 +63,16 @@ def refusal(run: Run, operations: Sequence[Operation]) -> str:
     workflow = run.request.workflow
     if all(_relation(operation, run.request) is not Relation.REFUSED for operation in operations):
         return ""
-    # An operation may have to wait for a more urgent one itself.
+    # Advise on the most urgent operation, because the one that blocks this run may have to wait for it.
     return f"`{workflow.value}` cannot run now, and changed nothing. {advice(operations[0], run.request)}"
 
 
 def blocked(operation: Operation, operations: Sequence[Operation], request: Request) -> str:
-    """Return why an operation cannot be abandoned yet: that would start or roll out what a more urgent one has stopped."""
+    """
+    Return why an operation cannot be abandoned yet, or "".
+
+    Abandoning it must not start or roll out components that a more urgent operation has stopped.
+    """
     first = operations[0]
     is_blocked = operation.kind in (Kind.REBOOT, Kind.ROTATION) and table.blocks_rollouts(first.kind)
     is_blocked = is_blocked or (operation.kind is Kind.ADOPTION and first.kind is not Kind.ADOPTION)
@@ -87,6 +96,7 @@ def describe(operation: Operation) -> str:
 
 
 def advice(operation: Operation, request: Request) -> str:
+    """Describe an operation, with the commands that continue it and, if possible, abandon it."""
     lines = [describe(operation), f"  Next: {operation.next(time.time())}"]
     if not operation.data.get("must_finish") and operation.command != abandon_command(request, operation.kind):
         lines.append(f"  Or abandon it: {abandon_command(request, operation.kind)}")
@@ -103,7 +113,7 @@ def history(operation: Operation) -> str:
 
 
 def introduction(run: Run, operations: Sequence[Operation]) -> str:
-    """Return what the operator reads about the operation that this run resumes; "" if there is none."""
+    """Return the message that introduces the operation that this run resumes; "" if there is none."""
     resumed = next((operation for operation in operations if _relation(operation, run.request) is Relation.RESUMES), None)
     if not resumed or (resumed.kind is Kind.ADOPTION and resumed.paused):  # finishing is its usual next step
         return ""
@@ -112,7 +122,7 @@ def introduction(run: Run, operations: Sequence[Operation]) -> str:
 
 
 def conclude(run: Run, succeeded: bool) -> list[str]:
-    """End what a run has completed. Returns advice on what is still unfinished."""
+    """End the operations that a run has completed, and return advice on the most urgent one that is left."""
     request = run.request
     if request.workflow in table.HARMLESS:
         return []
@@ -124,14 +134,15 @@ def conclude(run: Run, succeeded: bool) -> list[str]:
         for operation in ended:
             if operation.kind is not Kind.ADOPTION:  # its last step ends it
                 end(run, operation)
-    operations = [operation for operation in unfinished(run, notes={}) if not operation.paused]  # the survey's are outdated
+    # The notes from the survey are outdated by now.
+    operations = [operation for operation in unfinished(run, notes={}) if not operation.paused]
     is_question = request.is_preview and all(_relation(operation, request) is Relation.RESUMES for operation in operations)
     return [] if is_question else [advice(operation, request) for operation in operations[:1]]
 
 
 @dataclass(frozen=True)
 class Begin(Step):
-    """Comes before the first change of an operation. The engine ends it when the run succeeds."""
+    """Records an operation before its first change. The engine ends the operation when the run succeeds."""
 
     operation: Operation
     listed = False
@@ -141,7 +152,7 @@ class Begin(Step):
             now, new = time.time(), self.operation
             earlier = next((operation for operation in unfinished(run) if _is_same(operation, new)), None)
             run.operation = replace(new, began=earlier and earlier.began or now, done=earlier.done if earlier else [])
-            with suppress(OSError):  # a full disk must not prevent a repair; the run says that it can keep no record
+            with suppress(OSError):  # a full disk must not prevent a repair; the run reports that it has no record
                 save(run, run.operation)
         return Result()
 
@@ -160,10 +171,12 @@ class End(Step):
 
 
 def begin(kind: Kind, title: str, resume: str, subject: str = "", data: Data | None = None) -> Begin:
+    """Return the step that records a new operation. ``resume`` is the command that continues the operation."""
     return Begin(f"Record the {title}", Operation(kind, title, resume, subject, data=data or {}))
 
 
 def note_step(run: Run, title: str) -> None:
+    """Add a completed step to the history of the run's operation, if there is one."""
     if run.operation:
         run.operation.done = [*run.operation.done, (time.time(), title)][-MAX_DONE:]
         with suppress(OSError):  # as in ``Begin``
@@ -176,6 +189,7 @@ def save(run: Run, operation: Operation) -> None:
 
 
 def end(run: Run, operation: Operation) -> None:
+    """Remove an operation from the record and from the run."""
     recorded = _load(run)
     if any(_is_same(other, operation) for other in recorded):
         _write(run, [other for other in recorded if not _is_same(other, operation)])
@@ -188,7 +202,12 @@ def _is_same(first: Operation, second: Operation) -> bool:
 
 
 def _relation(operation: Operation, request: Request) -> Relation:
-    """The table knows workflows. Some can begin several operations, and resume only the one that their arguments name."""
+    """
+    Return whether a request resumes an operation, ends it, may run beside it, or is refused.
+
+    The table in ``model.operation`` considers only the workflow. Some workflows can begin several operations, and resume only the
+    one that their arguments name.
+    """
     relation = table.relation(operation.kind, request.workflow)
     if operation.data.get("partial") and request.workflow in {*table.WHILE_REVERSIBLE} - {Workflow.BACKUP}:
         return Relation.REFUSED
@@ -226,7 +245,9 @@ def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.
         # Only the controllers know whether an expired token can still discard writes, so the workflow asks them.
         is_valid = resumable and (committed or plan.get("committed") or table.is_fresh(plan["at"], time.time()))
         resume = restoring.command(run.request, plan["source"], name) if is_valid else abandon_command(run.request, Kind.RESTORE)
-        title = f"restore {name}" + " (its confirmation has expired)" * (resumable and not is_valid)
+        title = f"restore {name}"
+        if resumable and not is_valid:
+            title += " (its confirmation has expired)"
         data: Data = {"resumable": resumable}
         known = recorded if recorded and recorded.subject == name else Operation(Kind.RESTORE, "", "", name, plan["at"])
         yield replace(known, title=title, command=resume, data=data)
@@ -234,7 +255,7 @@ def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.
 
 
 def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]:
-    """Yield the restores that hold controllers, and of which the master has no plan. They can only be abandoned."""
+    """Yield the restores that keep controllers stopped, but have no plan on the master. They can only be abandoned."""
     names = {note["name"] for note in notes.values() if restore.is_held(note)}
     plan = restoring.plan(run.config["backups"]["sets"]) if names else {}
     for name in sorted(names - {plan["name"]} if plan.get("state") == restoring.BEGUN else names):
@@ -244,7 +265,7 @@ def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]
 
 
 def _adoptions(run: Run) -> Iterator[Operation]:
-    """Yield the adoption as the controllers show it. It is ``partial`` while a component is not the formula's."""
+    """Yield the unfinished adoption that the survey shows. It is ``partial`` while any component is not adopted yet."""
     statuses = run.cluster.nodes.values()
     stages = {stage for status in statuses for stage in status.get("adoption", {}).values()}
     is_foreign = any(status.get("foreign") for status in statuses)
@@ -256,7 +277,7 @@ def _adoptions(run: Run) -> Iterator[Operation]:
 
 
 def _evictions(run: Run) -> Iterator[Operation]:
-    """While keys are replaced, a former controller whose Salt key is not accepted is being evicted."""
+    """Yield an eviction for each former controller without an accepted Salt key. This holds only during a key replacement."""
     former = cluster.read(run.config["pki"]["directory"]).get("nodes", {}).keys() - run.config["controllers"].keys()
     accepted = minion_keys.known(run.transport.opts).get("minions", former) if former else ()
     for minion in sorted(former - {*accepted}):
@@ -264,7 +285,11 @@ def _evictions(run: Run) -> Iterator[Operation]:
 
 
 def _rotations(run: Run, recorded: Mapping[Kind, Operation]) -> Iterator[Operation]:
-    """The marks in the directory of certificates say which rotations there are. One that no run has left is paused."""
+    """
+    Yield the key replacement and the rotation that the stage files in the PKI directory show.
+
+    A rotation counts as paused unless a run was interrupted in it.
+    """
     marks = rotation.marks(run.config["pki"]["directory"])
     replaced = [name for name, mark in marks.items() if not mark["overlap"]]
     if replaced:
@@ -283,7 +308,7 @@ def _rotations(run: Run, recorded: Mapping[Kind, Operation]) -> Iterator[Operati
 
 
 def _began(marks: Mapping[str, Mapping[str, Any]], names: Iterable[str]) -> float:
-    with suppress(ValueError):  # a mark that was written by hand has no time
+    with suppress(ValueError):  # a stage file that was written by hand has no time
         return min(clock.epoch(str(marks[name]["begun"])) for name in names)
     return 0
 

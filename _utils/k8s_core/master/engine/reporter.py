@@ -1,4 +1,4 @@
-"""Reports a run while it lasts: lines on the terminal, a log, and the record."""
+"""Reports the progress of a run to the terminal, the log and the record."""
 
 import concurrent.futures
 import contextlib
@@ -20,16 +20,21 @@ from k8s_core.system import files
 from k8s_core.system.pki import expiry, tree
 
 Printer = Callable[[str], None]
-QUIET_S = 15  # without a line, until one tells what is being waited for
+QUIET_S = 15  # after this long without output, a line says what the run is waiting for
 MAX_LINE_CHARS = 2000
-# A record is written whole. From this many steps or events on, each line of the log pays for only so many of its bytes.
+# Each save rewrites the whole record. A record with this many steps or events is therefore saved less often, so that each line of
+# the log causes about BYTES_PER_LINE of writing.
 MANY_STEPS, MANY_EVENTS, BYTES_PER_LINE = 200, 1000, 4096
-STALE_S = 60  # after which any line saves it, so that `last` shows where a long run waits
+STALE_S = 60  # after this long, the next line always saves the record, so that `last` shows where a long run waits
 STOPPING = "the current step finishes, and no other step starts"
 
 
 class Reporter:
-    """``show`` prints a line, and ``alert`` one that explains a wait. Steps with nothing to do go only to the log."""
+    """
+    Prints the progress of a run, and writes its log and record.
+
+    ``show`` prints an ordinary line, and ``alert`` a line that explains a wait. Steps with nothing to do go only to the log.
+    """
 
     def __init__(self, jid: str, what: str, request: Request, show: Printer, alert: Printer) -> None:
         self._recorder, self._show, self._alert = Recorder(jid, what, request.test, time.time()), show, alert
@@ -40,7 +45,7 @@ class Reporter:
         self._step, self._began, self._spoke = Step(""), 0.0, time.monotonic()
         self._doing: dict[str, str] = {}  # by node: the component and step that it last reported
         self._waited = self._stopping = False
-        self._debt = 0  # bytes of the last save that later lines have not paid for yet
+        self._debt = 0  # the size of the last save, minus BYTES_PER_LINE for each line since
         self._saved_at = time.monotonic()
         self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
         self.location = ""  # for the operator: where the record is, or why there is none
@@ -55,7 +60,7 @@ class Reporter:
 
     @contextlib.contextmanager
     def recording(self, directory: str | None) -> Iterator[None]:
-        """Keep the record in ``directory``, if there is one. At the end, all lines are printed."""
+        """Write the record and the log to ``directory``, unless it is None. On exit, wait until all lines are printed."""
         self.record["turn"] = "" if self.record["test"] else "another run"
         if directory is None:
             with self._printer:
@@ -78,7 +83,7 @@ class Reporter:
             self._warn(f"waiting for {holder} to end. Ctrl-C cancels.")
 
     def has_lock(self) -> bool:
-        """Note that the run may begin. Returns whether it had to wait."""
+        """Record that the run may begin, and return whether it had to wait for the run lock."""
         self.record["turn"] = ""
         self._save()
         return self._waited
@@ -91,7 +96,7 @@ class Reporter:
         self._save()
 
     def planning(self, plan: Step) -> None:
-        """Give the waits between two steps the title of what is being planned."""
+        """Make a plan the current step, so that waits during its expansion are reported under its title."""
         self._step, self._began, self._doing = plan, time.time(), {}
 
     def started(self, step: Step) -> None:
@@ -110,13 +115,15 @@ class Reporter:
         self.results.append((step, result, now - self._began))
         is_note = isinstance(step, Report) and step.prominent
         text, took = _ending(result), "" if is_note else f" ({now - self._began:.1f} s)"
-        shown, detail = step.changes_nodes or bool(result.changes) or is_note, result.message * (text != result.message)
-        self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail * result.passed)
+        shown = step.changes_nodes or bool(result.changes) or is_note
+        detail = result.message if result.passed and text != result.message else ""
+        self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail)
 
     def skipped(self, steps: Iterable[Step]) -> None:
         self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
 
     def advise(self, warnings: Sequence[str]) -> None:
+        """Add advice on unfinished operations to the record's warnings, unless a failure already contains it."""
         if warnings:
             self.record["unfinished"] = True
         self.record["warnings"] += [
@@ -124,6 +131,7 @@ class Reporter:
         ]
 
     def progress(self, node: str, event: Mapping[str, Any]) -> None:
+        """Record and print a minion's progress event."""
         self._recorder.add_nodes([node])
         if self._recorder.progress(node, event, time.time()):
             step, text = word(event.get("step")), " ".join(str(event.get("said") or "").split())[:MAX_LINE_CHARS]
@@ -137,6 +145,7 @@ class Reporter:
         self._line(text)
 
     def waiting(self, nodes: Sequence[str], activity: str, stopping: bool, outage: bool = False) -> None:
+        """Acknowledge a request to stop, or print what the run is waiting for if it has been quiet for a while."""
         if stopping and not self._stopping:
             self._stopping = True
             self._warn(f"stopping: {'the API servers are started first' if outage else STOPPING}")
@@ -148,6 +157,7 @@ class Reporter:
             self._line(f"{title}: after {time.time() - self._began:.0f} s, waiting for {awaited}")
 
     def finish(self, outcome: Outcome, run: Run) -> None:
+        """Complete the record with the outcome, certificate expiry dates and any API outage, and save it."""
         record = self.record
         surveyed = run.cluster.nodes or run.cluster.unsynced or run.cluster.errors
         record["nodes"] = [*dict.fromkeys([*(run.config["controllers"] if surveyed else ()), *record["nodes"]])]
@@ -173,7 +183,7 @@ class Reporter:
         self._write(terminal.line(source, text), shown, " ".join(detail.splitlines()))
 
     def _write(self, text: str, shown: bool = True, detail: str = "") -> None:
-        """``detail`` goes only to the log."""
+        """Log a line, print it if ``shown``, and save the record if that is due. ``detail`` goes only to the log."""
         if shown:
             self._spoke = time.monotonic()
             self._printer.submit(self._show, text)
@@ -191,13 +201,17 @@ class Reporter:
             self._cannot_record(os.path.dirname(str(self._path)), exc)
 
     def _cannot_record(self, directory: str, error: OSError) -> None:
-        """The run goes on: a repair must not fail because the master's disk is full."""
+        """Stop recording, and remember why. The run continues, because a full disk on the master must not prevent a repair."""
         self._path = None
         self.location = f"This run has no record in kubernetes_controller:rollout:record_dir. {files.explain(error, directory)}"
 
 
 def _ending(result: Result) -> str:
-    """A failure, a question, a warning and an answer are printed once, at the end of the run."""
+    """
+    Return the text for the line that ends a step.
+
+    Failures, questions, warnings and summaries get only a word here, because they are printed in full at the end of the run.
+    """
     if not result.passed:
         return result.outcome.name.lower()
     if result.responses:
@@ -208,9 +222,10 @@ def _ending(result: Result) -> str:
 
 
 def master_certificates(root: str) -> dict[str, Any]:
-    shares = [os.path.relpath(path, root) for path in tree.host_files(root, workers.KEY)]
-    parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
-    for share in shares:  # no renewal replaces the CA of a registry
-        parts[share] = {name: end for name, end in parts[share].items() if not is_runtime_file(name)}
+    """Return when the CAs, the admin's certificates and the nodes' certificates expire, by directory below ``root``."""
+    node_directories = [os.path.relpath(path, root) for path in tree.host_files(root, workers.KEY)]
+    parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *node_directories)}
+    for directory in node_directories:  # no renewal replaces the CA of a registry
+        parts[directory] = {name: end for name, end in parts[directory].items() if not is_runtime_file(name)}
     parts["admin"].pop("emergency", None)  # meant to expire, so it would hide the next one that matters
     return {part: certificates for part, certificates in parts.items() if certificates}

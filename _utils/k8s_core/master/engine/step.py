@@ -1,4 +1,4 @@
-"""What a workflow consists of: steps, which are values, and the run in which the engine executes them."""
+"""Defines the immutable steps of which a workflow consists, and the run in which the engine executes them."""
 
 import contextlib
 import time
@@ -30,12 +30,12 @@ Response = TypeVar("Response")
 
 
 class Stopped(FormulaError):
-    """A long step has ended early, as the operator asked."""
+    """Signals that a long step has ended early at the operator's request."""
 
 
 @dataclass
 class Run:
-    """What steps work with, and what they leave for later steps."""
+    """Holds the inputs of a run, and the state that its steps pass on to later steps."""
 
     request: Request
     config: Config
@@ -46,22 +46,22 @@ class Run:
     flush: Callable[[], None] = lambda: None  # writes the master's changes to disk
     warnings: list[str] = field(default_factory=list)  # for the result of the present step, however it ends
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
-    backup: Contents | None = None  # that is being restored
+    backup: Contents | None = None  # the backup that is being restored
     cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
     nodes: Inventory = field(default_factory=Inventory)  # as of the last survey of the nodes
     stranded: dict[str, str] = field(default_factory=dict)  # why running kubelets could not be connected to the cluster again
-    health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
+    health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
     fallback: "Plan | None" = None  # if the run fails, each of its steps is tried before ``undo``
-    outage: "Step | None" = None  # while this run has stopped all API servers: what starts them if it fails
-    operation: Operation | None = None  # that this run has begun or resumed
+    outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
+    operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_nodes: bool = False  # a step that may change a node has begun
-    backed_up: bool = False  # it has taken a backup before its changes, or has tried to
-    planned_paths: set[str] = field(default_factory=set)  # a test run: the files that the master would have made by now,
-    planned_files: dict[str, Any] = field(default_factory=dict)  # and what controllers are told of them
+    backed_up: bool = False  # this run has taken a backup before its changes, or has tried to
+    planned_paths: set[str] = field(default_factory=set)  # in a dry run: the files that the master would have created by now
+    planned_files: dict[str, Any] = field(default_factory=dict)  # in a dry run: what controllers are told about those files
 
     def stop_requested(self) -> bool:
-        """A request to stop waits until the API servers are started again."""
+        """Tell whether the run should stop now. A request to stop is deferred while the run has all API servers stopped."""
         return self.interrupted() and not self.outage
 
     def stop_if_requested(self) -> None:
@@ -69,7 +69,7 @@ class Run:
             raise Stopped
 
     def give_up_after(self, timeout_s: float) -> Callable[[], bool]:
-        """Return a ``give_up`` for the transport, which also heeds a request to stop."""
+        """Return a ``give_up`` callback for the transport, which is true after the timeout or a request to stop."""
         deadline = time.monotonic() + timeout_s
         return lambda: self.stop_requested() or time.monotonic() > deadline
 
@@ -79,7 +79,7 @@ class Run:
 
     @property
     def changed(self) -> Outcome:
-        """The outcome of a step that has something to change."""
+        """Return the outcome for a step that has something to change: PLANNED in a dry run, otherwise OK."""
         return Outcome.PLANNED if self.test else Outcome.OK
 
     def foreign(self, minions: Iterable[str]) -> list[str]:
@@ -88,7 +88,11 @@ class Run:
         return [minion for minion in minions if minion in declared or links.other_cluster(self.config["pki"], minion)]
 
     def call(self, node: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
-        """Return the response of a function on one node. Salt returns an error as text, which raises FormulaError."""
+        """
+        Call a function on one minion, and return its response.
+
+        Raises FormulaError if the response is not of the ``expected`` type, because Salt returns an error as text.
+        """
         response = self.transport.call([node], function, *arguments, **keywords).get(node)
         if not isinstance(response, expected):
             raise FormulaError(f"{node}: {error_of(response)}")
@@ -96,37 +100,38 @@ class Run:
 
 
 def error_of(response: object) -> str:
-    """Return why a function has no result. None stands for a minion that did not respond."""
+    """Return the error message in a failed call's response. None stands for a minion that did not respond."""
     return "the minion did not respond" if response is None else last_line(str(response)).removeprefix("ERROR: ")
 
 
 @dataclass(frozen=True)
 class Step:
-    """In a test run, a step changes nothing and reports what it would change."""
+    """Represents one action of a workflow. In a dry run, a step changes nothing and reports what it would change."""
 
     title: str  # what it does, in the imperative
     on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
     part: ClassVar[str] = ""  # what a failure is about, for its heading
     activity: ClassVar[str] = "respond"  # completes "waiting for NODE to"
     expected_errors: ClassVar[tuple[type[Exception], ...]] = ()  # beside FormulaError and OSError
-    changes_nodes: ClassVar[bool] = False  # then its start is printed, too
+    changes_nodes: ClassVar[bool] = False  # if True, the start of the step is printed, too
     listed: ClassVar[bool] = True  # False for bookkeeping that tells the operator nothing
 
     @property
     def minions(self) -> Sequence[str]:
-        """The minions on which this step runs states."""
+        """Return the minions on which this step runs states."""
         return ()
 
     @property
     def subject(self) -> str:
-        """The heading of its failure."""
+        """Return the heading under which a failure of this step is reported."""
         return self.part
 
     def execute(self, run: Run) -> Result:
-        """Raises FormulaError or OSError for a failure that needs no more than its message."""
+        """Do the step's work. To fail with only a message, raise FormulaError or OSError."""
         raise NotImplementedError
 
     def attempt(self, run: Run) -> Result:
+        """Execute the step, flush its changes to disk, and turn an expected error into a failed result."""
         try:
             result = self.execute(run)
             if result.changes and not run.test:
@@ -139,22 +144,24 @@ class Step:
         return replace(result, warnings=[*result.warnings, *warnings]) if warnings else result
 
     def explain(self, error: Exception, run: Run) -> str:
-        config: Mapping[str, Any] = run.config  # that of a single state may lack either section
+        """Return the message that the operator gets for an error in this step."""
+        config: Mapping[str, Any] = run.config  # when a single Salt state runs the step, either section may be missing
         if self.part in IN_BACKUP_DIRECTORY and not getattr(error, "filename", None):
             return files.explain(error, config.get("backups", {}).get("sets", ""))
-        return files.explain(error, config.get("pki", {}).get("directory", "") * isinstance(error, PermissionError))
+        pki_directory = config.get("pki", {}).get("directory", "")
+        return files.explain(error, pki_directory if isinstance(error, PermissionError) else "")
 
 
 @dataclass(frozen=True)
 class Plan(Step):
-    """Steps that depend on what the steps before have found. The engine puts them in its place."""
+    """Stands in for steps that depend on the results of earlier steps. The engine replaces it with what ``expand`` returns."""
 
     expand: Callable[[Run], Iterable[Step]]
 
 
 @dataclass(frozen=True)
 class Report(Step):
-    """A step whose result the plan knows already: a note, a refusal or a question."""
+    """Reports a result that is already known during planning: a note, a refusal or a question."""
 
     result: Result
     prominent: bool = False  # printed at once
@@ -172,9 +179,10 @@ def warning(title: str, *texts: str) -> Report:
 
 
 def answer(title: str, message: str) -> Report:
-    """The last words of a command."""
+    """Return a step whose message is printed as the command's final summary."""
     return Report(title, Result(message, summary=message))
 
 
 def question(title: str, message: str) -> Report:
+    """Return a step that ends the run and asks the operator to repeat it with ``confirm=True``."""
     return Report(title, Result(f"{message}\n{CONFIRM}", Outcome.UNCONFIRMED))
