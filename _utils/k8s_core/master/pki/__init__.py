@@ -1,1 +1,1 @@
-"""The master's CAs, keys and certificates, and their rotation."""
+"""Manages the CAs, keys and certificates on the master, and their rotation."""

@@ -1,4 +1,4 @@
-"""The kubeconfigs that the master makes for people."""
+"""Creates kubeconfigs for administrators and other users."""
 
 import os
 
@@ -17,20 +17,21 @@ EMERGENCY_USER = "kubernetes-emergency"
 
 def unresolvable_endpoint_error(cfg: Config) -> str:
     """
-    Return an error if the admin kubeconfig would move to a server whose name has no address here; "" otherwise.
+    Return an error if the admin kubeconfig would change to a server name that the master cannot resolve; "" otherwise.
 
-    Where nobody has a kubeconfig yet, nothing is lost: the name may come later (``kubeconfig.unknown_server``).
+    The first kubeconfig is exempt, because it breaks nothing and the name may be added to DNS later
+    (``kubeconfig.unknown_server``).
     """
     admin, endpoint = cfg["admin"], cfg["endpoint"]["host"]
     present = kubeconfig.facts(files.text(admin["kubeconfig"]))["server"] if admin["kubeconfig"] else None
     host = net.host(admin["server"])
     if "endpoint" in cfg["rollout"]["ignore"] or not str(present).startswith("https://") or net.host(str(present)) == host:
         return ""
-    if not (why := kubeconfig.dns_error(admin["server"])):
+    if not (dns_error := kubeconfig.dns_error(admin["server"])):
         return ""
     key = "endpoint:host" if host == net.host(net.url(endpoint, 0)) else "admin:server"
     return (
-        f"kubernetes_controller:{key}: {host} has no address on this master ({why}). The admin kubeconfig points to "
+        f"kubernetes_controller:{key}: {host} has no address on this master ({dns_error}). The admin kubeconfig points to "
         f"{present} now, and would stop working. Correct the name, or add it to DNS. {messages.override('endpoint')}"
     )
 

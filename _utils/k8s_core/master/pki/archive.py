@@ -1,10 +1,11 @@
 """
-Irreplaceable files on the master: an archive of former versions, and restore.
+Archives former versions of the master's irreplaceable files, and restores lost ones.
 
-``system.pki.kept`` stores the former versions. A file that the pillar no longer declares is in ``kept/withdrawn/`` (``-2`` and
-so on, if there is one already). It comes back if it is declared again and still fits.
+``system.pki.kept`` stores the former versions. A file that the pillar no longer declares is *withdrawn*: it moves to
+``kept/withdrawn/``, or to ``kept/withdrawn-2/`` and so on if that place is taken. A withdrawn file is reused if it is declared
+again and is still valid.
 
-``directory`` is the directory of certificates everywhere.
+In all functions, ``directory`` is the PKI directory.
 """
 
 import base64
@@ -25,16 +26,17 @@ from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directorie
 
 __all__ = ["keep", "listed", "locked", "now", "sweep"]  # the master uses these through this module, too
 
-WITHDRAWN = ("withdrawn", "withdrawn-2", "withdrawn-3", "withdrawn-4")  # in the place of STAMP: what is no longer declared
+WITHDRAWN = ("withdrawn", "withdrawn-2", "withdrawn-3", "withdrawn-4")  # directories in kept/, beside those named by timestamps
 Undo = Callable[[], None]
 RESTORABLE = re.compile(r"(authorities|shared)/[A-Za-z0-9][\w.-]*")
 
 
 def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | None = None) -> str:
     """
-    Move a file that is no longer declared aside, and return its new path. It comes back if it is declared again.
+    Move aside a file that is no longer declared, and return its new path. It is reused if it is declared again.
 
-    Of more than four withdrawn versions, the oldest is archived under ``stamp``, unless it is ``spared``: about to be taken back.
+    If there are four withdrawn versions already, the oldest is archived under ``stamp``. The version at ``spared`` is exempt,
+    because the caller is about to reuse it.
     """
     places = [_withdrawn_to(directory, path, place) for place in WITHDRAWN]
     target = next((place for place in places if not os.path.exists(place)), None)
@@ -48,7 +50,7 @@ def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | 
 
 
 def put(directory: str, path: str, text: str | None, stamp: str | None = None, spared: str | None = None) -> Undo:
-    """Withdraw the file of another pillar, and write ``text`` unless that is None. Returns what undoes it."""
+    """Withdraw the file at ``path``, and write ``text`` there unless it is None. Return a function that undoes both."""
     former = withdraw(directory, path, stamp, spared) if os.path.exists(path) else ""
     if text is not None:
         files.write(path, text)
@@ -63,7 +65,7 @@ def undo(directory: str, changes: Sequence[Undo]) -> None:
 
 
 def forgo(directory: str, path: str, stamp: str | None = None) -> None:
-    """Archive the withdrawn versions of a file, so that they no longer come back."""
+    """Archive the withdrawn versions of a file, so that they are never reused."""
     for former in withdrawn(directory, path):
         _forgo(directory, path, former, stamp)
 
@@ -76,8 +78,10 @@ def withdrawn(directory: str, path: str) -> list[str]:
 
 def candidates(directory: str, name: str) -> list[str]:
     """
-    Return the archived versions and the copies in shares that fit what is left of a lost file, such as
-    ``authorities/kubernetes-ca.key``. If its other half is lost, too, none can be proven to fit.
+    Return the paths from which a lost file, such as ``authorities/kubernetes-ca.key``, can be restored.
+
+    These are the archived versions and the copies in host directories that match the other half of its pair. If that half is
+    lost, too, no copy can be verified, and the list is empty.
     """
     paths = listed(directory, name)
     paths += _handed_out(directory, name)
@@ -86,11 +90,11 @@ def candidates(directory: str, name: str) -> list[str]:
 
 def restore(directory: str, name: str, source: str | None = None, live: Callable[[str], bool | None] | None = None) -> str:
     """
-    Put a lost CA, key or certificate of the master back; see ``k8s_archive.restore``.
+    Restore a lost CA, key or certificate on the master; see ``k8s_archive.restore``.
 
     live
-        Tells whether a text is the encryption key that controllers use under this name; None if none says. Their word counts more
-        than a share, which is only the master's own copy.
+        Tells whether a text is the encryption key that the controllers use under this name, or returns None if no controller
+        reports it. This takes precedence over a host directory, which has only the master's own copy.
     """
     if not RESTORABLE.fullmatch(name):
         raise SaltInvocationError(f"{name}: expected authorities/NAME or shared/NAME, a path below {directory}.")
@@ -98,7 +102,7 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
     source = source or next(iter(candidates(directory, name)), None)
     if not source:
         raise FormulaError(
-            f"{path}: this master has no matching copy, neither in {directory}/{KEPT} nor in a minion's share. "
+            f"{path}: this master has no matching copy, neither in {directory}/{KEPT} nor in a minion's host directory. "
             "Give the path of the file in your backup."
         )
     text = read(source)
@@ -121,8 +125,8 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
 
 
 def _take_back(directory: str, path: str, former: str) -> None:
-    """Withdraw ``path``, and move what was withdrawn before back to it (``former``, "" for nothing)."""
-    if former and not os.path.exists(former):  # another run did
+    """Undo ``put``: withdraw ``path``, and move the withdrawn file ``former`` back, unless that is ""."""
+    if former and not os.path.exists(former):  # another run has moved it back already
         return
     if os.path.exists(path):
         withdraw(directory, path, spared=former)
@@ -144,7 +148,7 @@ def _handed_out(directory: str, name: str) -> list[str]:
 
 
 def _witness(directory: str, name: str) -> str | None:
-    """Return what shows which file the lost one was: its other half, or a minion's share of it; None when nothing does."""
+    """Return the path of a file that identifies a lost one: its other half, or a copy in a host directory; else None."""
     base, kind = os.path.splitext(os.path.join(directory, name))
     if kind not in (".key", ".crt", ".pub"):
         return next(iter(_handed_out(directory, name)), None)
@@ -153,7 +157,7 @@ def _witness(directory: str, name: str) -> str | None:
 
 
 def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | None] | None = None) -> str | None:
-    """Return why ``text`` cannot be the file ``name``, or None. The text itself is never in the answer."""
+    """Return why ``text`` cannot be the content of the file ``name``, or None. The reason never quotes the text."""
     text, witness = encoding.plain(text), _witness(directory, name)
     if not name.endswith((".key", ".crt", ".pub")):
         try:

@@ -1,9 +1,9 @@
 """
-Approved CertificateSigningRequests, as the master signs them while the signer's key stays there.
+Validates and signs approved CertificateSigningRequests, for clusters whose signer key stays on the master.
 
 The rules are those of Kubernetes for its own signers
-(https://kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests/#kubernetes-signers), and no group that may
-do everything gets a certificate.
+(https://kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests/#kubernetes-signers). In addition, no
+certificate is issued for the group ``system:masters``.
 """
 
 import re
@@ -19,7 +19,7 @@ from k8s_core.model.pki import pem
 from k8s_core.model.pki.csr import CLIENT, KUBELET, SERVING, USAGE, Request
 from k8s_core.system.pki import issue
 
-ALWAYS = {"digital signature", "key encipherment"}  # which a request may leave out
+ALWAYS = {"digital signature", "key encipherment"}  # usages that are always allowed, and optional
 NODES, EVERYTHING = "system:nodes", "system:masters"
 DAY_S = 24 * 3600
 
@@ -39,7 +39,7 @@ def shaped(response: Any) -> list[Request]:
 
 
 def sign(pki: Pki, request: Request) -> str:
-    """Return the certificate (PEM) that a request asks for. Raises FormulaError with the reason if it must not have one."""
+    """Sign a request, and return the certificate as PEM. Raises FormulaError with the reason if the request is refused."""
     try:
         csr = x509.load_pem_x509_csr(request["request"].encode())
         valid = csr.is_signature_valid

@@ -1,4 +1,4 @@
-"""What an exchange of keys without overlap cuts off, and which keys a machine that was taken over had."""
+"""Determines which keys a compromised machine had, and which clients lose access when they are replaced without overlap."""
 
 import glob
 import os
@@ -13,7 +13,7 @@ from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 
-# What is refused as soon as each pair is exchanged, and the way on.
+# Who loses access when each CA or key is replaced, and how to restore that access.
 ENDS = {
     "kubernetes": "kubeconfigs and kubelets that trust the former kubernetes CA or have a certificate of it, until you "
     "distribute `admin/kubernetes-ca.crt` and new certificates; and pods that call the API server, until you restart them",
@@ -51,14 +51,14 @@ def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool
 
 def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
     """
-    Return whether the master ever handed anything to a minion, and which of the CAs and keys in use it knows (list of names).
+    Return whether the master ever gave files to a minion, and the names of the CAs and keys in use that the minion had.
 
-    A machine that had the certificate of a CA had pairs that the CA signed. Of a worker, these are the CAs ``kubernetes`` and
-    ``signer``. A former CA or key is in use until its rotation has ended. If the copy that would tell is gone or unreadable, the
-    machine counts as knowing the present one.
+    A machine that had a CA's certificate also had certificates and keys that this CA signed. For a worker, these CAs are
+    ``kubernetes`` and ``signer``. A former CA or key is in use until its rotation has ended. If the master's copy of the minion's
+    file is missing or unreadable, the minion is assumed to have the current CA or key.
     """
     copies, steps = _handed(pki, minion), rotation.signing(pki["directory"])
-    known = {key for copy in copies for key in _keys(copy)}  # a worker has them under other names
+    known = {key for copy in copies for key in _keys(copy)}  # compare by public key, as a worker's files have other names
     is_worker = bool(copies) and all(copy.split("/")[-2] == workers.KEY for copy in copies)
     names = []
     for name in rotation.managed(pki):
@@ -81,19 +81,20 @@ def _keys(path: str) -> list[str]:
 
 
 def by_hand(cfg: Config, minion: str) -> list[str]:
-    """Return what a machine had that an eviction does not exchange: a sentence each, with the way."""
+    """Return instructions for each secret of a machine that an eviction does not replace."""
     pki, directory = cfg["pki"], cfg["pki"]["directory"]
     brought = [name for name, row in pki["authorities"].items() if not row["managed"]]
-    brought += [rotation.SERVICE_ACCOUNT] * (not pki["service_account"]["managed"])
+    if not pki["service_account"]["managed"]:
+        brought.append(rotation.SERVICE_ACCOUNT)
     keys = [
         name
         for name in sorted(certificates.encryption_keys(cfg["encryption"]))
         for text in [files.text(f"{directory}/shared/{name}")]
         if text and text in map(files.text, _handed(pki, minion, name))
     ]
-    items = [f"{', '.join(brought)}: not managed by this master. First replace it, and everything that it signed."] * bool(
-        brought
-    )
+    items = []
+    if brought:
+        items.append(f"{', '.join(brought)}: not managed by this master. First replace it, and everything that it signed.")
     if keys:
         items.append(
             f"{', '.join(keys)}: what etcd stores is encrypted with it. Declare another key in its place "
@@ -108,10 +109,10 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
 
 
 def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> list[str]:
-    """Return the controllers that have come, gone or moved since the last rollout, but for those that are ``leaving``."""
-    had = mark.get("nodes") or {}
-    changed = [node for node in dict.fromkeys([*controllers, *had]) if had.get(node) != controllers.get(node)]
-    return [node for node in changed if node not in leaving] if had else []
+    """Return the controllers that were added, removed or given a new address since the last rollout, except ``leaving``."""
+    previous = mark.get("nodes") or {}
+    changed = [node for node in dict.fromkeys([*controllers, *previous]) if previous.get(node) != controllers.get(node)]
+    return [node for node in changed if node not in leaving] if previous else []
 
 
 def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> str:
@@ -125,23 +126,22 @@ def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Colle
 
 
 def ends(names: list[str], controllers: list[str], workers: Sequence[str] = ()) -> str:
-    """Return the consequences of a replacement without overlap. ``workers`` know one of the CAs, and are not minions."""
-    cut_off = (
-        f"- kubelets of workers that this master does not manage: {messages.some(workers, 20)}. This run ends by listing the "
-        "commands that update them"
-    )
-    return "\n".join(
-        [
-            f"{', '.join(names)}: {', '.join(controllers)} pass a rehearsal with new keys, stop together, and start with them. "
-            "The API is down for about half a minute. From then on these are refused:",
-            *(f"- {ENDS[name]}" for name in names),
-            *[cut_off] * bool(workers),
-        ]
-    )
+    """Describe the consequences of a replacement without overlap. ``workers`` use one of the CAs, and are not minions."""
+    lines = [
+        f"{', '.join(names)}: {', '.join(controllers)} pass a rehearsal with new keys, stop together, and start with them. "
+        "The API is down for about half a minute. From then on these are refused:",
+        *(f"- {ENDS[name]}" for name in names),
+    ]
+    if workers:
+        lines.append(
+            f"- kubelets of workers that this master does not manage: {messages.some(workers, 20)}. This run ends by listing the "
+            "commands that update them"
+        )
+    return "\n".join(lines)
 
 
 def question(minion: str, names: list[str], controllers: list[str], more: list[str], workers: Sequence[str] = ()) -> str:
-    """Return what the operator is to confirm before a machine is evicted."""
+    """Return the text that the operator has to confirm before a machine is evicted."""
     lines = [
         f"{minion}: its Salt key is rejected, its files on this master are removed, its member leaves etcd if it has one, and "
         "all keys that it had are replaced."
@@ -152,7 +152,7 @@ def question(minion: str, names: list[str], controllers: list[str], more: list[s
 
 
 def _handed(pki: Pki, minion: str, name: str = "*") -> list[str]:
-    """Return the copies (paths) of a file that a minion has or had of the master, under the name that the pillar gives it."""
+    """Return the paths of a file in a minion's host directory and in its archived versions. ``pki:files`` may rename it."""
     root, named = glob.escape(pki["directory"]), glob.escape(pki["files"].get(name, name)) if name != "*" else name
     places = ("", "kept/*/") if minion in tree.machines(pki["directory"]) else ("kept/*/",)
     return [path for place in places for path in glob.glob(f"{root}/{place}hosts/{glob.escape(minion)}/*/{named}")]

@@ -1,4 +1,4 @@
-"""Which files of controllers a rollout would make or exchange before it turns to them; a test run tells them."""
+"""Predicts which files the master would create or replace for the controllers, so that a dry run can tell them."""
 
 from typing import TypedDict
 
@@ -10,17 +10,17 @@ from k8s_core.system.pki import issue
 
 
 class Coming(TypedDict):
-    """What is known of such a file."""
+    """Describes a file that the master would create or replace."""
 
-    sans: list[str]  # DNS:… and IP:… that its certificate will be valid for; [] if nobody knows, or for none
-    key: str  # SHA-256 of the public key, if a former pair is taken back; else ""
+    sans: list[str]  # the certificate's DNS:… and IP:… names; [] if they are unknown, or there are none
+    key: str  # SHA-256 of the public key if a withdrawn pair is reused; else ""
 
 
 def coming(pki: Pki, force: bool = False) -> dict[str, dict[str, Coming]]:
     """
-    Return what is known of the files that the master would make or replace, by minion and name. It has no secrets.
+    Describe the files that the master would create or replace, by minion and file name. The result has no secrets.
 
-    There are none if the master's files are not in order, which ``k8s_pki.managed`` reports.
+    The result is empty if the master's files have an error, which ``k8s_pki.managed`` reports.
     """
     try:
         due = {path: change.done for path, change in material.differences(pki, force=force).items() if change.done != "removed"}

@@ -1,4 +1,4 @@
-"""Scripts that give the kubelet of another installer, such as kubeadm, the new CA and a client certificate of it."""
+"""Writes scripts that give the kubelet of another installer, such as kubeadm, the new CA and a new client certificate."""
 
 import base64
 import glob
@@ -16,8 +16,8 @@ from k8s_core.system import files
 from k8s_core.system.pki import issue
 
 DIRECTORY = "foreign"
-AUTHORITIES = ("kubernetes", "signer")  # that a kubelet depends on
-# All is in a function, so that no command reads the rest of the script from standard input.
+AUTHORITIES = ("kubernetes", "signer")  # the CAs that a kubelet depends on
+# The commands are in a function, so that none of them reads the rest of the script from standard input.
 SCRIPT = r"""
 fail() { echo "$node: $*" >&2; exit 1; }
 flag() { tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n "s/^--$1=//p; /^--$1\$/{n;p;}" | tail -n 1 | grep . || echo "$2"; }
@@ -99,7 +99,7 @@ def path(pki: Pki, node: str) -> str:
 
 
 def tokens(pki: Pki, authorities: Iterable[str] = AUTHORITIES) -> list[str]:
-    """Return the words by which a Node's annotation confirms the CAs that sign now."""
+    """Return short digests of the current CAs. A Node's annotation lists them to confirm that its kubelet has these CAs."""
     texts = [files.text(paths_of(pki["directory"], name)["public"]) for name in authorities if name in AUTHORITIES]
     return [hashlib.sha256(key.encode()).hexdigest()[:16] for text in texts for key in pem.public_keys(text)[:1]]
 
@@ -123,6 +123,6 @@ def write(pki: Pki, node: str, fallback: str = "") -> None:
 
 
 def prune(pki: Pki, kept: Iterable[str]) -> None:
-    """Delete the scripts of all nodes but these."""
+    """Delete the scripts of all nodes except those in ``kept``."""
     for script in {*glob.glob(f"{glob.escape(pki['directory'])}/{DIRECTORY}/*.sh")} - {path(pki, node) for node in kept}:
         files.remove(script)

@@ -1,7 +1,7 @@
 """
-Links by which Salt finds what minions get, if a cluster has its files in another directory than file_tree's root_dir.
+Links a cluster's host directories into the ``root_dir`` of Salt's file_tree pillar, if they are stored elsewhere.
 
-So one entry of ``ext_pillar`` is enough for all clusters of a master, and each minion has the files of one.
+With these links, one ``ext_pillar`` entry serves all clusters of a master, and each minion gets the files of only one cluster.
 """
 
 import functools
@@ -35,13 +35,17 @@ def refuse_foreign(pki: Pki, minions: Iterable[str]) -> None:
 
 
 def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[], None]]]:
-    """Yield each path that does not lead Salt to its share, with the fix. Raises FormulaError for a minion of another cluster."""
+    """
+    Yield each missing or wrong link to a host directory, with a function that fixes it.
+
+    Raises FormulaError if a minion belongs to another cluster.
+    """
     hosts = os.path.join(pki["directory"], tree.HOSTS)
     minions = sorted({share.split("/")[-2] for share in shares if os.path.dirname(os.path.dirname(share)) == hosts})
     refuse_foreign(pki, minions)
     for minion in minions:
         own, link = os.path.join(hosts, minion), os.path.join(pki["file_tree"] or pki["directory"], tree.HOSTS, minion)
-        if tree.is_foreign(pki["directory"], minion):  # it has left that cluster
+        if tree.is_foreign(pki["directory"], minion):  # a leftover link of a cluster that the minion has left
             yield own, functools.partial(os.unlink, own)
         if not _is_same(link, own):
             yield link, functools.partial(_link, link, own)
@@ -52,7 +56,7 @@ def _is_same(first: str, second: str) -> bool:
 
 
 def _link(link: str, own: str) -> None:
-    """Let ``link`` lead to ``own``. Raises OSError if a directory in its place has a file, which may be the operator's."""
+    """Point ``link`` to ``own``. Raises OSError if ``link`` is a directory with files, since those may be the operator's."""
     os.makedirs(os.path.dirname(link), mode=0o700, exist_ok=True)
     if os.path.islink(link):
         os.unlink(link)

@@ -1,5 +1,5 @@
 """
-All certificate material of a cluster, on the master: CAs, shared keys, leaf certificates, and each minion's share.
+Maintains a cluster's PKI directory on the master: CAs, shared keys, leaf certificates, and each minion's host directory.
 
 Salt's own x509 states do the same, but need about 30 ms for each file, and a cluster has over a hundred.
 """
@@ -36,7 +36,7 @@ Done = Literal["made", "reused", "removed"]
 
 
 class Change(NamedTuple):
-    """Why a file is changed, and how."""
+    """Describes why and how a file is changed."""
 
     why: str
     done: Done
@@ -44,16 +44,16 @@ class Change(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A file that is not as declared."""
+    """Describes a file that is not as declared, and the action that fixes it."""
 
     path: str
     why: str
-    act: Callable[[], archive.Undo | None]  # returns what undoes it if only the pillar asked for it
+    act: Callable[[], archive.Undo | None]  # returns an undo function if the only reason is a change of the pillar
     done: Done = "made"
 
 
 class Pair(NamedTuple):
-    """Paths of a certificate and its key."""
+    """Holds the paths of a certificate and its key."""
 
     path: str
     key: str
@@ -63,26 +63,26 @@ def differences(
     pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None
 ) -> dict[str, Change]:
     """
-    Return what is not as declared, by path; {} when all is in place. Nothing is written.
+    Return the changes that are due, by path; {} if all files are as declared. Nothing is written.
 
     force
-        Renew every leaf certificate, each with a new key (default False).
+        Renew every leaf certificate, each with a new key.
     exists
-        The evidence that the cluster exists already, as words that follow "but" (default: there is none). Then a directory that
-        has nothing of a cluster (``begun``) was lost, and gets no new CAs and keys.
+        The evidence that the cluster already exists, as a clause that follows "but" in an error. With such evidence, a directory
+        without cluster files (see ``begun``) counts as lost, and gets no new CAs and keys.
     dropped
-        Remove encryption keys from the shares that the pillar does not name any more (default False: their rotation may need
-        them until its last step).
+        Remove encryption keys that the pillar no longer names from the host directories. By default they stay, because their
+        rotation may need them until its last step.
     mark
-        The mark to hand out, which says whether the cluster exists (``bootstrap``); by default the present one stays.
+        The cluster mark to distribute, which says whether the cluster exists (``bootstrap``). By default, the current one stays.
 
-    Raises FormulaError if a CA or a shared key is lost: a cluster never gets a new one in its place.
+    Raises FormulaError if a CA or a shared key is lost, because the formula never generates a replacement.
     """
     return {step.path: Change(step.why, step.done) for step in _steps(pki, force, exists, dropped, mark)}
 
 
 def make(pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None) -> dict[str, Change]:
-    """Apply the ``differences``, each file in one rename and for its owner alone. Undeclared files are archived."""
+    """Apply the ``differences``. Each file is written atomically, readable only by its owner. Undeclared files are archived."""
     return _take(pki, lambda pki: _steps(pki, force, exists, dropped, mark))
 
 
@@ -101,18 +101,18 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
 def for_nodes(
     pki: Pki, addresses: Mapping[str, Sequence[str]], texts: Mapping[str, str], dry_run: bool = False
 ) -> dict[str, Change]:
-    """Make the shares of the nodes with these ``addresses``, and return the changes. ``texts`` is by path."""
+    """Write the host directories of the nodes in ``addresses``, and return the changes. ``texts`` maps paths to contents."""
 
     def steps(pki: Pki) -> Iterator[Step]:
         yield from _directories(pki, {workers.share(pki, worker) for worker in addresses})
         for path, text in texts.items():
             if not os.path.exists(path) or files.text(path) != text:
                 yield Step(path, "not as declared", functools.partial(files.write, path, text))
-        for worker, own in addresses.items():
+        for worker, node_addresses in addresses.items():
             for path in sorted(glob.glob(f"{glob.escape(workers.share(pki, worker))}/*")):
                 if path not in texts and nodes.is_runtime_file(os.path.basename(path)):  # it may have a password
                     yield Step(path, "no longer declared", functools.partial(files.remove, path))
-            sans = [f"DNS:{workers.node_name(pki, worker)}", *(f"IP:{address}" for address in own)]
+            sans = [f"DNS:{workers.node_name(pki, worker)}", *(f"IP:{address}" for address in node_addresses)]
             yield from _leaf(pki, workers.certificate(pki, worker, sans), False)
             for delivery in workers.authorities(pki, worker):
                 yield from _delivery(pki, delivery)
@@ -122,13 +122,13 @@ def for_nodes(
 
 @contextlib.contextmanager
 def lend_encryption_keys(pki: Pki, minion: str) -> Iterator[None]:
-    """Hand one controller the declared encryption keys that it lacks, for as long as this lasts. No key is generated."""
+    """Give one controller the declared encryption keys that it lacks, until the context exits. No key is generated."""
     names = {pki["files"].get(name, name) for name in pki["encryption_keys"]}
-    share = f"{pki['directory']}/hosts/{minion}/{pki['pillar']}"
+    host_directory = f"{pki['directory']}/hosts/{minion}/{pki['pillar']}"
     with contextlib.ExitStack() as stack:
         for row in pki["deliveries"]:
             directory, name = os.path.split(row["target"])
-            if directory == share and name in names and not os.path.exists(row["target"]):
+            if directory == host_directory and name in names and not os.path.exists(row["target"]):
                 if not (text := _bundle(_source(row), row)):
                     raise FormulaError(f"{row['sources'][0]} is declared, and does not exist yet. Put it there, or roll it out.")
                 files.write(row["target"], text)
@@ -137,26 +137,28 @@ def lend_encryption_keys(pki: Pki, minion: str) -> Iterator[None]:
 
 
 def _take(pki: Pki, steps: Callable[[Pki], Iterator[Step]]) -> dict[str, Change]:
-    """Take the steps, alone, and return them."""
-    done: dict[str, Change] = {}
+    """Execute the steps while holding the lock of the PKI directory, and return the changes by path."""
+    changes: dict[str, Change] = {}
     pki = {**pki, "stamp": archive.now()}
     with archive.locked(pki["directory"]):
         archive.sweep(pki["directory"])
         for step in steps(pki):
-            done[step.path] = Change(step.why, step.done, step.act())
-    return done
+            changes[step.path] = Change(step.why, step.done, step.act())
+    return changes
 
 
 def begun(pki: Pki) -> bool:
-    """Tell whether the directory has anything of a cluster: a CA, a shared key, or what was handed to a minion."""
+    """Tell whether the PKI directory has any file of a cluster: a CA, a shared key, or a file in a host directory."""
     paths = [path for place in ("authorities", "shared") for path in glob.glob(f"{glob.escape(pki['directory'])}/{place}/*")]
     return any(map(os.path.isfile, paths)) or any(map(os.path.isfile, tree.host_files(pki["directory"])))
 
 
 def key_names(cfg: Config) -> set[str]:
     """
-    Return the names of the encryption keys that the pillar declares, and of all files that were made, brought, handed out or
-    kept. Former keys are among them.
+    Return all names that a current or former encryption key of this cluster can have.
+
+    These are the keys that the pillar declares, and all files in ``shared/``, ``brought/`` and the host directories, including
+    archived ones.
     """
     directory, reference = cfg["pki"]["directory"], {name: known for known, name in cfg["pki"]["files"].items()}
     places = ("shared", "brought", tree.HOSTS)
@@ -169,8 +171,8 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     _refuse_if_lost(pki, exists)
     deliveries = [row for row in pki["deliveries"] if row["name"] != bootstrap.FILE]
     check_sources(deliveries)  # before anything is written
-    of_workers = {workers.share(pki, worker) for worker in workers.names(pki)}
-    yield from _directories(pki, {os.path.dirname(row["target"]) for row in pki["deliveries"]} | of_workers)
+    worker_directories = {workers.share(pki, worker) for worker in workers.names(pki)}
+    yield from _directories(pki, {os.path.dirname(row["target"]) for row in pki["deliveries"]} | worker_directories)
     for name, authority in pki["authorities"].items():
         if authority["managed"] and authority.get("enabled", True):
             yield from _pair(pki, name)
@@ -207,7 +209,7 @@ def _directories(pki: Pki, shares: set[str]) -> Iterator[Step]:
 
 
 def _pair(pki: Pki, name: str) -> Iterator[Step]:
-    """Make a CA, or the key pair of service accounts. An interrupted rotation first finishes with these files."""
+    """Yield the steps that create a CA or the service-account key pair. An interrupted rotation's file changes come first."""
     paths, exchanged = rotation.paths_of(pki["directory"], name), rotation.pending(pki, name)
     for path, why in exchanged.items():
         yield Step(path, why, lambda: rotation.settle(pki, name))
@@ -230,7 +232,7 @@ def _pair(pki: Pki, name: str) -> Iterator[Step]:
 
 
 def _is_half(key: str, public: str) -> bool:
-    """Tell whether a file of public keys has that of a private key; both are paths."""
+    """Tell whether the file at ``public`` contains the public half of the private key at ``key``."""
     own = pem.public_keys(issue.public_pem(issue.read_key(key)))
     return own[0] in pem.public_keys("".join(block.text for block in contents.blocks(issue.read_text(public))))
 
@@ -251,43 +253,45 @@ def _write_secret(path: str) -> None:
 
 def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[Step]:
     """
-    Make a leaf certificate. A renewed one gets a new key, too, so a stolen key is useless once its CA is exchanged.
+    Yield the steps that issue or renew a leaf certificate.
 
-    If the pillar asks for another certificate, the former pair is withdrawn. It comes back if the pillar is changed back and the
-    pair still fits. So a slip in the pillar leaves nothing behind.
+    A renewed certificate also gets a new key, so that a stolen key is useless once its CA is replaced.
+
+    If the pillar declares a different certificate, the former pair is withdrawn. It is reused if the pillar is reverted and the
+    pair is still valid, so a mistake in the pillar has no lasting effect.
     """
     key_path, path = row["key"], row["path"]
     redeclared = not force and (not os.path.exists(path) or bool(_other_than_declared(issue.read_certificate(path), row)))
-    again = former(pki, row) if redeclared else None
-    if again:
-        if again.key != key_path:
-            yield Step(key_path, AGAIN, lambda: _take_back(pki, again.key, key_path, issue.read_text(again.key)), "reused")
-        text = issue.pem_of(issue.read_certificate(again.path)) + _chain(pki, row)
-        yield Step(path, AGAIN, lambda: _take_back(pki, again.path, path, text), "reused")
+    reusable = former(pki, row) if redeclared else None
+    if reusable:
+        if reusable.key != key_path:
+            yield Step(key_path, AGAIN, lambda: _take_back(pki, reusable.key, key_path, issue.read_text(reusable.key)), "reused")
+        text = issue.pem_of(issue.read_certificate(reusable.path)) + _chain(pki, row)
+        yield Step(path, AGAIN, lambda: _take_back(pki, reusable.path, path, text), "reused")
         return
     put = _put_in_place if redeclared else _replace
-    why = _leaf_fault(pki, row) or ("renewal requested" if force else None)
-    if why:
+    reason = _leaf_fault(pki, row) or ("renewal requested" if force else None)
+    if reason:
         issue.refuse_if_expired(pki, row["authority"])
     if not os.path.exists(key_path):
         yield Step(key_path, "missing", lambda: put(pki, key_path, issue.new_key(pki)))
-    elif why and (not os.path.exists(path) or issue.is_pair(key_path, path)):  # else an interrupted run has replaced the key
-        yield Step(key_path, why, lambda: put(pki, key_path, issue.new_key(pki)))
-    if why:
-        yield Step(path, why, lambda: put(pki, path, issue.leaf_certificate(pki, row) + _chain(pki, row)))
+    elif reason and (not os.path.exists(path) or issue.is_pair(key_path, path)):  # else an interrupted run has replaced the key
+        yield Step(key_path, reason, lambda: put(pki, key_path, issue.new_key(pki)))
+    if reason:
+        yield Step(path, reason, lambda: put(pki, path, issue.leaf_certificate(pki, row) + _chain(pki, row)))
     elif issue.read_text(path).partition(END)[2] != _chain(pki, row):
         text = issue.pem_of(issue.read_certificate(path)) + _chain(pki, row)
         yield Step(path, "the chain after it differs", lambda: files.write(path, text))
 
 
 def former(pki: Pki, row: Certificate) -> Pair | None:
-    """Return the withdrawn pair of a row if it still fits, or None."""
+    """Return a withdrawn certificate and key that are still valid for ``row``, or None."""
     keys = archive.withdrawn(pki["directory"], row["key"])
-    if os.path.exists(row["key"]):  # taken back by a run that was cut off then
+    if os.path.exists(row["key"]):  # an interrupted run may have moved only the key back
         keys = [row["key"], *keys]
     for path in archive.withdrawn(pki["directory"], row["path"]):
         for key in keys:
-            with suppress(FormulaError, OSError):  # another one is made if this is not a pair any more
+            with suppress(FormulaError, OSError):  # if no withdrawn pair is readable, a new one is issued
                 if not _leaf_fault(pki, {**row, "path": path, "key": key}):
                     return Pair(path, key)
     return None
@@ -305,15 +309,16 @@ def _put_in_place(pki: Pki, path: str, text: str | None, spared: str | None = No
 
 def _chain(pki: Pki, row: Certificate) -> str:
     """
-    Return the chain that follows a certificate while its CA is being exchanged. It is for those that know only the former CA,
-    such as kubelets when the API server asks them.
+    Return the cross-signed CA certificate to append to a leaf certificate during a CA rotation, or "".
+
+    Peers that trust only the former CA need it, such as kubelets when the API server connects to them.
     """
     path = rotation.chain(pki, row["authority"])
     return issue.read_text(path) if path else ""
 
 
 def _cluster(pki: Pki, mark: Mark | None) -> Iterator[Step]:
-    """Hand out the mark, which says whether the cluster exists, to all controllers."""
+    """Yield the steps that write the cluster mark for the master and all controllers. It says whether the cluster exists."""
     if not mark:
         return
     text = bootstrap.text_of(mark)
@@ -327,7 +332,7 @@ def _cluster(pki: Pki, mark: Mark | None) -> Iterator[Step]:
 
 
 def _replace_mark(path: str, text: str) -> archive.Undo | None:
-    """Write the mark over another one. Returns what undoes it; None if the state of the cluster changed."""
+    """Overwrite a cluster mark. Return a function that undoes this, or None if the state of the cluster has changed."""
     former = files.text(path)
     files.write(path, text)
     only_controllers_differ = bootstrap.parsed(former).get("state") == bootstrap.parsed(text).get("state")
@@ -335,45 +340,52 @@ def _replace_mark(path: str, text: str) -> archive.Undo | None:
 
 
 def _source(row: Delivery) -> str:
-    """Return the path of what is delivered. A CA or shared key may be yet to be made; what is to be brought is there."""
+    """Return the source path of a delivery. A CA or shared key may not exist yet, but a file from the operator must."""
     made = row["sources"][0].rpartition("/")[0].endswith(("/authorities", "/shared"))
     source = next((path for path in row["sources"] if os.path.exists(path)), row["sources"][0] if made else None)
     if source is None:
-        raise FormulaError(f"{row['name']} is declared as brought, but missing. Put it at {' or '.join(row['sources'])}.")
+        raise FormulaError(
+            f"{row['name']} is missing, and the pillar says that you supply it. Put it at {' or '.join(row['sources'])}."
+        )
     return source
 
 
 def _delivery(pki: Pki, row: Delivery) -> Iterator[Step]:
-    """Copy a file to a minion's share if it is missing or differs; during a rotation, with all certificates that count."""
+    """
+    Yield a step that copies a file to a host directory, if it is missing or differs there.
+
+    During a rotation, the copy contains all certificates that are trusted.
+    """
     source = _source(row)
     text = _bundle(source, row)
     if not text or not os.path.exists(row["target"]):
         yield Step(row["target"], "missing", lambda: _put_in_place(pki, row["target"], _bundle(source, row)))
     elif text != issue.read_text(row["target"]):
-        brought = source.startswith(f"{pki['directory']}/brought/")  # the share may be the last copy of what it was
+        # The host directory may have the last copy of the previous version.
+        brought = source.startswith(f"{pki['directory']}/brought/")
         write = functools.partial(_replace, pki) if brought else files.write
         yield Step(row["target"], f"differs from {source}", functools.partial(write, row["target"], text))
 
 
 def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
     """
-    Remove files from the shares that are no longer declared, and all files of minions that are no longer controllers.
+    Yield the steps that remove undeclared files from the host directories, and all files of former controllers.
 
-    Controllers run with copies in their generations. Only a rotation of encryption keys hands out files that the pillar does not
-    name. They are recognised by not being PEM.
+    Running components are not affected, because their generations have copies. Unless ``dropped`` is set, a controller keeps
+    undeclared files that are not PEM: these are encryption keys that a rotation may still need.
     """
     declared = {row[part] for row in pki["certificates"] for part in ("path", "key")}
     declared |= {row["target"] for row in pki["deliveries"]}
-    shares = {os.path.dirname(path) for path in declared}
+    host_directories = {os.path.dirname(path) for path in declared}
     for path in tree.host_files(pki["directory"], f"{pki['pillar']}/*"):
         if path in declared or os.path.basename(path) in pki["by_hand"] or not os.path.isfile(path):
             continue
-        if dropped or os.path.dirname(path) not in shares or "-----BEGIN " in files.text(path):
+        if dropped or os.path.dirname(path) not in host_directories or "-----BEGIN " in files.text(path):
             yield Step(path, REMOVED, functools.partial(_put_in_place, pki, path, None), "removed")
 
 
 def read(path: str, row: Delivery) -> str:
-    """Return what may be handed out of a source of ``row``. Raises FormulaError with path and cause."""
+    """Read a source file, and return only the kinds of content that ``row`` may deliver. Raises FormulaError."""
     kinds = tuple(row.get("kinds", ()))
     text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM" if kinds else "")
     try:
@@ -383,13 +395,13 @@ def read(path: str, row: Delivery) -> str:
 
 
 def misplaced_keys(pki: Pki) -> list[str]:
-    """Return warnings about private keys in files of certificates or public keys: in sources, and in what was handed out."""
+    """Return warnings about private keys in source files and delivered files that should have only public content."""
     rows = [row for row in pki["deliveries"] if {*row.get("kinds", ())} - {certificates.SECRET}]
     rows = [row for row in rows if certificates.PRIVATE_KEY not in row["kinds"]]
     sources = {path for row in rows for path in row["sources"] if contents.has_private_key(files.text(path))}
-    shares = [row["target"] for row in rows]
-    shares += [f"{workers.share(pki, worker)}/{name}" for worker in workers.names(pki) for name in ("ca.crt", "client-ca.crt")]
-    exposed = [path for path in shares if contents.has_private_key(files.text(path))]
+    targets = [row["target"] for row in rows]
+    targets += [f"{workers.share(pki, worker)}/{name}" for worker in workers.names(pki) for name in ("ca.crt", "client-ca.crt")]
+    exposed = [path for path in targets if contents.has_private_key(files.text(path))]
     warnings = [f"{path} contains a private key, which is not handed out. Remove it from this file." for path in sorted(sources)]
     if exposed:
         warnings.append(
@@ -400,7 +412,7 @@ def misplaced_keys(pki: Pki) -> list[str]:
 
 
 def _bundle(source: str, row: Delivery) -> str:
-    """Return the content of ``source`` and of the files that a rotation puts beside it, each once; "" before it is made."""
+    """Return the content of ``source`` and of its rotation's additional files, without duplicates; "" if none exists yet."""
     texts = [read(path, row) for path in (source, *row.get("beside", ())) if os.path.exists(path)]
     if len(set(texts)) == 1:
         return texts[0]
@@ -408,7 +420,7 @@ def _bundle(source: str, row: Delivery) -> str:
 
 
 def _refuse_if_lost(pki: Pki, exists: str) -> None:
-    """Raise if the cluster exists and the directory has nothing of it: it was lost, or is not mounted."""
+    """Raise FormulaError if the cluster exists but the PKI directory has none of its files, so it is lost or not mounted."""
     rows = [*pki["authorities"].values(), pki["service_account"], pki["encryption"]]
     if exists and any(row["managed"] and row.get("enabled", True) for row in rows) and not begun(pki):
         raise FormulaError(
@@ -445,9 +457,10 @@ def refuse_if_in_use(pki: Pki, reports: fingerprints.Reports) -> None:
 
 def _refuse_if_known(pki: Pki, path: str, half: str | None = None) -> None:
     """
-    Raise if anything shows that ``path`` existed: its other ``half``, or a copy of either in a minion's share or in the archive.
+    Raise FormulaError if there is evidence that the missing file ``path`` once existed.
 
-    The master never had the key of a CA that was brought, so a copy of a file in ``brought/`` shows nothing.
+    Evidence is its other ``half``, or a copy of either file in a host directory or in the archive. A copy of a CA in ``brought/``
+    does not count, because the master never had the key of the operator's own CA.
     """
     evidence = [half] if half and os.path.exists(half) else []
     is_authority = os.path.basename(os.path.dirname(path)) == "authorities"
@@ -461,7 +474,7 @@ def _refuse_if_known(pki: Pki, path: str, half: str | None = None) -> None:
 
 
 def _copies(pki: Pki, name: str) -> list[str]:
-    """Return the copies of a file of ``authorities/`` or ``shared/``: in the shares of minions, and in the archive."""
+    """Return the copies of a file of ``authorities/`` or ``shared/`` in the host directories and in the archive."""
     names, places = (name, pki["files"].get(name, name)), (f"hosts/*/{pki['pillar']}", "authorities", "shared")
     return [
         os.path.join(pki["directory"], path)
@@ -473,7 +486,7 @@ def _copies(pki: Pki, name: str) -> list[str]:
 
 
 def _is_brought(pki: Pki, path: str) -> bool:
-    """Tell whether a file is the copy of one of its name in ``brought/``, or in a directory there."""
+    """Tell whether a file is a copy of a file with the same name in ``brought/`` or one of its subdirectories."""
     name, brought = glob.escape(os.path.basename(path)), glob.escape(f"{pki['directory']}/brought")
     places = [*glob.iglob(f"{brought}/{name}"), *glob.iglob(f"{brought}/*/{name}")]
     copy = files.text(path)
@@ -489,7 +502,7 @@ def _how_to_restore(pki: Pki, path: str) -> str:
 
 
 def _leaf_fault(pki: Pki, row: Certificate) -> str | None:
-    """Return why the certificate of ``row`` must be made (str), or None."""
+    """Return why the certificate of ``row`` must be issued, or None if it is up to date."""
     if not os.path.exists(row["path"]):
         return "missing"
     if not os.path.exists(row["key"]):
@@ -497,7 +510,7 @@ def _leaf_fault(pki: Pki, row: Certificate) -> str | None:
     certificate, path = issue.read_certificate(row["path"]), f"{pki['directory']}/authorities/{row['authority']}-ca.crt"
     if not issue.is_pair(row["key"], row["path"]):
         return "it does not belong to the key"
-    if not os.path.exists(path):  # yet to be made, in a dry run
+    if not os.path.exists(path):  # in a dry run, the CA may not exist yet
         return ANOTHER_CA
     authority = issue.read_certificate(path)
     if not pem.signed(certificate, authority):
@@ -505,18 +518,21 @@ def _leaf_fault(pki: Pki, row: Certificate) -> str | None:
     if other := _other_than_declared(certificate, row):
         return other
     now = datetime.datetime.now(datetime.timezone.utc)
-    if authority.not_valid_before_utc <= now < certificate.not_valid_before_utc:  # without a valid CA, the clock is wrong now
+    # If the CA is not valid yet either, the clock is wrong now, and a new certificate would not help.
+    if authority.not_valid_before_utc <= now < certificate.not_valid_before_utc:
         return "not valid yet"
     left = certificate.not_valid_after_utc - now
-    # One that is declared for a short time is due before the last daily renewal of that time, but not from its first day on.
-    due = datetime.timedelta(days=min(pki["days_remaining"], max(row["days_valid"] / 3, 1.25 * (row["days_valid"] > 1))))
+    # A short-lived certificate is due with a third of its lifetime left, and early enough for a daily renewal to catch it.
+    # That minimum does not apply to a one-day certificate, which would otherwise be due as soon as it is issued.
+    minimum_days = 1.25 if row["days_valid"] > 1 else 0.0
+    due = datetime.timedelta(days=min(pki["days_remaining"], max(row["days_valid"] / 3, minimum_days)))
     if left < due and certificate.not_valid_after_utc < authority.not_valid_after_utc:
         return f"{left.days} days left"
     return None
 
 
 def _other_than_declared(certificate: x509.Certificate, row: Certificate) -> str | None:
-    """Return how a certificate differs from its row (str), or None."""
+    """Return how a certificate differs from its declaration in ``row``, or None."""
     if certificate.subject != issue.distinguished_name(row["common_name"], row.get("organization")):
         return f"subject was {certificate.subject.rfc4514_string()}"
     if set(pem.extension(certificate, x509.SubjectAlternativeName)) != set(issue.general_names(row)):
@@ -527,7 +543,7 @@ def _other_than_declared(certificate: x509.Certificate, row: Certificate) -> str
 
 
 def _replace(pki: Pki, path: str, text: str) -> None:
-    """Write a file. Its former version is kept, and withdrawn ones do not come back any more."""
+    """Write a file, after archiving its current version. Its withdrawn versions are archived too, so they are not reused."""
     archive.forgo(pki["directory"], path, stamp=pki.get("stamp"))
     if os.path.exists(path):
         archive.keep(pki["directory"], path, stamp=pki.get("stamp"))

@@ -1,7 +1,12 @@
 """
-The rotation of a CA or of the service-account key, on the master: trust the next one, sign with it, drop the former one. Each
-step changes files on the master, and a rollout follows. Without overlap, all steps change the files at once and one rollout
-follows, for which everything stops: at no moment are both trusted.
+Rotates a CA or the service-account key in the master's files.
+
+A rotation has three stages: ``trust`` the new pair, ``sign`` with it, and ``drop`` the former pair. Each stage changes files on
+the master, and a rollout follows. A stage file beside the pair records the current stage. In the code, a stage is a ``Step``, and
+the stage file is the ``mark``.
+
+Without overlap, the files pass through all stages at once. One rollout follows, which stops all components, so the old and the
+new pair are never trusted at the same time.
 """
 
 import datetime
@@ -23,7 +28,7 @@ from k8s_core.system.pki import issue
 
 __all__ = ["SERVICE_ACCOUNT", "managed", "paths_of"]  # the master uses these through this module, too
 
-Step = Literal["trust", "sign", "drop", "end"]  # at the end the mark is removed
+Step = Literal["trust", "sign", "drop", "end"]  # "end" removes the stage file
 STEPS: tuple[Step, ...] = ("trust", "sign", "drop")
 DESCRIPTIONS = {
     "trust": "the new one is trusted too, and the old one still signs",
@@ -35,12 +40,12 @@ Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the ac
 
 
 class Plan(TypedDict, total=False):
-    """What is left to do in a rotation."""
+    """Describes what is left to do in a rotation."""
 
     names: list[str]
     steps: list[Step]
     begins: bool
-    waited: bool  # with overlap only: ``wait`` was called, or is too late
+    waited: bool  # with overlap only: ``wait`` was called, or the rotation has reached ``drop``
     fault: str  # why nothing can be done, or ""
 
 
@@ -55,15 +60,15 @@ def plan(
     Return what is left to do in a rotation.
 
     authority
-        Name of a CA (str), several (list), or ``all`` for each that the master made; ``service-account`` for that key.
+        The name of a CA, a list of names, ``all`` for every CA that the master manages, or ``service-account`` for that key.
     until
-        The last step to take: ``trust`` or ``sign`` (default: all).
+        The last stage to reach: ``trust`` or ``sign``. By default, the rotation is completed.
     overlap
-        False: there is one step, ``drop``, and ``names`` includes what an earlier run without overlap did not finish.
+        If False, the only stage is ``drop``, and ``names`` includes the pairs that an earlier run without overlap did not finish.
     rewound
-        The steps at which rotations stand once ``rewind`` was called, by their names.
+        The stage that each rotation will be at after ``rewind``, by name.
 
-    A rotation that was cut off goes on with the rollout of its present step.
+    An interrupted rotation resumes with the rollout of its current stage.
     """
     requested = [authority] if isinstance(authority, str) else authority or []
     if requested == ["all"]:
@@ -91,7 +96,7 @@ def plan(
 
 
 def status(directory: str) -> dict[str, str]:
-    """Return the present step of each rotation that is under way, in words; see ``k8s_rotation.status``."""
+    """Describe the current stage of each rotation in progress; see ``k8s_rotation.status``."""
     descriptions = {}
     for name in _under_way(directory):
         try:
@@ -104,7 +109,7 @@ def status(directory: str) -> dict[str, str]:
 
 
 def marks(directory: str) -> dict[str, dict[str, Any]]:
-    """Return the mark of each rotation that is under way. One that cannot be read is left to the steps, which explain that."""
+    """Return the parsed stage file of each rotation in progress. Skip invalid files, which the workflow's steps report."""
     readable = {}
     for name in _under_way(directory):
         with suppress(FormulaError):
@@ -113,7 +118,11 @@ def marks(directory: str) -> dict[str, dict[str, Any]]:
 
 
 def cancel(pki: Pki, name: str) -> None:
-    """End a rotation that is at ``trust``, and archive its next pair. If this is cut off, the files are as during that step."""
+    """
+    Cancel a rotation that is at ``trust``, and archive its new pair.
+
+    If this is interrupted, the files are still in a state from which ``trust`` can resume.
+    """
     paths = paths_of(pki["directory"], name)
     with archive.locked(pki["directory"]):
         for path in filter(os.path.exists, (paths["cross"], paths["next_public"], paths["next_key"])):
@@ -123,7 +132,7 @@ def cancel(pki: Pki, name: str) -> None:
 
 
 def describe(name: str, step: Step) -> str:
-    """Return a sentence on the current step of the rotation of a CA, or of ``service-account``."""
+    """Return a sentence on the current stage of the rotation of a CA, or of ``service-account``."""
     what = "service-account key" if name == SERVICE_ACCOUNT else f"{name} CA"
     if step == "end":
         return f"{what}: rotated."
@@ -142,9 +151,10 @@ def differences(pki: Pki, names: list[str], step: Step) -> Changes:
 
 def advance(pki: Pki, names: list[str], step: Step) -> Changes:
     """
-    Bring rotations to ``step``: first write the mark, then change the pair's files. Returns the ``differences``.
+    Advance rotations to the stage ``step``, and return the ``differences``.
 
-    Raises FormulaError, before anything is changed, if a step would be left out or a file that it needs is lost.
+    The stage file is written before the pair's files change. Raises FormulaError, before anything is changed, if a stage would be
+    skipped or a required file is lost.
     """
     with archive.locked(pki["directory"]):
         changes = differences(pki, names, step)
@@ -160,12 +170,12 @@ def advance(pki: Pki, names: list[str], step: Step) -> Changes:
 
 
 def wait(pki: Pki, names: list[str]) -> None:
-    """Note that the step ``sign`` is rolled out, and that the operator knows who has to follow by hand before the next step."""
+    """Record that ``sign`` is rolled out, and that the operator was told which clients to update before ``drop``."""
     note(pki, names, {"waited": True})
 
 
 def note(pki: Pki, names: list[str], facts: dict[str, Any]) -> None:
-    """Keep facts with the rotations that are at ``sign``, until their next step."""
+    """Store facts in the stage files of the rotations that are at ``sign``. The next stage discards them."""
     with archive.locked(pki["directory"]):
         for name in names:
             if (mark := _mark(pki["directory"], name)) and mark["step"] == "sign":
@@ -173,11 +183,12 @@ def note(pki: Pki, names: list[str], facts: dict[str, Any]) -> None:
 
 
 def noted(pki: Pki, name: str, fact: str) -> Any:
+    """Return a fact that ``note`` has stored, or None."""
     return (_mark(pki["directory"], name) or {}).get(fact)
 
 
 def signing(directory: str) -> dict[str, Step]:
-    """Return the step of each rotation with overlap whose new pair signs: ``sign`` or ``drop``."""
+    """Return the stage, ``sign`` or ``drop``, of each rotation with overlap whose new pair already signs."""
     marks = {name: _mark(directory, name) for name in _under_way(directory)}
     return {name: mark["step"] for name, mark in marks.items() if mark and mark["overlap"] and mark["step"] != "trust"}
 
@@ -194,11 +205,12 @@ def halves(pki: Pki, name: str) -> list[str]:
 
 def rewind(pki: Pki, name: str, step: Step, former: str) -> None:
     """
-    Take the files of a rotation back to ``trust`` or ``sign``, by the moves of ``_moves`` in reverse. So if it is cut off, the
-    files are as after a step that was cut off.
+    Return the files of a rotation to the stage ``trust`` or ``sign``.
+
+    This reverses the actions of ``_moves``, so an interruption leaves the same files as an interrupted stage does.
 
     ``former`` is the path of the certificate or public key that the rotation replaces. Raises FormulaError, before anything is
-    changed, if its private key is not kept.
+    changed, if the master no longer has its private key.
     """
     directory, paths = pki["directory"], paths_of(pki["directory"], name)
     with archive.locked(directory):
@@ -222,8 +234,9 @@ def rewind(pki: Pki, name: str, step: Step, former: str) -> None:
 
 
 def _cross_again(pki: Pki, name: str, certificate: str, key: str) -> str:
-    """Return the present certificate of a CA as a former pair signs it."""
-    base = f"{pki['directory']}/authorities/{files.SCRATCH}former"  # archive.sweep removes what a kill leaves
+    """Return the current certificate of a CA, cross-signed by the former CA's ``certificate`` and ``key``."""
+    # If the run is killed, a later archive.sweep removes these files.
+    base = f"{pki['directory']}/authorities/{files.SCRATCH}former"
     try:
         files.write(f"{base}.crt", certificate)
         files.write(f"{base}.key", key)
@@ -233,12 +246,12 @@ def _cross_again(pki: Pki, name: str, certificate: str, key: str) -> str:
 
 
 def exchanged(directory: str) -> list[str]:
-    """Return the names (list) of what is being exchanged without overlap and has not reached all controllers."""
+    """Return the names of the pairs whose replacement without overlap has begun, but has not reached all controllers."""
     return [name for name in _under_way(directory) if not (_mark(directory, name) or {"overlap": True})["overlap"]]
 
 
 def unexchanged(pki: Pki, names: list[str]) -> Changes:
-    """Return which of ``names`` the master has not exchanged without overlap yet, as ``differences`` does."""
+    """Return the pairs among ``names`` that the master has yet to replace without overlap, in the format of ``differences``."""
     marks = {name: _mark(pki["directory"], name) for name in names}
     return {
         name: {"old": mark["step"] if mark else None, "new": "drop"}
@@ -249,11 +262,11 @@ def unexchanged(pki: Pki, names: list[str]) -> Changes:
 
 def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Changes:
     """
-    Replace pairs without overlap: a new one signs, and no other is trusted. Returns what ``unexchanged`` does.
+    Replace pairs without overlap, so that only the new pair signs and is trusted. Return the changes, like ``unexchanged``.
 
-    The present key and certificate may be lost. If a rotation with overlap is under way and its new pair signs already, that
-    rotation is ended first and another pair is made: the attacker may know the new pair, too. For the same reason, the ``stolen``
-    ones get yet another pair if an unfinished replacement has made one.
+    This works even if the current key or certificate is lost. If the new pair of a rotation with overlap already signs, that
+    rotation is finished first and another pair is generated, because the attacker may know the new pair, too. For the same
+    reason, the pairs in ``stolen`` are replaced again even if an unfinished replacement has just generated them.
     """
     changes, begun = unexchanged(pki, names), exchanged(pki["directory"])
     again = [name for name in begun if name in stolen]
@@ -279,18 +292,22 @@ def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Change
 
 
 def pending(pki: Pki, name: str) -> dict[str, str]:
-    """Return why each file of a pair differs from what its rotation's step needs. Raises FormulaError if one is lost."""
+    """
+    Return the files of a pair that its rotation's stage has yet to change, with reasons.
+
+    Raises FormulaError if one is lost.
+    """
     return {path: why for path, why, _ in _moves(pki, name)}
 
 
 def settle(pki: Pki, name: str) -> None:
-    """Bring the files of a pair to the current step of its rotation."""
+    """Bring the files of a pair to the current stage of its rotation."""
     for _, _, act in _moves(pki, name):
         act()
 
 
 def chain(pki: Pki, name: str) -> str | None:
-    """Return the path of the chain that follows each certificate of a CA. It exists only during the step ``sign``."""
+    """Return the path of the cross-signed certificate to append to a CA's leaf certificates; None outside the stage ``sign``."""
     mark = _mark(pki["directory"], name)
     if not mark or mark["step"] != "sign" or not mark["overlap"]:
         return None
@@ -298,7 +315,7 @@ def chain(pki: Pki, name: str) -> str | None:
     if os.path.exists(paths["cross"]):
         return paths["cross"]
     if issue.has_expired(paths["former" if os.path.exists(paths["former"]) else "public"]):
-        return None  # nobody trusts the former one
+        return None  # the former CA has expired, so no client trusts it
     raise _lost(paths["cross"])
 
 
@@ -310,6 +327,7 @@ def _write_mark(pki: Pki, name: str, step: Step, overlap: bool = True) -> None:
 
 
 def _moves(pki: Pki, name: str) -> Moves:
+    """Yield the file changes that the current stage of a rotation still needs, in order."""
     paths, mark = paths_of(pki["directory"], name), _mark(pki["directory"], name) or {"step": None, "overlap": True}
     step, overlap = mark["step"], mark["overlap"]
     beside = [paths[what] for what in ("next_key", "next_public", "former", "cross") if os.path.exists(paths[what])]
@@ -330,7 +348,7 @@ def _moves(pki: Pki, name: str) -> Moves:
 
 
 def _guessed(paths: Paths) -> Step:
-    """Return the step of a rotation as its files alone show it."""
+    """Infer the stage of a rotation from the pair's files, without the stage file."""
     if os.path.exists(paths["next_key"]):
         return "trust"
     return "sign" if os.path.exists(paths["next_public"]) or os.path.exists(paths["former"]) else "drop"
@@ -358,10 +376,10 @@ def _make_next(pki: Pki, name: str, paths: Paths, overlap: bool) -> Moves:
 
 def _exchange(pki: Pki, paths: Paths, overlap: bool) -> Moves:
     """
-    Keep a copy of the former certificate (only with overlap), then exchange the key, then its other half.
+    Yield the changes for ``sign``: copy the former certificate (only with overlap), replace the key, then its public half.
 
-    While the next key has its own name, the present pair is still the former one. Once that name is gone, only the other half
-    is left to exchange.
+    While the file of the next key exists, the current pair is still the former one. Once that file is gone, only the public half
+    is left to replace.
     """
     if os.path.exists(paths["next_public"]):
         if os.path.exists(paths["next_key"]):
@@ -391,7 +409,7 @@ def _drop(pki: Pki, paths: Paths) -> None:
 
 
 def _way_on(name: str) -> str:
-    """Return a sentence on an exchange without overlap that has not reached all controllers."""
+    """Return a message on how to continue a replacement without overlap that has not reached all controllers."""
     what = "rotate_service_account" if name == SERVICE_ACCOUNT else f"rotate_ca {name}"
     return (
         f"{name}: replaced without overlap on the master, but not on all controllers yet. To continue, run "
@@ -416,6 +434,7 @@ def _under_way(directory: str) -> list[str]:
 
 
 def _mark(directory: str, name: str) -> dict[str, Any] | None:
+    """Return the parsed stage file of a rotation, or None if there is none. Raises FormulaError if it is invalid."""
     paths = paths_of(directory, name)
     try:
         text = _text(paths["mark"])
@@ -443,7 +462,7 @@ def _number(step: str | None) -> int:
 
 
 def _refuse(pki: Pki, name: str, old: str | None, step: Step) -> None:
-    """Raise if ``step`` cannot follow: a step was left out, or a file that it needs is missing."""
+    """Raise FormulaError if ``step`` cannot follow ``old``, because a stage would be skipped or a required file is missing."""
     paths = paths_of(pki["directory"], name)
     if name not in managed(pki):
         raise FormulaError(_fault(pki, [name], None))
@@ -455,14 +474,14 @@ def _refuse(pki: Pki, name: str, old: str | None, step: Step) -> None:
             raise FormulaError(f"{path} does not exist, so there is nothing to rotate. Is the cluster rolled out?")
     if step == "trust":
         pending(pki, name)
-        issue.public_half(pki, name, paths["key"])  # raises before the mark is written if it cannot be made
+        issue.public_half(pki, name, paths["key"])  # a trial, so that any error comes before the stage file is written
         if name != SERVICE_ACCOUNT and not issue.has_expired(paths["public"]):
             present = os.path.splitext(paths["key"])[0]
             issue.cross_half(pki, name, present, present)
 
 
 def _fault(pki: Pki, requested: object, until: str | None) -> str:
-    """Return why what is asked for cannot be rotated, or ""."""
+    """Return why the requested rotation is not possible, or ""."""
     valid = f"Valid names: {', '.join(managed(pki)) or 'none'}; several in a list; or all, for every CA."
     if not requested or not isinstance(requested, list):
         return f'Say which CA to rotate: pillar=\'{{"authority": "kubernetes"}}\'. {valid}'

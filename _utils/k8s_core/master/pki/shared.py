@@ -1,4 +1,4 @@
-"""Keys that all controllers have to share, on the master: those of Secrets and of tokens."""
+"""Checks the keys that must match on all controllers: the encryption keys and the service-account key."""
 
 import os
 from collections.abc import Collection
@@ -14,8 +14,10 @@ Texts = dict[str, dict[str, tuple[str, str]]]  # by minion and name: the path of
 
 def refuse_strangers(pki: Pki) -> None:
     """
-    Raise FormulaError if an API server could not read the Secrets of another one, or would refuse its tokens, since each has a
-    key of its own. In a first rollout no controller could tell: none serves yet. ``material`` reports missing files.
+    Raise FormulaError if the operator's keys differ between controllers in a way that breaks Secrets or tokens.
+
+    Each API server must read the others' Secrets and accept their tokens. The master checks this, because in a first rollout no
+    controller serves yet, so none could notice it. ``material`` reports missing files.
     """
     texts: Texts = {}
     for row in [] if pki["encryption"]["managed"] and pki["service_account"]["managed"] else pki["deliveries"]:
@@ -29,30 +31,32 @@ def refuse_strangers(pki: Pki) -> None:
 
 
 def former(pki: Pki, new: Collection[str], live: Collection[str]) -> list[str]:
-    """Return a warning for each ``new`` encryption key that the master made before one that is ``live``."""
-    made = {name: f"{pki['directory']}/shared/{name}" for name in (*new, *live) if pki["encryption"]["managed"]}
-    since = {name: os.stat(path).st_mtime for name, path in made.items() if os.path.isfile(path)}
-    latest = max((since[name] for name in live if name in since), default=0)
+    """Return a warning for each ``new`` encryption key that is older than a ``live`` key, and so is being reused."""
+    paths = {name: f"{pki['directory']}/shared/{name}" for name in (*new, *live) if pki["encryption"]["managed"]}
+    mtimes = {name: os.stat(path).st_mtime for name, path in paths.items() if os.path.isfile(path)}
+    latest = max((mtimes[name] for name in live if name in mtimes), default=0)
     return [
         f"kubernetes_controller:encryption: {name} is a former key, and is used again. Whoever learned it then can read what it "
         f"encrypts from now on. For a new key, take a name that {pki['directory']}/shared does not have, and run this again."
         for name in sorted(new)
-        if since.get(name, latest) < latest
+        if mtimes.get(name, latest) < latest
     ]
 
 
 def brought(pki: Pki, row: Delivery) -> list[str]:
+    """Return the sources of a delivery that are in ``brought/``, where the operator supplies files."""
     return [path for path in row["sources"] if path.startswith(f"{pki['directory']}/brought/")]
 
 
 def _of_secrets(pki: Pki, texts: Texts) -> list[str]:
+    """Return an error for each encryption key that differs between controllers."""
     errors = []
     for reference in pki["encryption_keys"]:
         name = pki["files"].get(reference, reference)
         first: dict[str, str] = {}
-        for held in texts.values():
-            if name in held:
-                first.setdefault(held[name][1].strip(), held[name][0])
+        for minion_files in texts.values():
+            if name in minion_files:
+                first.setdefault(minion_files[name][1].strip(), minion_files[name][0])
         if len(first) > 1:
             errors.append(
                 f"kubernetes_controller:encryption: {reference} is not the same key on all controllers "
@@ -63,20 +67,21 @@ def _of_secrets(pki: Pki, texts: Texts) -> list[str]:
 
 
 def _of_tokens(pki: Pki, texts: Texts) -> list[str]:
+    """Return an error for each service-account key whose tokens some controller would refuse."""
     signs, accepts = (pki["files"].get(name, name) for name in (SIGNS, ACCEPTS))
     known = {
         minion: {
             key
-            for name, (_, text) in held.items()
+            for name, (_, text) in minion_files.items()
             if name == accepts or "PRIVATE KEY" not in text  # an API server verifies with a private key, too
             for key in pem.public_keys(text)
         }
-        for minion, held in texts.items()
-        if accepts in held
+        for minion, minion_files in texts.items()
+        if accepts in minion_files
     }
     errors = []
-    for held in texts.values():
-        path, text = held.get(signs, ("", ""))
+    for minion_files in texts.values():
+        path, text = minion_files.get(signs, ("", ""))
         strangers = [minion for minion, keys in known.items() if not {*pem.public_keys(text)} <= keys]
         if strangers:
             errors.append(

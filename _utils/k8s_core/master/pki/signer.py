@@ -1,4 +1,4 @@
-"""The master signs approved CertificateSigningRequests, if the signer's key does not leave it."""
+"""Fetches approved CertificateSigningRequests and signs them on the master, if the signer's key stays there."""
 
 from typing import Any, NamedTuple
 
@@ -14,7 +14,7 @@ PLACE = "kubernetes_controller:pki:authorities:signer"
 
 
 class Answered(NamedTuple):
-    """What became of a request."""
+    """Describes the outcome of one CertificateSigningRequest."""
 
     name: str
     message: str
@@ -22,16 +22,16 @@ class Answered(NamedTuple):
 
 
 def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
-    """Sign or refuse all approved requests. Raises FormulaError if the master is not the signer, or no API server answers."""
+    """Sign or refuse all approved requests. Raises FormulaError if the master is not the signer, or no API server responds."""
     signer = cfg["pki"]["authorities"]["signer"]
     if signer["key_on_nodes"] or not signer["enabled"]:
         who = "The controller managers sign" if signer["enabled"] else "Nobody signs"
         raise FormulaError(f"{who} requests of this cluster ({PLACE}). With key_on_nodes: false the master does.")
-    for node in cfg["controllers"]:  # all would tell the same
+    for node in cfg["controllers"]:  # all list the same requests, so the first response is enough
         requests = transport.call([node], "k8s_csr.waiting").get(node)
         if isinstance(requests, list):
             return [_answer(transport, cfg, node, request, test) for request in csr.shaped(requests)]
-    raise FormulaError(f"No API server answered. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
+    raise FormulaError(f"No API server responded. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
 
 
 def _answer(transport: Transport, cfg: Config, node: str, request: Request, test: bool) -> Answered:
@@ -43,6 +43,6 @@ def _answer(transport: Transport, cfg: Config, node: str, request: Request, test
     what = f"{request['signer']}, asked by {request['user']}"
     answer: dict[str, Any] = {"name": request["name"], "certificate": certificate, "refusal": refusal}
     error = "" if test else transport.call([node], "k8s_csr.answer", **answer).get(node, f"{node} did not respond")
-    if error:  # a function that returns nothing says only why it failed
+    if error:  # the function returns nothing on success, so any response is an error
         return Answered(request["name"], f"{what}: not updated: {error}", False)
     return Answered(request["name"], f"{what}: " + (f"refused: {refusal}" if refusal else "signed"), not refusal)

@@ -1,7 +1,8 @@
 """
-What a machine needs to join as a worker (docs/workers.md): a share on the master, as controllers have, under another key.
+Manages the files with which a machine joins as a worker (docs/workers.md).
 
-Its certificate is both what the kubelet joins with, and what it serves with.
+They are in the machine's host directory on the master, like a controller's files, but under another pillar key. The kubelet uses
+one certificate both to join and to serve.
 """
 
 import glob
@@ -20,11 +21,11 @@ from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import issue, tree
 
-KEY = nodes.SHARE  # of the pillar that file_tree makes of the share
-MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
-UPDATING = "updating"  # release 1.1 left it there if a node fell silent in a change: the generation that it was to run
+KEY = nodes.SHARE  # the pillar key under which file_tree serves these files
+MARKS = "marks.json"  # in the host directory of a declared node: the labels and taints that its Node last got
+UPDATING = "updating"  # written by release 1.1 if a node stopped responding during a change; names the target generation
 
-# After a new CA or server. The kubelet makes both files again.
+# The command to run after a change of the CA or the server. The kubelet recreates both files.
 AGAIN = "rm -f /var/lib/kubelet/kubeconfig /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"
 
 GUIDE = """\
@@ -48,12 +49,12 @@ def share(pki: Pki, worker: str) -> str:
 
 
 def guide(pki: Pki, worker: str, address: str) -> str:
-    """Return what an operator reads whose worker can join."""
+    """Return the instructions for joining a worker whose files are ready."""
     return GUIDE.format(name=worker, address=address, directory=share(pki, worker), target=_target(address))
 
 
 def by_hand(pki: Pki, names: Collection[str]) -> str:
-    """Return the commands, as root on the master, that bring workers their present files and restart what reads them."""
+    """Return the commands that copy the current files to workers and restart their services. Root runs them on the master."""
     known, lines = addresses(pki), []
     for worker in names:
         address = known.get(worker, worker)
@@ -62,13 +63,22 @@ def by_hand(pki: Pki, names: Collection[str]) -> str:
 
 
 def renewal_by_hand(pki: Pki, names: Collection[str]) -> str:
-    """Return the commands, as root on the master, that bring workers a renewed certificate. Kubelets read it by themselves."""
+    """
+    Return the commands that copy a renewed certificate to workers.
+
+    Root runs them on the master. Kubelets reload the certificate without a restart.
+    """
     known = addresses(pki)
     return "\n".join(f"  scp {share(pki, worker)}/kubelet.{{crt,key}} {_target(known[worker])}" for worker in names)
 
 
 def addresses(pki: Pki, workers: Collection[str] = ()) -> dict[str, str]:
-    """Return the address of each worker whose certificate the master renews; by default, of those of ``k8s_rollout.worker``."""
+    """
+    Return each worker's address, as its certificate names it.
+
+    ``workers`` defaults to those of ``k8s_rollout.worker``. The result is empty if the master does not manage the CA, and so
+    renews no certificates.
+    """
     sans = {str(row["minion"]): row["sans"] for row in certificates(pki, workers or unmanaged(pki))}
     return {worker: next((san[3:] for san in own if san.startswith("IP:")), worker) for worker, own in sans.items()}
 
@@ -94,7 +104,7 @@ def node_name(pki: Pki, worker: str) -> str:
 
 
 def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
-    """Return a worker's certificate. ``sans`` are written ``IP:…`` and ``DNS:…``."""
+    """Return the declaration of a worker's certificate. ``sans`` have the form ``IP:…`` or ``DNS:…``."""
     return {
         "name": "kubelet",
         "minion": worker,
@@ -132,13 +142,13 @@ def former_names(pki: Pki, worker: str) -> list[str]:
 
 
 def unmanaged(pki: Pki) -> list[str]:
-    """Return the workers of ``k8s_rollout.worker``."""
+    """Return the workers that were set up with ``k8s_rollout.worker``, and that rollouts do not manage."""
     return sorted({*names(pki)} - {*managed(pki)})
 
 
 def _having(pki: Pki, file: str) -> list[str]:
     minions = [path.split("/")[-3] for path in tree.host_files(pki["directory"], f"{KEY}/{file}")]
-    # A copy that was restored beside its original has the files of the original's workers.
+    # A cluster that was restored as a copy of another one also has the files of that cluster's workers.
     return sorted(minion for minion in minions if not links.other_cluster(pki, minion))
 
 
@@ -148,12 +158,18 @@ def credentials(pki: Pki, worker: str) -> dict[str, str]:
 
 
 def marks(pki: Pki, worker: str) -> nodes.Marks:
-    """They are noted here and not on the Node, where a kubelet could add a taint to the list in order to lose it."""
+    """
+    Return the labels and taints that the formula last applied to a Node.
+
+    The list is stored on the master. If it were on the Node, a kubelet could add a taint to it, so that the formula would remove
+    that taint.
+    """
     noted = files.load(f"{share(pki, worker)}/{MARKS}")
     return {"labels": noted.get("labels", {}), "taints": noted.get("taints", [])}
 
 
 def updating(pki: Pki, worker: str) -> str:
+    """Return the target generation of an update that release 1.1 left unfinished, or ""."""
     return files.text(f"{share(pki, worker)}/{UPDATING}")
 
 
@@ -162,11 +178,12 @@ def forget_update(pki: Pki, worker: str) -> None:
 
 
 def note_marks(pki: Pki, worker: str, given: nodes.Marks) -> None:
+    """Record the labels and taints that the formula has applied to a Node."""
     files.write(f"{share(pki, worker)}/{MARKS}", json.dumps(given) + "\n")
 
 
 def server(pki: Pki, worker: str) -> str:
-    """Return the API's URL in a node's files on the master. The node may not have taken them yet."""
+    """Return the API's URL in a node's files on the master. The node may not have installed them yet."""
     return nodes.server_of(files.text(f"{share(pki, worker)}/bootstrap.kubeconfig"))
 
 
@@ -177,7 +194,11 @@ def set_server(pki: Pki, worker: str, url: str) -> None:
 
 
 def make_manual(pki: Pki, worker: str, contents: Mapping[str, str]) -> None:
-    """Replace a managed node's files with those of a manual worker. The manifest goes last, so this can be repeated."""
+    """
+    Replace a managed node's files with those of a manual worker.
+
+    The manifest is removed last, so that an interrupted call can be repeated.
+    """
     directory = share(pki, worker)
     with archive.locked(pki["directory"]):
         for name in contents.keys() - {*nodes.CREDENTIALS}:
@@ -198,7 +219,7 @@ def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
 
 
 def certificates(pki: Pki, workers: Collection[str]) -> list[Certificate]:
-    """Return the rows of the certificates that these workers have got, so that they are renewed with all others."""
+    """Return declarations that match these workers' current certificates, so that they are renewed with all others."""
     rows = []
     for worker in workers if pki["authorities"]["kubernetes"]["managed"] else ():
         present = issue.read_certificate(f"{share(pki, worker)}/kubelet.crt")
@@ -208,11 +229,13 @@ def certificates(pki: Pki, workers: Collection[str]) -> list[Certificate]:
 
 def authorities(pki: Pki, worker: str) -> list[Delivery]:
     """
-    Return the rows of the CAs that a worker gets: whom it believes (``ca.crt``, as in the operator's kubeconfig), and whose
-    clients its kubelet knows (``client-ca.crt``, as the API servers).
+    Return the deliveries of a worker's two CA bundles.
+
+    ``ca.crt`` verifies the API servers, as in the admin kubeconfig. ``client-ca.crt`` verifies the kubelet's clients, and has the
+    CAs that the API servers accept for their own clients.
     """
-    own = next((row for row in pki["deliveries"] if row["minion"] is None), None)
-    if own is None:
+    admin_ca = next((row for row in pki["deliveries"] if row["minion"] is None), None)
+    if admin_ca is None:
         raise FormulaError(
             "kubernetes_controller:pki:authorities:kubernetes: the master lacks this CA's key, so it cannot issue a certificate "
             f'for {worker}. docs/workers.md has the manual steps ("With a CA that you brought").'
@@ -220,7 +243,13 @@ def authorities(pki: Pki, worker: str) -> list[Delivery]:
     signer = rotation.paths_of(pki["directory"], "signer")
     clients = [signer[half] for half in ("public", "next_public", "former")] if pki["authorities"]["signer"]["enabled"] else []
     return [
-        {**own, "minion": worker, "name": name, "target": f"{share(pki, worker)}/{name}", "beside": [*own["beside"], *more]}
+        {
+            **admin_ca,
+            "minion": worker,
+            "name": name,
+            "target": f"{share(pki, worker)}/{name}",
+            "beside": [*admin_ca["beside"], *more],
+        }
         for name, more in (("ca.crt", []), ("client-ca.crt", clients))
     ]
 
