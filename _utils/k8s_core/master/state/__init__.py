@@ -1,1 +1,1 @@
-"""What the master remembers of a cluster between runs."""
+"""Stores what the master needs to remember about a cluster between runs."""

@@ -1,4 +1,4 @@
-"""cluster.json on the master: whether the cluster exists, its members, and whose data it has."""
+"""Maintains the cluster mark, cluster.json, on the master: whether the cluster exists, its members, and its identity."""
 
 import os
 from collections.abc import Collection, Mapping
@@ -11,17 +11,17 @@ from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.status import same_data
 from k8s_core.system import files
 
-RENEW_S = 120  # a permission to bootstrap that is older is given again, for as long as nobody has used it
+RENEW_S = 120  # an unused permission to bootstrap is renewed when it is this old
 FACTS = ("kube_system", "etcd_cluster", "members")
 
 
 def read(directory: str) -> Mark:
-    """Return the state in the master's PKI directory; {} if there is none."""
+    """Return the cluster mark in the master's PKI directory; {} if there is none."""
     return bootstrap.parsed(files.text(os.path.join(directory, bootstrap.FILE)))
 
 
 def write(pki: Pki, state: Mark) -> list[str]:
-    """Write the state to the master's directory and to each controller's share that exists. Returns the files written."""
+    """Write the cluster mark to the PKI directory and the controllers' existing host directories. Return the changed paths."""
     text = bootstrap.text_of(state)
     targets = [row["target"] for row in pki["deliveries"] if row["name"] == bootstrap.FILE]
     paths = [os.path.join(pki["directory"], bootstrap.FILE), *(path for path in targets if os.path.isdir(os.path.dirname(path)))]
@@ -32,29 +32,30 @@ def write(pki: Pki, state: Mark) -> list[str]:
 
 
 def note_restore(config: Config) -> None:
-    """Forget the members' ids. The next rollout asks for the new ones."""
+    """Remove etcd's IDs from the cluster mark, because a restore changes them. The next rollout records the new ones."""
     if state := read(config["pki"]["directory"]):
         write(config["pki"], bootstrap.restored(state, config["controllers"]))
 
 
 def evidence(live: Mapping[str, bool | None], link: str) -> str:
     """
-    Return what shows that the cluster exists, in words that go on after "but"; "" for nothing.
+    Return the evidence that the cluster may exist, as a clause that follows "but" in an error; "" if there is none.
 
     ``live`` tells by minion whether it has ``link``, the API server's live generation; None if it did not respond.
     """
     silent = ", ".join(node for node, exists in live.items() if exists is None)
     if nodes := ", ".join(node for node, exists in live.items() if exists):
-        return f"kube-apiserver of this formula is live on {nodes} ({link}){f', and {silent} did not answer' if silent else ''}"
-    return f"{silent} did not answer whether kube-apiserver is live there (a new cluster needs all minions)" if silent else ""
+        suffix = f", and {silent} did not respond" if silent else ""
+        return f"kube-apiserver of this formula is live on {nodes} ({link}){suffix}"
+    return f"{silent} did not respond, so kube-apiserver may be live there (a new cluster needs all minions)" if silent else ""
 
 
 def before_bootstrap(state: Mark, controllers: Collection[str], good: Collection[bool | None], now: float) -> Mark:
     """
-    Return the state to hand out while the master does not know of a cluster.
+    Return the cluster mark to distribute while the master does not know whether the cluster exists.
 
-    ``good`` tells for each component and controller whether a generation has passed its gate; None if that is not known. After
-    a first rollout that was interrupted before any did, there is no cluster yet.
+    ``good`` tells for each component and controller whether a generation has passed its gate; None if that is unknown. If the
+    first rollout was interrupted before any generation passed, there is no cluster yet.
     """
     if state.get("state") == bootstrap.FOUNDED:
         return state
@@ -66,7 +67,7 @@ def before_bootstrap(state: Mark, controllers: Collection[str], good: Collection
 
 
 def is_complete(config: Config, state: Mark) -> bool:
-    """Tell whether the state has all that the declared controllers could add."""
+    """Tell whether the cluster mark already has every fact that the declared controllers could report."""
     members = set(config["controllers"]) if config["etcd"]["managed"] else set()
     identified = state.get("state") == bootstrap.FOUNDED and bool(state.get("kube_system"))
     current = state.get("nodes") == dict(config["controllers"]) and not state.get("coming")
@@ -74,7 +75,11 @@ def is_complete(config: Config, state: Mark) -> bool:
 
 
 def after_rollout(state: Mark, controllers: Mapping[str, str], reports: Mapping[str, Mapping[str, Any]]) -> Mark:
-    """Return the state as ``k8s_controller.report`` shows it. Raises FormulaError without a report, or if the data differ."""
+    """
+    Return the cluster mark, updated from the controllers' responses to ``k8s_controller.report``.
+
+    Raises FormulaError if there is no report, or if the controllers serve different data.
+    """
     if not all(same_data(first, second) for first in reports.values() for second in reports.values()):
         raise FormulaError(_different_data(reports))
     report = max(reports.values(), key=lambda report: sum(bool(report.get(key)) for key in FACTS), default=None)

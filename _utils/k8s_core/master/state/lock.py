@@ -1,4 +1,4 @@
-"""The run lock: one run at a time changes a cluster."""
+"""Provides the run lock, which lets only one run at a time change a cluster."""
 
 import contextlib
 import fcntl
@@ -18,10 +18,11 @@ POLL_S = 0.2
 @contextlib.contextmanager
 def run_lock(directory: str, holder: str, keep_waiting: Callable[[str], bool]) -> Iterator[bool]:
     """
-    Hold the lock in a cluster's ``rollout:record_dir``. Yields False if it gave up waiting.
+    Hold the lock in a cluster's ``rollout:record_dir``. Yield True if the run may proceed, and False if it gave up waiting.
 
-    ``holder`` describes this run to those that wait. ``keep_waiting`` is called again and again with the description of the run
-    that has the lock. If there can be no lock, as on a full disk, a repair goes on without one.
+    ``holder`` describes this run to the runs that wait for it. ``keep_waiting`` is polled with the description of the run that
+    has the lock. If the lock file cannot be created, as on a full disk, the run proceeds without it, so that a repair is still
+    possible.
     """
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)

@@ -1,4 +1,4 @@
-"""What the master remembers of each node: one file in nodes.d, beside the run lock."""
+"""Stores the master's notes on each node, as one file per node in nodes.d, beside the run lock."""
 
 import json
 import os

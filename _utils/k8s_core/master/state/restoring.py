@@ -1,7 +1,8 @@
 """
-The plan of a restore, restore.json in ``backups:sets``, and what is staged beside it: the snapshot, and a new master's keys.
+Stores the plan of a restore, and builds the messages about it.
 
-A preview writes it, with a name that the operator repeats as ``confirm``.
+The plan is restore.json in ``backups:sets``. The snapshot and, for a new master, the keys are staged beside it. A preview writes
+the plan, with a name that the operator passes as ``confirm``.
 """
 
 import glob
@@ -23,15 +24,15 @@ DONE: Final = "done"
 
 
 class Plan(TypedDict, total=False):
-    """The content of restore.json. Earlier releases wrote fewer fields."""
+    """Holds the content of restore.json. Earlier releases wrote fewer fields."""
 
-    name: str  # which confirms it
+    name: str  # also the token that confirms the restore
     state: Literal["asked", "begun", "done"]
     source: dict[str, str]
     controllers: dict[str, str]
     at: float  # the time of the preview
     preview: str  # the command that repeats the preview
-    adopts: bool  # the master takes the keys of the backup
+    adopts: bool  # the master imports the keys of the backup
 
     # The snapshot
     path: str
@@ -43,7 +44,7 @@ class Plan(TypedDict, total=False):
     # Its rehearsal
     node: str
     seconds: float
-    untried: str  # why there was none
+    untried: str  # why the rehearsal could not run
     differing: dict[str, Any] | None
 
     # The progress
@@ -69,7 +70,7 @@ def remove(directory: str) -> None:
 
 
 def clear(directory: str) -> None:
-    """Remove the staged files that the plan has no use for."""
+    """Remove all staged files, except those of a restore that has begun or can still be confirmed."""
     restore = plan(directory)
     is_needed = restore.get("state") == BEGUN or (
         restore.get("state") == ASKED and operation.is_fresh(restore["at"], time.time())
@@ -80,7 +81,7 @@ def clear(directory: str) -> None:
 
 
 def new_name(directory: str) -> str:
-    """Return the present time, or a later one if the last restore has that name."""
+    """Return a name for a new restore: the current time, or the next second if the last restore has that name."""
     now, last = time.time(), plan(directory).get("name")
     names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(moment)) for moment in (now, now + 1))
     return next(name for name in names if name != last)
@@ -107,7 +108,11 @@ def command(wanted: Request, source: Mapping[str, str], confirm: str = "") -> st
 
 
 def refusal(restore: Plan, wanted: Request, source: Mapping[str, str], confirm: str, controllers: Mapping[str, str]) -> str:
-    """Return why a restore cannot be confirmed so; "" if it can. Whether one that has begun has expired depends on the nodes."""
+    """
+    Return why this confirmation of a restore is refused, or "".
+
+    For a restore that has begun, expiry is not checked here, because it depends on the state of the controllers.
+    """
     preview = f"Preview it first.\n  Next: {restore.get('preview') or command(wanted, source)}"
     if restore.get("state") == BEGUN:
         if restore.get("abandoned") or restore.get("controllers", controllers) != controllers:
@@ -124,19 +129,20 @@ def refusal(restore: Plan, wanted: Request, source: Mapping[str, str], confirm: 
 
 
 def unfinished(restore: Plan, wanted: Request) -> str:
+    """Return the error that names an unfinished restore and the command that continues it."""
     resume = command(wanted, restore["source"], restore["name"])
     return f"The restore {restore['name']} has begun and is not complete.\n  Next: {resume}"
 
 
 def question(restore: Plan, wanted: Request, controllers: Mapping[str, str], notes: list[str]) -> str:
-    """Return what the operator reads before the confirmation."""
+    """Return the text of the preview, which ends with the command that confirms the restore."""
     tried = "was not tried, as no controller has all components live at its declared address"
     if restore.get("untried"):
         tried = f"could not be tried on {restore['node']} ({restore['untried'].rstrip('.')})"
     elif restore.get("node"):
         tried = f"passed its rehearsal on {restore['node']} in {restore['seconds']} s"
     differing = restore.get("differing")
-    unknown = "The difference from the current data is not known: etcd does not answer, or has no data."
+    unknown = "The difference from the current data is not known: etcd does not respond, or has no data."
     lines = [
         f"The snapshot ({restore['taken']}; revision {restore['revision']}, {restore['totalKey']} keys) {tried}.",
         unknown if differing is None else describe_differences(differing),
@@ -148,7 +154,7 @@ def question(restore: Plan, wanted: Request, controllers: Mapping[str, str], not
 
 
 def describe_differences(differing: dict[str, Any]) -> str:
-    """Return what a restore would do to the objects of the cluster, from the comparison that a node made."""
+    """Describe what a restore would do to the cluster's objects, from the comparison that a controller made."""
     verbs = {"lost": "would be lost", "back": "would come back", "former": "would be reverted"}
     parts = [
         f"{sum(differing[way].values())} {verb} ({_by_kind(differing[way])})" for way, verb in verbs.items() if differing[way]
@@ -156,29 +162,35 @@ def describe_differences(differing: dict[str, Any]) -> str:
     if not parts:
         return "The snapshot has the same objects as the cluster."
     more = sum(differing["lost"].values()) - len(differing["names"])
-    lost = f"\nThese would be lost: {', '.join(differing['names'])}{f' and {more} more' * bool(more)}." * bool(differing["names"])
-    return f"Of the cluster's objects, {'; '.join(parts)}.{lost}"
+    text = f"Of the cluster's objects, {'; '.join(parts)}."
+    if differing["names"]:
+        suffix = f" and {more} more" if more else ""
+        text += f"\nThese would be lost: {', '.join(differing['names'])}{suffix}."
+    return text
 
 
 def _by_kind(counts: dict[str, int], most: int = 6) -> str:
     ranked = sorted(counts.items(), key=lambda item: -item[1])
     more = sum(number for _, number in ranked[most:])
-    return ", ".join([f"{kind} {number}" for kind, number in ranked[:most]] + [f"{more} of other kinds"] * bool(more))
+    parts = [f"{kind} {number}" for kind, number in ranked[:most]]
+    if more:
+        parts.append(f"{more} of other kinds")
+    return ", ".join(parts)
 
 
 def ended(restore: Plan, wanted: Request, earlier: bool = False) -> str:
-    """Return what the operator reads when all members have the data."""
-    back = f"The previous data are kept.\n  To go back: {command(wanted, {'former': restore['name']})}"
+    """Return the final message of a restore, once all members have the data. With ``earlier``, a previous run restored it."""
+    undo = f"The previous data are kept.\n  To undo the restore: {command(wanted, {'former': restore['name']})}"
     if earlier:
         return (
-            f"An earlier run restored the snapshot at {clock.timestamp(restore['ended'])}, so this one did not repeat it. {back}"
+            f"An earlier run restored the snapshot at {clock.timestamp(restore['ended'])}, so this one did not repeat it. {undo}"
         )
-    away = f" No API server served for {restore['away_s']} s." if restore.get("away_s") else ""
-    return f"All members of etcd have the data of the snapshot.{away} {back}"
+    downtime = f" No API server served for {restore['away_s']} s." if restore.get("away_s") else ""
+    return f"All members of etcd have the data of the snapshot.{downtime} {undo}"
 
 
 def away_s(stopped: list[float | None], ready: list[float | None]) -> float | None:
-    """Return for how many seconds no API server served, from the moments at which each stopped and served."""
+    """Return the API's downtime in seconds, from the times at which each API server stopped and became ready again."""
     if not any(stopped) or not any(ready):
         return None
     return round(min(filter(None, ready)) - max(filter(None, stopped)), 1)

@@ -1,6 +1,8 @@
 """
-When the master's tasks last succeeded and failed: a file for each in ``rollout:record_dir``, and a copy in etcd, from which the
-controllers report it even if the master falls silent.
+Records when the master's scheduled tasks last succeeded and failed.
+
+Each task has a file in ``rollout:record_dir``. A copy in etcd lets the controllers report the tasks even while the master is
+down.
 """
 
 import json
@@ -32,19 +34,23 @@ PUBLISH_S = 30
 
 
 def settings(opts: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``timeout_s``, ``identity``, and for each scheduled task its ``schedule`` and ``since`` when it has that."""
+    """Return the tasks' settings: ``timeout_s``, ``identity``, and each task's ``schedule`` and when it was set (``since``)."""
     return files.load(os.path.join(os.path.dirname(opts.get("conf_file") or ""), SCHEDULE))
 
 
 class TaskLog:
-    """The tasks of one cluster. It works with an invalid pillar, too, which is one reason for a task to fail."""
+    """Records the tasks of one cluster. It also works with an invalid pillar, which is one reason for a task to fail."""
 
     def __init__(self, declaration: Declaration, request: Request) -> None:
         self._declaration, self._request = declaration, request
         self._directory = declaration.record_dir(request.cluster)
 
     def schedule(self, name: str) -> dict[str, Any]:
-        """Return ``schedule`` and ``since``; {} if there is none. Without recipients, scheduled backups have no keys to prove."""
+        """
+        Return a task's ``schedule`` and ``since``; {} if it is not scheduled.
+
+        A drill counts as not scheduled without ``backups:recipients``, because scheduled backups then have no keys to prove.
+        """
         is_possible = name != tasks.DRILL or self._declared("backups").get("recipients")
         return dict(settings(self._declaration.opts).get(name) or {}) if is_possible else {}
 
@@ -56,13 +62,17 @@ class TaskLog:
         return state
 
     def was_missed(self, name: str) -> bool:
-        """Tell whether a time of its schedule has passed since a task last succeeded."""
+        """Tell whether a task has become due since it last succeeded."""
         schedule, now = self.schedule(name), time.time()
         since = tasks.start(self.state(name)["succeeded"], schedule.get("since", 0), now)
         return bool(schedule) and any(moment <= now for moment in calendar.occurrences(schedule["schedule"], since))
 
     def begin(self, name: str, timeout: float) -> None:
-        """A run that is killed cannot record that, so it counts as failed after ``timeout`` unless it has ended."""
+        """
+        Record the start of a task, with the time ``timeout`` after which it counts as failed unless it has ended.
+
+        The deadline is needed because a killed run cannot record its own failure.
+        """
         earlier = self.state(name)["timeout"]
         self._update(name, timeout=earlier if 0 < earlier < time.time() else timeout)
         self.publish()
@@ -74,13 +84,17 @@ class TaskLog:
         self._update(name, failed=time.time(), error=" ".join(error.split())[:600], timeout=0)
 
     def publish(self, only_changes: bool = False) -> None:
-        """Tell the first controller that can store it. If none can, they report the tasks as overdue in time."""
+        """
+        Store the tasks' states in etcd, through the first controller that can write them.
+
+        If no controller can, the controllers eventually report the tasks as overdue.
+        """
         before = files.load(self._path(PUBLISHED))
         states = {name: self.state(name) for name in WORKFLOWS}
         if only_changes and states == (before.get("tasks") or {name: tasks.task() for name in WORKFLOWS}):
             return
         nodes = before.get("nodes", [])
-        with suppress(ConfigError):  # then the declared controllers may be those of another cluster
+        with suppress(ConfigError):  # in an invalid pillar, the declared controllers may be another cluster's
             self._declaration.declared(self._request.cluster)
             nodes = [*map(str, self._declared("controllers"))] or nodes
         transport, errors = Transport(self._declaration.opts, self._request.saltenv, self._request.pillarenv), []
@@ -106,7 +120,7 @@ class TaskLog:
         self._write(name, {**files.load(self._path(name)), **fields})
 
     def _write(self, name: str, document: Mapping[str, Any]) -> None:
-        with suppress(OSError):  # then the task becomes overdue
+        with suppress(OSError):  # if the write fails, the task shows up as overdue
             os.makedirs(self._directory, mode=0o700, exist_ok=True)
             files.write(self._path(name), json.dumps(document, indent=1) + "\n")
 
@@ -116,8 +130,10 @@ class TaskLog:
 
 def record(request: Request, declaration: Declaration, result: Record) -> None:
     """
-    Record how a run ended, whoever started it. An operator sees a failure, so only that of a scheduled run is kept. A drill of a
-    named backup says nothing of the newest.
+    Record the result of a run in the task log, whether a timer or an operator started it.
+
+    Only a scheduled run's failure is recorded, because operators see their own failures. A drill of a named backup is ignored,
+    because it says nothing about the newest backup.
     """
     name = next((name for name, workflow in WORKFLOWS.items() if workflow is request.workflow and not request.source), None)
     if request.test or not (name or request.workflow is Workflow.DEPLOY or request.token):

@@ -1,7 +1,8 @@
 """
-The systemd timers of the master's tasks, which tools/configure-master sets up.
+Installs the systemd timers of the master's tasks, for tools/configure-master.
 
-Salt's own schedule will not do: its process is replaced every hour and counts from zero, and it never catches up.
+Salt's own scheduler is not suitable: its process is replaced every hour and then counts from zero, and it never catches up on
+missed runs.
 """
 
 import json
@@ -19,7 +20,7 @@ MASTER = "salt-master.service"
 MISSED = "kubernetes-missed-tasks.service"
 OFF = "off"
 TIMEOUT_S = 2 * 3600
-STOP_S = 300  # for the present step to end
+STOP_S = 300  # how long a stopped run may take to finish its current step
 COMMENT = "Written by tools/configure-master of kubernetes_controller."
 
 
@@ -35,12 +36,13 @@ def settings(config_dir: str, schedules: Mapping[str, str | None], identity: str
 
 
 def install(config_dir: str, declared: Mapping[str, Any], salt_run: str, dry_run: bool) -> Iterator[str]:
-    """Bring settings and units in line, and yield a line for each change. Run again, it completes an interrupted run."""
+    """Write the settings and units, and yield a line for each change. A second call completes an interrupted one."""
     texts = _units(declared, [salt_run, f"--config-dir={config_dir}", "k8s_rollout.scheduled"])
     known = [MISSED, *(f"kubernetes-{name}.{kind}" for name in task_log.WORKFLOWS for kind in ("timer", "service"))]
     for unit in (unit for unit in known if unit not in texts and os.path.exists(f"{UNITS}/{unit}")):
         if not dry_run:
-            processes.systemctl("disable", *["--now"] * unit.endswith(".timer"), unit)  # a run may come to its end
+            options = ["--now"] if unit.endswith(".timer") else []  # a running service is left to finish
+            processes.systemctl("disable", *options, unit)
             os.unlink(f"{UNITS}/{unit}")
         yield f"{'Would remove' if dry_run else 'Removed'} {UNITS}/{unit}"
     contents = {os.path.join(config_dir, task_log.SCHEDULE): json.dumps(declared, indent=1, sort_keys=True) + "\n"}
@@ -58,8 +60,10 @@ def install(config_dir: str, declared: Mapping[str, Any], salt_run: str, dry_run
 
 def _units(declared: Mapping[str, Any], command: list[str]) -> dict[str, str]:
     """
-    A timer fires only while the machine is up, and its run needs the salt-master. So each start of the master runs what was
-    missed, failed or interrupted.
+    Return the contents of the systemd units for the scheduled tasks, by unit name.
+
+    A timer fires only while the machine is up, and its task needs the salt-master. An additional service therefore runs missed,
+    failed and interrupted tasks whenever the salt-master starts.
     """
 
     def service(description: str, arguments: list[str], **sections: list[tuple[str, object]]) -> str:
