@@ -1,1 +1,1 @@
-"""The status of a cluster, its repairs, and the support archive."""
+"""Reports the status of a cluster, repairs it, and writes the support archive."""

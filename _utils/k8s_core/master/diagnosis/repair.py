@@ -1,4 +1,4 @@
-"""Steps that repair the control plane."""
+"""Defines the steps that repair the control plane."""
 
 from dataclasses import dataclass
 
@@ -9,7 +9,7 @@ from k8s_core.model.result import Outcome, Result
 
 @dataclass(frozen=True)
 class Repair(Step):
-    """Calls a function of ``k8s_repair``, which checks again that it is needed and safe."""
+    """Calls a function of ``k8s_repair`` on a controller, which checks again that the repair is needed and safe."""
 
     node: str
     function: str
@@ -27,16 +27,21 @@ class Repair(Step):
 
 @dataclass(frozen=True)
 class MoveDataAside(Repair):
+    """Stops an etcd member and moves its data aside, so that the following rollout rebuilds it from the other members."""
+
     function: str = "move_data_aside"
     may_have_own_writes: bool = False
 
     def preview(self, config: Config) -> str:
+        """Describe the repair, as a phrase that follows "It would"."""
         directory = config["etcd"]["data_dir"]
-        loss = " Writes that only this member accepted would be missing from the cluster, and exist only there."
-        return (
+        text = (
             f"stop etcd on {self.node}, and rebuild the member from the others. Its data are kept in "
-            f"{directory}.before-repair-TIME, or inside {directory} if that is a mount.{loss * self.may_have_own_writes}"
+            f"{directory}.before-repair-TIME, or inside {directory} if that is a mount."
         )
+        if self.may_have_own_writes:
+            text += " Writes that only this member accepted would be missing from the cluster, and exist only there."
+        return text
 
     def execute(self, run: Run) -> Result:
         if run.test:

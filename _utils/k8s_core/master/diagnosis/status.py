@@ -1,4 +1,4 @@
-"""Steps that diagnose the cluster."""
+"""Defines the steps that diagnose the cluster."""
 
 import concurrent.futures
 import math
@@ -37,11 +37,11 @@ NO_RENEWAL = (
     "No renewal is scheduled, so certificates expire unless you renew them. "
     "Next: `tools/configure-master --renewal 03:00` (docs/schedule.md)"
 )
-RETURN_S = 2.5  # for a job to reach a minion, and its response the master
+RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its response to return
 
 
 def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
-    """Ask all controllers in one job."""
+    """Diagnose all controllers in one job, and return their reports and the problems."""
     nodes, give_up = list(run.config["controllers"]), run.give_up_after(timeout_s or math.inf)
     pillar.forget(run.transport.opts, nodes)
     responses = run.transport.call(nodes, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up)
@@ -61,19 +61,19 @@ def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], lis
     """Diagnose the controllers, and survey the nodes at the same time, so that dead machines cost one timeout."""
     with suppress(OSError):  # the check of the master's certificates reports it
         run.nodes = inventory.read(run)
-    members, results = [node for node in run.nodes if node.minion], []
-    if members:
+    minion_nodes, results = [node for node in run.nodes if node.minion], []
+    if minion_nodes:
         responses = inventory.ask_machines(
             run,
             run.nodes,
-            [node.minion for node in members],
+            [node.minion for node in minion_nodes],
             is_brief=True,
             timeout_s=timeout_s,
             give_up=run.give_up_after(timeout_s),
             meanwhile=lambda: results.append(diagnose(run, timeout_s)),
         )
-        inventory.add_machines(run, members, responses)
-    reports, problems = results[0] if members else diagnose(run, timeout_s)
+        inventory.add_machines(run, minion_nodes, responses)
+    reports, problems = results[0] if minion_nodes else diagnose(run, timeout_s)
     if report := next((report for report in reports.values() if "nodes" in report), None):
         blank = node_model.summarize({"metadata": {}})  # a controller with an earlier release reports fewer fields
         inventory.add_objects(run, run.nodes, {name: blank | entry for name, entry in report["nodes"].items()})
@@ -100,6 +100,8 @@ def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding
 
 @dataclass(frozen=True)
 class ShowStatus(Step):
+    """Collects the status of controllers, nodes, backups, tasks and operations, and renders it as one screen."""
+
     title: str = "Get the status"
     part = "status"
 
@@ -112,7 +114,7 @@ class ShowStatus(Step):
             copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {}))
         log, now = task_log.TaskLog(run.declaration, run.request), time.time()
         states, findings = _tasks(log, reports), [causes.unknown("the local backups", error) for error in errors]
-        for name in filter(log.schedule, task_log.WORKFLOWS):  # of which the controllers have only a copy
+        for name in filter(log.schedule, task_log.WORKFLOWS):  # the master judges its own tasks; controllers have only a copy
             problems = [problem for problem in problems if problem["cause"] not in tasks.CAUSES[name]]
             findings += tasks.findings(name, states[name], now)
         uploaded: Copy | None = None
@@ -122,9 +124,9 @@ class ShowStatus(Step):
                 findings += offsite.findings(run, uploaded, log.state(tasks.UPLOAD), states.get(tasks.UPLOAD), now)
         except (FormulaError, concurrent.futures.TimeoutError) as exc:
             findings.append(Finding(Cause.DESTINATION, f"The destination cannot be listed: {str(exc) or 'timed out.'}"))
-        of_leftovers: list[Problem] = []
+        leftover_problems: list[Problem] = []
         try:
-            of_leftovers = _leftovers(run, reports)
+            leftover_problems = _leftovers(run, reports)
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
         except (OSError, ValueError) as exc:
             findings.append(causes.unknown("the certificates", files.explain(exc) if isinstance(exc, OSError) else origin(exc)))
@@ -144,9 +146,9 @@ class ShowStatus(Step):
         elif kubelets and sandboxes is None and not (problems or of_nodes):
             findings.append(causes.unknown("the pods' sandboxes"))
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
-        if not is_running:  # or its operation is in good hands
+        if not is_running:  # an operation that a run is still working on is not a problem
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
-        problems += of_leftovers  # last, as an unfinished operation may refuse their command
+        problems += leftover_problems  # last, as an unfinished operation may refuse their command
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
@@ -175,7 +177,7 @@ def _leftovers(run: Run, reports: Mapping[str, Diagnosis]) -> list[Problem]:
 
 
 def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str, Task]:
-    """Return the newest that the controllers and the master know of each task."""
+    """Return the latest state of each task, from the controllers' reports and the master's task log."""
     reported = [(name, tasks.task(**state)) for report in reports.values() for name, state in report.get("tasks", {}).items()]
     states = dict(sorted(reported, key=lambda entry: entry[1]["succeeded"]))
     own = {name: log.state(name) for name in task_log.WORKFLOWS}
@@ -184,9 +186,10 @@ def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str,
 
 def with_operations(problems: list[Problem], unfinished: list[Operation], held: list[str], now: float) -> list[Problem]:
     """
-    Add the interrupted operations to the problems, in the order in which the next commands can run. Pure.
+    Return the problems and the interrupted operations, in the order in which their next commands can run.
 
-    ``held`` are the controllers that a restore has stopped. What a rollout would fix there is its consequence.
+    ``held`` are the controllers that a restore has stopped. Their problems that a rollout would fix are left out, because the
+    restore causes them.
     """
     first, last = list[Problem](), list[Problem]()
     for entry in (entry for entry in unfinished if not entry.paused):
@@ -204,7 +207,7 @@ def with_operations(problems: list[Problem], unfinished: list[Operation], held: 
 
 
 def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterator[str]:
-    with suppress(OSError):  # which is among the problems
+    with suppress(OSError):  # this error is already reported as a problem
         yield from (f"{name}: {step}" for name, step in rotation.status(run.config["pki"]["directory"]).items())
     for entry in unfinished:
         if entry.paused:
@@ -217,6 +220,8 @@ def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterat
 
 @dataclass(frozen=True)
 class Diagnose(Step):
+    """Diagnoses the controllers, and stores their problems in the run for later steps."""
+
     title: str = "Diagnose the controllers"
     part = "status"
 

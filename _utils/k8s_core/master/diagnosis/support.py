@@ -1,4 +1,4 @@
-"""One archive for a bug report. What cannot be had is named, and the rest is written all the same."""
+"""Writes the support archive for a bug report. Anything that cannot be collected is listed as missing."""
 
 import io
 import json
@@ -27,11 +27,13 @@ from k8s_core.system import files, versions
 from k8s_core.system.run import last_line
 
 RECORDS, MAX_NODES = 10, 10
-COLLECT_S = 120  # for a controller that answers, but hangs
+COLLECT_S = 120  # for a controller that responds, but hangs
 Members = dict[str, Any]  # by name: a text, or a document in the format of the name's suffix
 
 
 class Collected(TypedDict):
+    """Holds one machine's contribution to the support archive."""
+
     versions: dict[str, object]
     journals: dict[str, str]
     missing: list[str]
@@ -39,7 +41,7 @@ class Collected(TypedDict):
 
 @dataclass(frozen=True)
 class WriteArchive(Step):
-    """Its command is always a test run, which keeps it off the controllers. The archive is its answer."""
+    """Writes the support archive, even in a dry run. Its command is always a dry run, so that it changes no controller."""
 
     def execute(self, run: Run) -> Result:
         declaration, cluster = run.declaration, run.request.cluster
@@ -84,13 +86,13 @@ def _status(run: Run, missing: list[str]) -> Members:
 
 
 def _facts(node: Node) -> dict[str, Any]:
-    """Return what the inventory has on a node. The settings of another installer's kubelet may have secrets."""
+    """Return the inventory's facts on a node, without another installer's kubelet settings, which may contain secrets."""
     machine = node.machine and node.machine | {"foreign_settings": {}}
     return {"kind": node.kind.value, "node": node.api, "machine": machine, "error": node.error, "trials": node.trials}
 
 
 def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
-    """Collect versions and journals of all controllers, and of some nodes, first those with a problem."""
+    """Collect versions and journals from all controllers and up to MAX_NODES nodes, preferring nodes with a problem."""
     troubled = {name for problem in problems for name in problem["nodes"]}
     kubelets = sorted((node.minion for node in run.nodes if node.machine), key=lambda name: name not in troubled)
     missing += [
@@ -114,7 +116,7 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
             continue
         machines[node] = machines.get(node, {}) | response["versions"]
         missing += [f"{node}: {line}" for line in response["missing"]]
-        # Nodes are not trusted with the paths of an archive.
+        # Use only the base name, so that a machine cannot choose a path in the archive.
         members |= {f"journals/{node}/{os.path.basename(unit)}.log": text for unit, text in response["journals"].items()}
     return members
 
@@ -125,7 +127,7 @@ def _collect(run: Run, nodes: list[str], function: str, **keywords: Any) -> list
     except FormulaError as exc:
         responses = dict.fromkeys(nodes, str(exc))
     run.stop_if_requested()
-    return [(node, responses.get(node, "no answer")) for node in nodes]
+    return [(node, responses.get(node, "no response")) for node in nodes]
 
 
 def _records(directory: str, missing: list[str]) -> Members:
