@@ -1,1 +1,1 @@
-"""The record of a run, and how it is shown."""
+"""Builds and stores the record of a run, and renders it as text and HTML."""

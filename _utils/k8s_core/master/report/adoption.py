@@ -1,4 +1,4 @@
-"""What an adoption would change, what it leaves behind, and the file of its pillar."""
+"""Reports what an adoption would change and leave behind, and renders its pillar file."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -18,8 +18,8 @@ ORDER = ("release", "controllers", "cluster", "endpoint", "etcd", "encryption", 
 SHORT_LIST = 50  # characters
 ALWAYS = [
     "Each component gets its own account and a sandboxed unit (docs/security.md), and owns its data or log directory.",
-    "Root gets the directories of the releases. Going back restores all owners and modes.",
-    "The rollout adds the RBAC objects of the pillar's `objects`. They stay if you go back.",
+    "Root gets the directories of the releases. Abandoning the adoption restores all owners and modes.",
+    "The rollout adds the RBAC objects of the pillar's `objects`. They stay if you abandon the adoption.",
     "The pillar schedules no backup (docs/schedule.md), and pins no checksum (`k8s_release.pin`).",
 ]
 
@@ -27,7 +27,7 @@ ALWAYS = [
 def findings(
     inspections: Mapping[str, Inspection], proposed: Proposal, defaults: dict[str, Any], declared: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return the report's lines, and ``additions`` to the pillar. ``declared`` is the pillar that counts. Raises ConfigError."""
+    """Return the report's lines, and suggested ``additions`` to the effective pillar, ``declared``. Raises ConfigError."""
     lines: dict[str, dict[str, list[str]]] = {}
     for node, inspection in inspections.items():
         address = proposed.pillar["controllers"][node]
@@ -48,7 +48,11 @@ def findings(
 
 
 def _open_offers(proposed: Proposal, declared: Mapping[str, Any]) -> tuple[list[str], Entries]:
-    """Return the reasons and values of the offers that the pillar lacks. Each list includes the declared one that it replaces."""
+    """
+    Return the reasons and values of the suggested settings that the pillar lacks.
+
+    Each suggested list includes the declared values, because it replaces the declared list.
+    """
     reasons, additions = [], Entries()
     for reason, path, values in proposed.offers:
         present: Any = declared
@@ -62,6 +66,7 @@ def _open_offers(proposed: Proposal, declared: Mapping[str, Any]) -> tuple[list[
 
 
 def text(inspections: Mapping[str, Inspection], lines: Mapping[str, Any]) -> str:
+    """Render the adoption report from the ``lines`` that ``findings`` returned."""
     running = {
         node: [f"{name} {entry['release']} ({origin(entry)})" for name, entry in inspection["components"].items()]
         for node, inspection in inspections.items()
@@ -82,7 +87,7 @@ def _section(title: str, lines: Sequence[str]) -> str:
 
 
 def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[Verdict], has_etcd: bool) -> str:
-    """Return what stays on the controllers when the adoption is finished."""
+    """Describe the former installer's files that stay on the controllers when the adoption is finished."""
     lines = leftovers.listing(verdicts)
     if lines:
         lines.insert(0, "These certificates stay, with their keys. `status` watches them, and `renew_leftovers` renews them:")
@@ -99,12 +104,15 @@ def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[Verdict], 
 
 
 def _unused(inspection: Inspection, known: Collection[str], has_etcd: bool) -> set[str]:
-    """Return the predecessors' files, except certificates, the keys with ``known`` fingerprints, and an external etcd's files."""
+    """
+    Return the former installer's files, except certificates, keys with ``known`` fingerprints, and an external etcd's files.
+    """
     files = keys.Files(inspection)
     etcd = {} if has_etcd or "etcd" not in inspection["components"] else inspection["components"]["etcd"]["flags"]
     needed = {path for flag, value in etcd.items() for path in named_paths(flag, value)}
     authorities = [text for text in inspection["files"].values() if pem.is_file(text) and not keys.expiry(text)]
-    skipped = {*known, *(key for text in authorities for key in pem.public_keys(text))}  # a CA's key goes, or has no copy
+    # A CA's key is either deleted, or the formula has no copy of it.
+    skipped = {*known, *(key for text in authorities for key in pem.public_keys(text))}
     return {
         path
         for path, text in inspection["files"].items()
@@ -114,13 +122,13 @@ def _unused(inspection: Inspection, known: Collection[str], has_etcd: bool) -> s
 
 
 def pillar_file(pillar: Mapping[str, Any]) -> str:
-    """Its first line keeps Jinja away from the braces."""
+    """Render the pillar as an SLS file. Its first line, ``#!yaml``, keeps Salt from reading braces as Jinja."""
     ordered = {key: pillar[key] for key in (*ORDER, *pillar) if key in pillar}
     return f"#!yaml\n# Written by k8s_rollout.adopt.\n{_yaml({PILLAR: ordered})}"
 
 
 def _yaml(document: Mapping[str, Any]) -> str:
-    """Return a document with each short list of words on one line, and each text of several lines as a block."""
+    """Render a document as YAML, with short lists of scalars on one line, and multi-line strings as blocks."""
     root: Any = yaml.compose(go_yaml.dump(document, sort_keys=False), yaml.SafeLoader)
     pending = [root]
     while pending:

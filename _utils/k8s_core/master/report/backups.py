@@ -1,4 +1,4 @@
-"""The list of backups."""
+"""Renders the list of backups."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ HEADINGS = ("NAME", "AGE", "SIZE", "REVISION", "RELEASE", "KEYS", "PROVEN", "WHE
 
 
 def table(copies: Sequence[Copy], now: float, cluster: str | None = None) -> str:
-    """Return a line for each backup, the newest last, and what the places stand for. ``cluster`` is the ID of this one."""
+    """Return a table of the backups, the newest last, and the path of each location. ``cluster`` is this cluster's ID."""
     if not copies:
         return "There is no backup. Next: `salt-run k8s_rollout.backup`"
     by_name: dict[tuple[str, bool], list[Copy]] = {}
@@ -25,8 +25,13 @@ def table(copies: Sequence[Copy], now: float, cluster: str | None = None) -> str
 def _row(name: str, copies: list[Copy], now: float, is_foreign: bool) -> list[str]:
     proven = max((copy["proven"] or "" for copy in copies), default="")
     keys = "yes" if all(backup.is_encrypted(copy["path"]) for copy in copies) else "yes, NOT ENCRYPTED"
-    marks = " (ANOTHER CLUSTER)" * is_foreign + " (NO QUORUM)" * any(copy["quorum"] is False for copy in copies)
-    marks += " (NOTE UNREADABLE)" * any(copy["unreadable_note"] for copy in copies)
+    locations = ", ".join(copy["location"] for copy in copies)
+    if is_foreign:
+        locations += " (ANOTHER CLUSTER)"
+    if any(copy["quorum"] is False for copy in copies):
+        locations += " (NO QUORUM)"
+    if any(copy["unreadable_note"] for copy in copies):
+        locations += " (NOTE UNREADABLE)"
     return [
         name,
         _ago(copies[0]["made"], now),
@@ -35,12 +40,12 @@ def _row(name: str, copies: list[Copy], now: float, is_foreign: bool) -> list[st
         next((copy["release"] for copy in copies if copy["release"]), "-"),
         keys if copies[0]["complete"] else "OUTDATED" if backup.is_complete(name) else "no",
         f"{_ago(proven, now)} ago" if proven else "never",
-        ", ".join(copy["location"] for copy in copies) + marks,
+        locations,
     ]
 
 
 def _ago(timestamp: str, now: float) -> str:
-    with suppress(ValueError):  # a name may have a 13th month
+    with suppress(ValueError):  # the date in a file name may be invalid
         seconds = now - clock.epoch(timestamp)
         return backup.age(max(seconds, 0)) if seconds > -60 else "future"
     return "-"

@@ -1,15 +1,15 @@
-"""The ``changes`` of a component's state as lines of a diff, for people. Plain functions; what they get is not trusted."""
+"""Renders the ``changes`` of a component's state as a readable diff. The functions are pure, and distrust their input."""
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from k8s_core.model.record import TableRow
 
-HIDDEN = ("process", "generation")  # the reason, which stands in the heading, and digests
+HIDDEN = ("process", "generation")  # not in the diff: the heading shows the first, and the second has only digests
 
 
 class Change(NamedTuple):
-    """What changes of a component in the same way on some nodes."""
+    """Describes a change of a component that is the same on one or more machines."""
 
     component: str
     process: str  # what happens to its process, and why: ``restart (flag v)``
@@ -18,7 +18,7 @@ class Change(NamedTuple):
 
 
 def grouped(rows: Iterable[TableRow]) -> list[Change]:
-    """Return what the rows of a record say, each change once, with all nodes that it is the same on, in the order of the rows."""
+    """Return the changes in a record's rows, in their order. Identical changes on several machines are merged."""
     nodes: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
     for row in rows:
         process, diff = str(row.get("process") or ""), tuple(lines(row.get("changes")))
@@ -28,7 +28,7 @@ def grouped(rows: Iterable[TableRow]) -> list[Change]:
 
 
 def lines(changes: object) -> Iterator[str]:
-    """Yield lines that begin with ``-`` (as it is), ``+`` (as it will be) or a space. The node has masked the secrets."""
+    """Yield diff lines that begin with ``-`` (old), ``+`` (new) or a space. The minion has already masked the secrets."""
     for key, change in changes.items() if isinstance(changes, dict) else ():
         if key in ("flags", "files", "owners") and isinstance(change, dict):
             for name, values in change.items():
@@ -38,7 +38,7 @@ def lines(changes: object) -> Iterator[str]:
 
 
 def _old_and_new(what: str, change: object) -> list[str]:
-    """Return the lines of one thing: old and new, a diff of text, or a word on it."""
+    """Return the diff lines for one item, whose change is a pair of old and new values, a unified diff, or a single line."""
     if isinstance(change, dict) and set(change) == {"old", "new"}:
         return [
             f"{sign} {what}{value}".rstrip()

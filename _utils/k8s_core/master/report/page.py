@@ -1,8 +1,8 @@
 """
-The record of a rollout as a page of HTML that needs nothing else: no script, no font, no network.
+Renders the record of a rollout as a self-contained HTML page, without scripts, fonts or network requests.
 
-Much of a record comes from nodes, and nodes are not trusted: whatever is put into an element is escaped, unless it is an element
-itself, and the page forbids scripts to the browser. All but ``write`` are plain functions.
+Much of a record comes from minions, which are not trusted. All text in an element is therefore escaped, and the page's
+Content-Security-Policy forbids scripts. Only ``write`` has side effects.
 """
 
 import os
@@ -18,21 +18,21 @@ from k8s_core.system import files
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 UNKNOWN_DAYS = float("inf")  # the days of a certificate that cannot be read
-LATER_DAYS = 60  # a certificate is marked as one to think of
-MOST = 200  # lines of one diff; the record has all of it
-KINDS = {  # of a stretch of the time line, with its name in the legend
+LATER_DAYS = 60  # a certificate with fewer days left gets a warning colour
+MOST = 200  # the most lines shown of one diff; the record has all of them
+KINDS = {  # the kinds of segments in the timeline, with their names in the legend
     "ready": "prepared, rehearsed",
     "lock": "waiting for the restart lock",
     "away": "restart or reload, gate",
     "good": "ready",
     "bad": "refused or failed",
 }
-STEPS = {  # which kind of stretch begins with a step
+STEPS = {  # the kind of segment that each step begins
     "rehearsal": "ready", "rehearse": "ready", "prepare": "ready", "snapshot": "ready", "join": "ready", "turn": "lock",
     "promote": "away", "take_up": "away", "gate": "away", "remember": "good", "settle": "good", "done": "good",
     "go_back": "bad", "failed": "bad",
 }  # fmt: skip
-MARKS_S = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200)  # of the time line: how far apart they may be
+MARKS_S = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200)  # possible intervals between the timeline's ticks
 STYLE = """
 :root{color-scheme:light dark;--back:#fff;--text:#1c2024;--faint:#60666d;--line:#d9dde1;--track:#eef0f2;
 --ready:#7aa7d9;--lock:#d9b44a;--away:#e07b39;--good:#3d9a5f;--bad:#c9362f}
@@ -63,7 +63,7 @@ td{display:inline-block;border:0;padding:0 .7rem 0 0}}
 
 
 def write(source: str, data: Record, path: str | None) -> str:
-    """Write the record from ``source`` as a page for its owner alone, by default beside it. Returns the page's path."""
+    """Write a record as a page that only its owner can read, by default beside the file ``source``. Return the page's path."""
     if "error" in data:
         raise FormulaError(data["error"])
     path = os.path.abspath(path or f"{source.removesuffix('.json')}.html")
@@ -75,7 +75,7 @@ def write(source: str, data: Record, path: str | None) -> str:
 
 
 def build(data: Record, verdict: str) -> str:
-    """Records of older releases have no timeline."""
+    """Return the HTML page for a record. Records of older releases have no timeline."""
     title = f"{summary.noun(data).capitalize()} started at {str(data.get('started')).replace('T', ' ').rstrip('Z')}"
     content = [
         element("h1", title),
@@ -98,7 +98,7 @@ def build(data: Record, verdict: str) -> str:
 
 
 def _failures(data: Record) -> Iterable[Html]:
-    """Return each failure, and each thing that is not known yet, once, with all nodes that report it."""
+    """Yield the sections on failures and unknown results. Each message appears once, with all machines that report it."""
     for title, sections, kind in (
         ("What it would do" if summary.asks(data) else "What failed", summary.headed(data, "failures"), "failure"),
         ("Not known yet", summary.headed(data, "unknown"), ""),
@@ -111,7 +111,7 @@ def _failures(data: Record) -> Iterable[Html]:
 
 
 def _time_line(data: Record) -> Iterable[Html]:
-    """Return a lane for each node and component that reported progress, in the order in which they were interrupted."""
+    """Yield the timeline, with a lane for each machine and component that reported progress, sorted by ``_interrupted``."""
     lanes: dict[tuple[str, str], list[Progress]] = {}
     for event in data.get("progress", []):
         for component in event["component"].split(", "):
@@ -143,49 +143,50 @@ def _time_line(data: Record) -> Iterable[Html]:
 
 
 def _marks(end: float) -> Iterable[Html]:
-    """Return the marks above the time line, at round times."""
-    apart = next((seconds for seconds in MARKS_S if end / seconds <= 6), end)
-    for number in range(int(end / apart) + 1):
-        after = number * apart
-        if after < 0.9 * end:  # the text would not fit beside the last one
-            text = f"{after:g} s" if apart < 60 else f"{after / 60:g} min"
+    """Yield the ticks of the timeline's axis, at round times."""
+    interval_s = next((seconds for seconds in MARKS_S if end / seconds <= 6), end)
+    for number in range(int(end / interval_s) + 1):
+        after = number * interval_s
+        if after < 0.9 * end:  # a label near the right edge would not fit
+            text = f"{after:g} s" if interval_s < 60 else f"{after / 60:g} min"
             yield element("span", text, style=f"left:{100 * after / end:.2f}%")
 
 
 def _interrupted(progress: list[Progress]) -> float:
-    """Return when a component was no longer only prepared: it waited for the lock, restarted or failed."""
+    """Return when a component's change first went beyond preparation: it waited for the lock, restarted or failed."""
     return min((event["after_s"] for event in progress if STEPS.get(event["step"], "ready") != "ready"), default=float("inf"))
 
 
 def _stretches(progress: list[Progress], end: float, old_serves: bool = False) -> Iterable[tuple[str, float, float, str]]:
     """
-    Return (kind, start, stop, words) of each stretch of a lane: from one report of progress to the next, or to the end.
+    Yield the kind, start, stop and text of each segment of a lane. A segment lasts until the next event, or until ``end``.
 
-    If the former generation serves again after a failure (``old_serves``), only the way back is marked as bad.
+    If the former generation serves again after a failure (``old_serves``), only the rollback is shown as bad.
     """
     for event, after in zip(progress, [*progress[1:], None], strict=True):
         kind = "bad" if event["ok"] is False else STEPS.get(event["step"], "ready")
         if old_serves and event["step"] == "failed":
             kind = "good"
-        if event["ok"] is None or kind in ("good", "bad"):  # what only passed its rehearsal waits, as before
+        if event["ok"] is None or kind in ("good", "bad"):  # leave a gap after a passed rehearsal, while the component waits
             yield kind, event["after_s"], after["after_s"] if after else end, " ".join(describe(event["step"], event["said"]))
 
 
 def _outcome(row: TableRow, data: Record) -> str:
-    """Return how the change of a component went, in a line."""
-    away = f", down for {_number(row.get('away_s')):.1f} s" if row.get("away_s") else ""
+    """Return the result and the downtime of a component's change, in one line."""
+    downtime = f", down for {_number(row.get('away_s')):.1f} s" if row.get("away_s") else ""
     result = summary.outcome(row, data)
-    return f"{result}{away}" if result else ""
+    return f"{result}{downtime}" if result else ""
 
 
 def _what_changed(data: Record) -> Iterable[Html]:
-    """Return what differs, as a diff; nodes on which it is the same stand together."""
+    """Yield the section that shows the changes as diffs. Machines with the same change are grouped."""
     differences, others = changes.grouped(data.get("rows", [])), summary.grouped(data.get("others", []))
     if differences or others:
         yield element("h2", "What would change" if data.get("test") else "What changed")
     heading = ""
     for change in differences:
-        if heading != (heading := ": ".join(filter(None, change[:2]))):
+        previous_heading, heading = heading, ": ".join(filter(None, change[:2]))
+        if heading != previous_heading:
             yield element("h3", heading)
         yield element("p", ", ".join(sorted(change.nodes)), kind="faint")
         if change.diff:
@@ -202,7 +203,7 @@ def _what_changed(data: Record) -> Iterable[Html]:
 
 
 def _steps(data: Record) -> Iterable[Html]:
-    """Return the steps of the orchestration, and those that were not started."""
+    """Yield the table of the run's steps, including those that were not started."""
     rows = [
         element("tr", element("td", f"{_number(step.get('after_s')):.0f} s"), element("td", step["name"]),
                 element("td", f"{_number(step['seconds']):.1f} s"), element("td", "failed" if step["result"] is False else ""))
@@ -217,9 +218,9 @@ def _steps(data: Record) -> Iterable[Html]:
 
 
 def _certificates(by_node: Any) -> Iterable[Html]:
-    """Return the certificates with their days left, the next to end first. Those of one day and the same nodes share a line."""
+    """Yield the table of certificates, the next to expire first. Those with the same expiry and machines are in one row."""
     ends: dict[tuple[float, str, str, str], list[str]] = {}
-    for who, parts in by_node.items() if isinstance(by_node, dict) else ():
+    for machine, parts in by_node.items() if isinstance(by_node, dict) else ():
         for part, by_file in parts.items() if isinstance(parts, dict) else ():
             for file, facts in by_file.items() if isinstance(by_file, dict) else ():
                 days = facts.get("days") if isinstance(facts, dict) else None
@@ -227,13 +228,13 @@ def _certificates(by_node: Any) -> Iterable[Html]:
                     key = (float(days), str(facts.get("until")), str(part), str(file))
                 else:
                     key = (UNKNOWN_DAYS, str(facts if isinstance(facts, str) else "cannot be read"), str(part), str(file))
-                ends.setdefault(key, []).append(str(who))
-    together: dict[tuple[float, str, str], dict[str, list[str]]] = {}
+                ends.setdefault(key, []).append(str(machine))
+    groups: dict[tuple[float, str, str], dict[str, list[str]]] = {}
     for (days, until, part, file), nodes in sorted(ends.items()):
-        together.setdefault((days, until, ", ".join(sorted(nodes))), {}).setdefault(part, []).append(file)
-    if together:
+        groups.setdefault((days, until, ", ".join(sorted(nodes))), {}).setdefault(part, []).append(file)
+    if groups:
         yield element("h2", "Certificates by days left")
-        yield element("table", *[_certificate(*key, parts) for key, parts in together.items()])
+        yield element("table", *[_certificate(*key, parts) for key, parts in groups.items()])
 
 
 def _certificate(days: float, until: str, nodes: str, parts: dict[str, list[str]]) -> Html:

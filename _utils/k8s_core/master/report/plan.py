@@ -1,4 +1,4 @@
-"""What a rollout would do, as a diff with reasons and an order, from the record of a test run."""
+"""Renders the record of a dry run as a plan: what a rollout would change, why, and in which order."""
 
 import json
 from collections.abc import Iterable
@@ -14,6 +14,7 @@ DEPLOY = "salt-run k8s_rollout.deploy"
 
 
 def status(record: Record) -> int:
+    """Return the exit status of ``k8s_rollout.plan``."""
     if record["retcode"]:
         return REFUSED
     return CHANGES if record["rows"] or record["others"] or record["unknown"] else NOTHING
@@ -21,7 +22,8 @@ def status(record: Record) -> int:
 
 def command(request: Request) -> str:
     """Return the command that rolls out what the plan of this request shows."""
-    pillar = masking.without_private_key(json.dumps(request.pillar)) if request.pillar else None  # rclone's key_pem
+    # The overrides may contain a private key, such as rclone's key_pem.
+    pillar = masking.without_private_key(json.dumps(request.pillar)) if request.pillar else None
     return requests.command(request, "deploy", pillar=pillar)
 
 
@@ -42,7 +44,7 @@ def text(record: Record, took: dict[str, float], deploy: str = DEPLOY) -> str:
 
 
 def _order(rows: Iterable[TableRow], took: dict[str, float]) -> Iterable[str]:
-    """Return a line for each change, in the order of the rollout. Rows come in the order of its steps."""
+    """Yield a line for each change, in the order of the rollout. Rows come in the order of its steps."""
     planned = [row for row in rows if row["process"]]
     for number, row in enumerate(planned, 1):
         change = f"{row['component']} {str(row['process']).partition(' ')[0]}"

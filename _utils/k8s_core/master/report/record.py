@@ -1,4 +1,4 @@
-"""Builds the record of a run from the results of its steps and the progress of its nodes. No I/O; nodes are not trusted."""
+"""Builds the record of a run from step results and progress events. It does no I/O, and distrusts data from minions."""
 
 import os
 from collections.abc import Iterable, Mapping
@@ -13,13 +13,13 @@ from k8s_core.model.result import Outcome, Result, Tag
 
 SUCCESSES = ("new serving", "defragmented")  # results of a row
 WITHOUT_ROW = ("room", "migrate")  # steps that are about the data, and change no component
-NO_RESPONSE = "The minion did not answer. Start salt-minion there if it is not running. The next rollout resumes from here."
+NO_RESPONSE = "The minion did not respond. Start salt-minion there if it is not running. The next rollout resumes from here."
 NO_REASON = "No reason was reported. Check Salt's log on that machine."
 TRACEBACK = "Traceback (most recent call last):"
 STATUSES: dict[Outcome, Status] = {Outcome.OK: "ok", Outcome.STOPPED: "stopped", Outcome.PAUSED: "paused"}
 MAX_ROWS, MAX_FACT_CHARS = 1000, 300
 MAX_EVENTS, MAX_EVENT_CHARS = 5000, 1000  # a rotation of all CAs has 800 events
-# What a node does in a step whose event has no text, and what the text of an event is about.
+# By step: the text to show for an event that has none, and the prefix for an event's own text.
 ACTIVITIES = {"turn": "acquiring the restart lock", "gate": "waiting until it is ready", "remember": "keeping this generation"}
 PREFIXES = {
     "rehearse": "generation ",
@@ -30,6 +30,8 @@ PREFIXES = {
 
 
 class Recorder:
+    """Accumulates the record of one run in ``record``."""
+
     def __init__(self, jid: str, what: str, test: bool, now: float) -> None:
         self.record: Record = {
             "jid": jid, "what": what, "pids": [os.getpid()], "test": test, "started": clock.timestamp(now), "seconds": 0.0,
@@ -45,14 +47,14 @@ class Recorder:
         self.record["nodes"] += new
 
     def progress(self, node: str, event: Mapping[str, Any], now: float) -> bool:
-        """Take a node's progress event. Returns False if it is not about a component."""
+        """Add a minion's progress event to the record. Return False, and add nothing, if it is not about a component."""
         component, step = event.get("component"), word(event.get("step"))
         if not isinstance(component, str) or not set(component.split(", ")) <= {*ORDER}:
             return False
         if step not in WITHOUT_ROW:
             row = self._row(node, component, next_change="result" not in event)
             row |= {key: _fact(key, event[key]) for key in FACTS if event.get(key) is not None}
-            if "result" in event and (node, component) in self._switched:  # the node knows only its own part of the outage
+            if "result" in event and (node, component) in self._switched:  # the event covers only a part of the outage
                 self._switched.discard((node, component))
                 row["away_s"] = None
         if len(self.record["progress"]) < MAX_EVENTS:
@@ -64,6 +66,7 @@ class Recorder:
         return True
 
     def step(self, title: str, part: str, result: Result, began: float, now: float) -> None:
+        """Add the result of a finished step to the record."""
         record, nodes = self.record, result.affected_nodes
         record["steps"].append({
             "name": title, "seconds": round(now - began, 1), "result": result.salt_result, "nodes": sorted(nodes),
@@ -96,7 +99,7 @@ class Recorder:
         self.record.update({"result": status, "retcode": RETCODES[status], "seconds": self._after(now), "awaits": ""})
 
     def _response(self, step: Message, response: object, affected: bool) -> None:
-        """Take a node's response to a state run."""
+        """Add a minion's response to a state run to the record."""
         node, failures = step["node"], self.record["failures"]
         if response is None:
             failures.append({**step, "said": NO_RESPONSE, "kind": "silence"})
@@ -125,7 +128,8 @@ class Recorder:
             if state.get("result") is False:
                 failures.append({**message, "said": _without_traceback(message["said"])})
             elif state.get("changes") and not is_component:
-                is_salts = state.get("result") is None and not tag.module.startswith("k8s_")  # its comment is a paragraph
+                # The dry-run comments of Salt's own states are too long to show.
+                is_salts = state.get("result") is None and not tag.module.startswith("k8s_")
                 _add(self.record["others"], {**message, "said": f"{word(tag.name)} would change."} if is_salts else message)
             elif state.get("result") is None and not state.get("changes") and (is_component or state.get("unknown")):
                 _add(self.record["unknown"], message)
@@ -133,7 +137,7 @@ class Recorder:
                     self._row(node, tag.name)["result"] = UNKNOWN
 
     def _component(self, node: str, tag: Tag, state: Mapping[str, Any]) -> None:
-        """Complete a component's row with what its progress events did not tell."""
+        """Complete a component's row with the facts from its state result that its progress events lacked."""
         changes = state["changes"] if isinstance(state.get("changes"), dict) else {}
         if tag.function == "switched":
             self._switched |= {(node, tag.name)} if changes else set()
@@ -148,7 +152,11 @@ class Recorder:
                 row["result"] = {True: done, None: f"would {would}"}.get(state.get("result"), "failed")
 
     def _row(self, node: str, component: str, next_change: bool = False) -> TableRow:
-        """Return the last row of a component; with ``next_change`` a new one if that change has ended."""
+        """
+        Return a component's last row, creating one if needed.
+
+        With ``next_change``, start a new row if the last has a result.
+        """
         rows = self.record["rows"]
         last = next((row for row in reversed(rows) if (row["node"], row["component"]) == (node, component)), None)
         if last and not (next_change and last["result"]):
@@ -163,7 +171,7 @@ class Recorder:
 
 
 def describe(step: str, text: str) -> tuple[str, str]:
-    """Return what the operator reads for the step and the text of a progress event."""
+    """Return the step name and the text to display for a progress event."""
     action, _, reason = text.partition(" ")
     if step == "take_up" and action in ("start", "reload", "restart"):  # a reload must not look like a restart
         return action, reason.removeprefix("(").removesuffix(")")
@@ -171,13 +179,13 @@ def describe(step: str, text: str) -> tuple[str, str]:
 
 
 def part_of(sls: object) -> str:
-    """Return what an SLS is about; "" for none."""
+    """Return the subject of an SLS, for use in a heading; "" if there is no SLS."""
     name = str(sls or "").rpartition(".")[2]
     return "control plane" if name == "kubernetes_controller" else word(name.replace("_", " "))
 
 
 def word(text: object) -> str:
-    """Return what a node reported as a part of one line."""
+    """Collapse a value that a minion reported into one line of limited length."""
     return " ".join(str(text).split())[:MAX_FACT_CHARS]
 
 

@@ -1,4 +1,4 @@
-"""The text with which ``k8s_rollout.rehearse`` ends."""
+"""Renders the final report of ``k8s_rollout.rehearse``."""
 
 from k8s_core.master.report import summary
 from k8s_core.model import impact

@@ -1,4 +1,4 @@
-"""The cluster on one screen."""
+"""Renders the status of a cluster on one screen."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -14,6 +14,7 @@ COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTRO
 
 
 def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Sequence[Copy], unfinished: list[str]) -> Overview:
+    """Combine the controllers' reports into an overview. The caller fills in kubelets, tasks, destination and notes."""
     releases: dict[str, set[str]] = {}
     for report in reports.values():
         for name, release in report.get("releases", {}).items():
@@ -43,6 +44,7 @@ def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Seq
 
 
 def screen(status: Overview, problems: Sequence[Problem], now: float, has_destination: bool = False) -> str:
+    """Render the status: a table of the controllers, facts on the cluster, notes and problems."""
     rows = [
         [node, *("unknown" if states is None else states.get(name, "-") for name in COLUMNS)]
         for node, states in status["nodes"].items()
@@ -53,7 +55,7 @@ def screen(status: Overview, problems: Sequence[Problem], now: float, has_destin
 
 
 def line(status: Overview, problems: Sequence[Problem]) -> str:
-    """The cluster among several."""
+    """Summarize a cluster's status in one line, for a list of several clusters."""
     ready = sum(bool(states) and not {"FAILED", "unknown"} & {*(states or {}).values()} for states in status["nodes"].values())
     facts = [f"{ready}/{len(status['nodes'])} controllers ready", _releases(status)]
     facts += [label for label in ("drift", "unfinished") if status.get(label)]
@@ -65,8 +67,8 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
     yield "Releases:", _releases(status)
     yield "Nodes:", _nodes(status["kubelets"])
     if etcd := status["etcd"]:
-        share = f"of {backup.size(etcd['quota'])} ({etcd['size'] / etcd['quota']:.0%})" if etcd["quota"] else "(no quota)"
-        yield "etcd:", f"{backup.size(etcd['size'])} {share}"
+        usage = f"of {backup.size(etcd['quota'])} ({etcd['size'] / etcd['quota']:.0%})" if etcd["quota"] else "(no quota)"
+        yield "etcd:", f"{backup.size(etcd['size'])} {usage}"
     if first := status["certificate"]:
         yield "Next expiry:", f"in {first['days']} days ({first['file']} of {first['component']} on {first['node']})"
     copy = status["backup"]
@@ -84,8 +86,12 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
             drift.setdefault(name, []).append(node)
     changes = "; ".join(f"{name} on {', '.join(nodes)}" for name, nodes in drift.items())
     silent = ", ".join(node for node, states in status["nodes"].items() if states is None)
-    sentences = [f"{changes}. See `salt-run k8s_rollout.plan`."] * bool(drift) + [f"unknown on {silent}"] * bool(silent)
-    yield "Drift:", "; ".join(reversed(sentences)) or "none"
+    sentences = []
+    if silent:
+        sentences.append(f"unknown on {silent}")
+    if drift:
+        sentences.append(f"{changes}. See `salt-run k8s_rollout.plan`.")
+    yield "Drift:", "; ".join(sentences) or "none"
     for text in status["unfinished"] or ["none"]:
         yield "Unfinished:", text
 
@@ -96,7 +102,8 @@ def _nodes(kubelets: Mapping[str, Mapping[str, Any]] | None) -> str:
     down = [name for name, node in kubelets.items() if not node["ready"]]
     skewed = [f"{name} ({node['release']})" for name, node in kubelets.items() if node["skewed"]]
     releases = ", ".join(sorted({node["release"] for node in kubelets.values()} - {""}))
-    parts = [f"{len(kubelets) - len(down)} of {len(kubelets)} ready" + f" ({releases})" * bool(releases)]
+    readiness = f"{len(kubelets) - len(down)} of {len(kubelets)} ready"
+    parts = [f"{readiness} ({releases})" if releases else readiness]
     parts += [f"{label}: {messages.some(names, 5)}" for label, names in (("not ready", down), ("out of skew", skewed)) if names]
     return "; ".join(parts)
 

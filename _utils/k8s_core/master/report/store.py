@@ -1,4 +1,4 @@
-"""The directory of records on the master."""
+"""Saves, loads and prunes the records of runs on the master."""
 
 import glob
 import itertools
@@ -15,8 +15,8 @@ from k8s_core.model.record import Record
 from k8s_core.system import files
 
 NO_ROLLOUT = ("preparation", "backup", "drill", "extraction", "survey", "kubeconfig")  # runs that change no controller
-KEEP, NEWEST = 100, 20  # records: how many of each kind stay, and how many tell how long a change takes
-# Records of release 0.2.0 have no ``kind``. These texts stood for it.
+KEEP, NEWEST = 100, 20  # how many records of each kind are kept, and how many are read to estimate durations
+# Failures in the records of release 0.2.0 have no ``kind``. It is inferred from these endings of their texts.
 FORMER_KINDS = {"To do it, run this again with confirm=True.": "question", "The next rollout goes on from there.": "silence"}
 
 
@@ -34,10 +34,10 @@ def create(directory: str, started: str) -> str:
 
 
 def save(path: str, record: Record) -> int:
-    """Write a record, and return its size. ``last.json`` leads to it, unless it waits for the run lock. Raises OSError."""
+    """Write a record, and return its size. Link ``last.json`` to it, unless its run waits for the run lock. Raises OSError."""
     with open(f"{path}.json.new", "w", encoding="utf-8", opener=files.private) as handle:
         size = handle.write(json.dumps(record, indent=1, default=str) + "\n")
-    files.move(f"{path}.json.new", f"{path}.json")  # or a power cut leaves an empty or old record, when it is needed most
+    files.move(f"{path}.json.new", f"{path}.json")  # flushes, so that a power cut leaves no empty or outdated record
     if not record.get("turn"):
         os.symlink(f"{os.path.basename(path)}.json", f"{path}.json.link")
         os.replace(f"{path}.json.link", os.path.join(os.path.dirname(path), "last.json"))
@@ -46,9 +46,10 @@ def save(path: str, record: Record) -> int:
 
 def prune(directory: str) -> None:
     """
-    Remove the oldest records. Plans, backups and runs that never began are counted apart: they push no rollout out.
+    Remove the oldest records.
 
-    The record of a kubeconfig stays while that is valid: nothing else tells who has access.
+    Plans, backups and runs that never began are counted separately, so that they do not displace the records of rollouts. The
+    record of a kubeconfig stays until the kubeconfig expires, because nothing else shows who has access.
     """
     names = sorted({name.partition(".")[0] for name in os.listdir(directory) if name.startswith("rollout-")})
     if len(names) <= KEEP:
@@ -64,7 +65,7 @@ def prune(directory: str) -> None:
 
 
 def path_of(directory: str, name: str = "last") -> str:
-    """``name`` may end in ``.json``."""
+    """Return the path of the record with this name, with links resolved. ``name`` may end in ``.json``."""
     return os.path.realpath(os.path.join(directory, f"{os.path.basename(name).removesuffix('.json')}.json"))
 
 
@@ -83,8 +84,9 @@ def load(path: str) -> Record:
 
 def last_rollout(directory: str) -> Record:
     """
-    Return the newest record of a run that could change a controller; if there is none, the newest. A run that waits for the lock
-    or has left no record is only named, in ``behind``.
+    Return the newest record of a run that could change a controller, or else the newest record of any run.
+
+    Runs that wait for the lock or have left no record are only mentioned, in the field ``behind``.
     """
     newest = load(path_of(directory))
     if "error" in newest:
@@ -97,7 +99,7 @@ def last_rollout(directory: str) -> Record:
 
 
 def recent(directory: str, count: int) -> list[str]:
-    """Return the paths of the newest records, and of the last rollout's if later runs have pushed it out."""
+    """Return the paths of the newest ``count`` records, and of the last rollout's record if it is not among them."""
     paths = _paths(directory)
     last = itertools.islice((path for path in paths if _is_rollout(load(path))), 1)
     return [*dict.fromkeys([*paths[:count], *last])]

@@ -1,4 +1,4 @@
-"""The summary of a rollout's record: a table, the failures, and how it ended."""
+"""Renders the summary of a run's record: a table of changes, the failures, and the result."""
 
 import itertools
 import time
@@ -12,20 +12,23 @@ from k8s_core.model.record import UNKNOWN, Message, Record, TableRow, label
 from k8s_core.system.pki import expiry
 
 HEADINGS = ("node", "component", "from", "to", "took", "downtime", "result")
-# A component that was only made ready, or that waited, runs as before.
+# In these steps a component is only being prepared or is waiting, so it still runs as before.
 HARMLESS = ("prepare", "rehearse", "rehearsal", "snapshot", "turn")
-UNNAMED = ("kubeconfig", "preparation", "survey", "abandonment", "listing", "status", "support archive")  # no nouns for a run
-SOON_DAYS, ADMIN_SOON_DAYS = 14, 5  # when health warns by default. The admin's certificate is not renewed until 10 days are left
+# These kinds of runs are called "command" in the summary.
+UNNAMED = ("kubeconfig", "preparation", "survey", "abandonment", "listing", "status", "support archive")
+# The health check warns at SOON_DAYS by default. The admin's limit is lower, as that certificate is renewed with 10 days left.
+SOON_DAYS, ADMIN_SOON_DAYS = 14, 5
 
 
 def summary(record: Record) -> str:
-    """Return the table, what failed, and last of all how it ended."""
+    """Return the summary of a run: the table of changes, then the failures, and last the result."""
     rows = _rows(record)
     blocks = _expiring(record.get("certificates") or {}) + ([_table(rows, record)] if rows else [])
     listed = {row["node"] for row in rows} | {
         failure["node"] for failure in record["failures"] if failure.get("kind") == "silence"
     }
-    others, so_far = {message["node"] for message in record.get("others", [])}, " so far" * is_running(record)
+    others = {message["node"] for message in record.get("others", [])}
+    so_far = " so far" if is_running(record) else ""
     for heading, has_others in (("other changes", True), (f"unchanged{so_far}", False)):
         nodes = [node for node in record["nodes"] if node not in listed and (node in others) is has_others]
         if nodes and (rows or has_others):
@@ -36,31 +39,35 @@ def summary(record: Record) -> str:
 
 
 def failures(record: Record) -> str:
+    """Return the failures of a run as text, or its verdict if there are none."""
     return "\n\n".join(map(section, headed(record, "failures"))) or verdict(record)
 
 
 def section(entry: tuple[str, str]) -> str:
+    """Render a heading with its text indented below it."""
     return "\n".join([entry[0], *(f"    {line}" for line in entry[1].splitlines())])
 
 
 def outage(record: Record) -> list[str]:
+    """Return a warning if the Kubernetes API was down when the run ended; otherwise []."""
     if not record.get("api_down"):
         return []
-    then = (
+    action = (
         "Run the same command again" if record["result"] == "stopped" else "Fix the cause above, and run the same command again"
     )
     if record.get("unfinished"):
-        then = "Run the next command above"
-    is_reader = record.get("what") in ("backup", "drill", "extraction", "rehearsal")  # it starts nothing
-    advice = "\n  Next: salt-run k8s_rollout.status" if is_reader else f" {then} to bring it back."
+        action = "Run the next command above"
+    # Repeating such a command would not start the API servers.
+    is_reader = record.get("what") in ("backup", "drill", "extraction", "rehearsal")
+    advice = "\n  Next: salt-run k8s_rollout.status" if is_reader else f" {action} to bring it back."
     return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}.{advice}"]
 
 
 def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[str, str]]:
     """
-    Return heading and text of what is not known yet, or of what failed. A line that several nodes have is there once.
+    Return a heading and a text for each group of failures or unknown results. A line from several machines appears once.
 
-    The name of a state says what should be, and would contradict the text. So the heading names what the state is about.
+    The heading names the subject of the Salt state. The state's ID describes the desired result, and would contradict the text.
     """
     by_part: dict[str, dict[str, list[str]]] = {}
     questions = [("To be confirmed", message["said"]) for message in record.get(kind, []) if message.get("kind") == "question"]
@@ -71,14 +78,14 @@ def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[s
     sections: dict[str, list[str]] = {}
     prefix = "FAILED on " if kind == "failures" else ""
     for part, by_node in by_part.items():
-        # What concerns fewer nodes comes first: the common lines tend to be the advice.
+        # Lines that concern fewer machines come first, because the common lines tend to be the advice.
         for nodes, line in sorted(messages.by_nodes(by_node), key=lambda group: len(group[0])):
             sections.setdefault(f"{prefix}{', '.join(sorted(nodes))}: {part}", []).append(line)
     return [(heading, "\n".join(lines)) for heading, lines in sections.items()] + questions
 
 
 def grouped(entries: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
-    """Return state, text and nodes of each message once."""
+    """Merge identical messages, and return the state, the text and the machines of each."""
     nodes: dict[tuple[str, str], set[str]] = {}
     for message in entries:
         nodes.setdefault((message["state"], message["said"]), set()).add(message["node"])
@@ -86,7 +93,7 @@ def grouped(entries: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
 
 
 def _rows(record: Record) -> list[TableRow]:
-    """Return what changed, could have, or is at work: the rows of the table in the order of the nodes."""
+    """Return the rows of the components that have changed, may have changed or are being changed, sorted by machine."""
     rows = [
         row
         for row in record["rows"]
@@ -121,12 +128,12 @@ def outcome(row: TableRow, record: Record) -> str:
 
 
 def _begun(row: TableRow, record: Record) -> float | None:
-    """Return when (epoch) the step began that a component is in now, or None if it is in none, or nobody knows."""
+    """Return the Unix time at which a component's current step began; None if it is in no step, or the time is unknown."""
     place = (row["node"], row["component"])
     events = [event for event in record.get("progress", []) if (event["node"], event["component"]) == place]
     if not events or events[-1]["ok"] is not None or not is_running(record):
         return None
-    # A step may say more while it lasts; it began with the first of these.
+    # A step may send several events, and began with the first of them.
     first = list(itertools.takewhile(lambda event: event["step"] == events[-1]["step"], reversed(events)))[-1]
     return clock.epoch(record["started"]) + first["after_s"]
 
@@ -156,12 +163,13 @@ def _seconds(number: object) -> str:
 
 
 def noun(record: Record) -> str:
+    """Return the noun by which messages refer to a run, such as "rollout" or "dry run"."""
     what = record.get("what", "rollout")
     return "dry run" if record.get("test") else "command" if what in UNNAMED else what
 
 
 def verdict(record: Record) -> str:
-    """Return how a run ended, with its own result, or that it still runs."""
+    """Return the closing message of a run, which says how it ended or that it is still running."""
     subject, left = f"The {noun(record)}", record["not_started"]
     if record["result"] == "running":
         if not is_running(record):
@@ -184,7 +192,7 @@ def verdict(record: Record) -> str:
 
 
 def _success(record: Record) -> str:
-    """A command that changed no component ends with its own answer alone."""
+    """Return the verdict of a successful run. A command that changed no component ends with only its own summary."""
     rows, answer, what = _rows(record), record.get("summary", ""), record.get("what")
     unknown = [row for row in rows if row["result"] == UNKNOWN]
     changed = [row for row in rows if row["result"] != UNKNOWN]
@@ -198,7 +206,8 @@ def _success(record: Record) -> str:
         return " ".join(message["said"] for message in record["others"]) or "The certificates are up to date."
     result = f"{count(changed, 'component')} {'would change' if record['test'] else 'changed'}"
     if what == "defragmentation":
-        result = f"{count(changed, 'member')} {'would be ' * record['test']}defragmented" if changed else "no member needs it"
+        verb = "would be defragmented" if record["test"] else "defragmented"
+        result = f"{count(changed, 'member')} {verb}" if changed else "no member needs it"
     result += f", {len(unknown)} {UNKNOWN}" if unknown else ""
     return f"The {noun(record)} succeeded after {record['seconds']} s: {result}.\n{answer}".rstrip()
 
@@ -209,6 +218,7 @@ def asks(record: Record) -> bool:
 
 
 def is_running(record: Record) -> bool:
+    """Tell whether a record's run has not ended and its process still exists."""
     return record["result"] == "running" and any(map(_is_salt, record["pids"]))
 
 

@@ -1,4 +1,4 @@
-"""The operator's terminal."""
+"""Formats and prints text for the operator's terminal."""
 
 import os
 import re
@@ -10,18 +10,20 @@ from typing import Any, TextIO
 
 from k8s_core.errors import suppress
 
-# Nodes report a problem in one line, with its next command or its override.
+# Minions report a problem in one line, which includes its next command or its override.
 INLINE_NEXT = re.compile(r" +Next: `(?P<command>[^`]+)`(?: \((?P<page>docs/\S+)\))?\.? ?")
 INLINE_OVERRIDE = re.compile(r" *(To override this for one run:) (pillar='.*?\}')\.? ?")
 COMMAND = re.compile(r" *([A-Z][a-z ]+: +)?((salt(-\w+)?|kubectl|ssh|scp|install|chown|tools/\S+) |pillar=|docs/\S+$)")
 UNBREAKABLE = re.compile(r"`[^`]*`|pillar='[^']*'")
-MIN_COLUMN = 40  # a last column that is narrower continues below the first one
+MIN_COLUMN = 40  # a last column that is narrower than this wraps to the start of the line instead
 
 
 def printer(opts: Mapping[str, Any], aside: bool = False) -> Callable[[str], None]:
     """
-    Return a function that prints on standard output; on standard error with ``aside``, and if Salt prints the result itself
-    (``--out``). It works in any thread, which the loader's options do not.
+    Return a function that prints text on standard output.
+
+    It prints on standard error instead if ``aside`` is set, or if Salt prints the result itself (``--out``). The options are read
+    here, so the function works in any thread, unlike the loader's ``__opts__``.
     """
     quiet, aside = bool(opts.get("quiet")), aside or bool(opts.get("output"))
 
@@ -41,7 +43,7 @@ def layout(text: str, width: int = 0) -> str:
 
 
 def _width(stream: TextIO) -> int:
-    """In a pipe or a file, a message stays on one line, where grep finds it."""
+    """Return the terminal's width, or 0 for a pipe or a file, where a message stays on one line so that grep finds it."""
     return os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
 
 
@@ -53,7 +55,9 @@ def _commands_apart(line: str) -> list[str]:
 
 
 def _wrap(line: str, width: int) -> str:
-    indent = _indent(line) + 2 * line.lstrip().startswith(("- ", "* "))
+    indent = _indent(line)
+    if line.lstrip().startswith(("- ", "* ")):
+        indent += 2
     if "  " in line.strip():
         column = line.rstrip().rindex("  ") + 2
         indent = column if column <= width - MIN_COLUMN else indent + 4
@@ -67,11 +71,12 @@ def _indent(line: str) -> int:
 
 
 def printable(text: str) -> str:
-    """Return the text without what would control a terminal: much of it comes from minions."""
+    """Replace control characters with "?". Much of the text comes from minions, which must not control the terminal."""
     return "".join(char if char in "\n\t" or char.isprintable() else "?" for char in text)
 
 
 def line(source: str, text: str) -> str:
+    """Format a progress line with the current time and the machine that it comes from."""
     return f"{time_of_day(time.time())}  {source:<12}  {' '.join(text.splitlines())}"
 
 
