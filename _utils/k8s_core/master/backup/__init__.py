@@ -1,1 +1,1 @@
-"""Backup sets, and restoring from them."""
+"""Takes, tests and restores backups, and extracts objects from them."""

@@ -1,4 +1,4 @@
-"""Which backups exist, on the master, at the destination and on the controllers, and how one is opened by its name."""
+"""Lists the backups on the master, at the destination and on the controllers, and opens a backup by its name."""
 
 import contextlib
 import json
@@ -27,7 +27,7 @@ STAGED, ENCRYPTION, FETCHED = ".staged.db.gz", ".encryption.yaml", ".fetched-"  
 
 
 def provide(directory: str) -> None:
-    """Create the master's directory of backups, for the account of Salt alone."""
+    """Create the master's backup directory, accessible only to Salt's account."""
     mounts.require(directory, "kubernetes_controller:backups:sets")
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
@@ -49,7 +49,7 @@ def destination(run: Run, timeout_s: float = math.inf) -> Destination:
 
 
 def cluster_id(run: Run) -> str | None:
-    """Return the ``cluster`` of this cluster's backups; None on a master that does not know it yet."""
+    """Return the ID that marks this cluster's backups, the UID of kube-system; None if the master does not know it yet."""
     return cluster_state.read(run.config["pki"]["directory"]).get("kube_system")
 
 
@@ -83,11 +83,12 @@ def _files_of_others(directory: str) -> list[str]:
 
 
 def is_name(text: str) -> bool:
+    """Tell whether a text has the form of a backup's name or file name."""
     return bool(backup.NAME.fullmatch(text) or backup.FILE.fullmatch(text))
 
 
 def as_source(file: str) -> str:
-    """Return what an operator's argument means: a file by its absolute path, or else the name of a backup."""
+    """Interpret an operator's argument: return it unchanged if it names a backup and no file, or else as an absolute path."""
     return file if is_name(file) and not os.path.exists(file) else os.path.abspath(file)
 
 
@@ -108,7 +109,7 @@ def unpack(file: str, directory: str, identity: str, signer: str) -> None:
 
 
 def find(run: Run, name: str) -> Copy:
-    """Return the nearest copy of a backup. Another cluster may have one of the same name, which counts last."""
+    """Return the nearest copy of a backup. Another cluster's backup of the same name is chosen only as a last resort."""
     errors, foreign = [], []
     for place in PLACES:
         listed, failures = copies(run, [place])
@@ -123,23 +124,24 @@ def find(run: Run, name: str) -> Copy:
 
 
 def named(run: Run, listed: Sequence[Copy], name: str) -> Copy | None:
-    """Return the first copy of this name, if possible one of this cluster."""
+    """Return the first copy with this name, preferring this cluster's backups."""
     matches = [copy for copy in listed if copy["name"] == name.partition(".")[0]]
     return min(matches, key=lambda copy: backup.is_foreign(copy, cluster_id(run)), default=None)
 
 
 def newest(run: Run, listed: Sequence[Copy], complete: bool = True) -> Copy | None:
-    """Return the last usable backup of this cluster; of several copies, the first in the list."""
+    """Return this cluster's newest usable backup. If it has several copies, return the first in the list."""
     usable = backup.usable(listed, cluster_id(run), time.time())
     return max((copy for copy in usable if copy["complete"] or not complete), key=lambda copy: copy["made"], default=None)
 
 
 def staged(run: Run) -> str:
+    """Return the path at which ``open_backup`` stores the snapshot."""
     return os.path.join(run.config["backups"]["sets"], STAGED)
 
 
 def open_backup(run: Run, source: str | Copy) -> Contents:
-    """Read a file, a backup by its name, or one copy, and keep its snapshot at ``staged`` until the run ends."""
+    """Read a backup, given as a path, a name or a copy, and keep its snapshot at ``staged`` until the run ends."""
     request, target = run.request, staged(run) if "backups" in run.config else ""
     if target:
         provide(os.path.dirname(target))
@@ -148,8 +150,9 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
     copy = find(run, source) if isinstance(source, str) and is_name(source) else source
     if isinstance(copy, str) or copy["location"] == MASTER:
         path = copy if isinstance(copy, str) else copy["path"]
-        is_shared = bool(target and run.config["backups"]["destination"] and destination(run).holds(path))  # with the controllers
-        return reading.read(path, target, request.identity, signers, path * is_shared)
+        # Controllers can write to the destination, so a file there is labelled, and thus distrusted, like a fetched one.
+        is_shared = bool(target and run.config["backups"]["destination"] and destination(run).holds(path))
+        return reading.read(path, target, request.identity, signers, path if is_shared else "")
     label = copy["path"] if copy["location"] == DESTINATION else f"{copy['location']}:{copy['path']}"
     if backup.is_encrypted(copy["path"]) and not request.identity:  # before a long download
         raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")

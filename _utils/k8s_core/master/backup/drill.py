@@ -1,4 +1,4 @@
-"""Prove a backup: an API server starts on it in the sandbox of one controller, with the keys from the file alone."""
+"""Proves a backup by starting an API server on it in one controller's sandbox, using only the keys in the backup."""
 
 import os
 import re
@@ -21,22 +21,24 @@ PLACES = (catalog.DESTINATION, catalog.MASTER, catalog.CONTROLLERS)
 
 
 def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
-    """Return the file or copy that ``source`` means, "" being the newest backup, and all copies of it."""
+    """Return the file or copy that ``source`` names, and all copies of that backup. "" stands for the newest backup."""
     if source and not catalog.is_name(source):
         return source, [copy for copy in catalog.copies(run, [catalog.MASTER])[0] if copy["path"] == source]
     listed, errors = catalog.copies(run, PLACES)
     run.warnings += [f"Not all backups could be listed. {error}" for error in errors]
-    # Nobody reads the warnings of a scheduled drill, so it must not fall back on a copy that a disaster would take along.
+    # Nobody reads the warnings of a scheduled drill, so it must not fall back on a copy that a disaster would destroy.
     offsite = run.config["backups"]["destination"] if run.request.scheduled else ""
     candidates = [copy for copy in listed if not offsite or copy["location"] == catalog.DESTINATION]
     if not (chosen := catalog.named(run, candidates, source) if source else catalog.newest(run, candidates)):
-        missing = (f"backup {source}" if source else "complete backup") + f" at {offsite}" * bool(offsite)
+        missing = f"backup {source}" if source else "complete backup"
+        if offsite:
+            missing += f" at {offsite}"
         raise FormulaError(f"There is no {missing}. Next: `salt-run k8s_rollout.backups`")
     return chosen, [copy for copy in listed if (copy["name"], copy["size"]) == (chosen["name"], chosen["size"])]
 
 
 def prove(run: Run, source: str) -> str:
-    """Return what was proven, and record it. Raises FormulaError if the backup fails."""
+    """Run a drill, record the proof, and return a message on what was proven. Raises FormulaError if the backup fails."""
     pki, node = run.config["pki"], controller(run)
     chosen, copies = choose(run, source)
     contents = catalog.open_backup(run, chosen)
@@ -74,7 +76,7 @@ def controller(run: Run) -> str:
 
 
 def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None:
-    """Mark the copies, which keeps them from being pruned, and tell the controllers for their health and metrics."""
+    """Record the copies as proven, which keeps them from being pruned, and tell the controllers for health and metrics."""
     now = clock.timestamp(time.time())
     for copy in copies:
         name = copy["name"] + backup.PROOF

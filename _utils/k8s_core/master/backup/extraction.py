@@ -1,4 +1,4 @@
-"""Get objects out of a backup: a controller reads them in its sandbox, and the master writes them as one file of YAML."""
+"""Extracts objects from a backup. A controller reads them in its sandbox, and the master writes them to one YAML file."""
 
 import base64
 import collections
@@ -30,16 +30,22 @@ KEY_BYTES = {"aescbc": (16, 24, 32), "aesgcm": (16, 24, 32), "secretbox": (32,)}
 
 
 class Written(NamedTuple):
+    """Summarizes the objects that were written to the file."""
+
     kinds: collections.Counter[str]
-    largest: int  # bytes of an object, as JSON
+    largest: int  # the size of the largest object as JSON, in bytes
 
 
 def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tuple[str, dict[str, Any]]:
-    """Let a node read the staged backup. Returns the path of the objects, kept until the run ends, and the node's report."""
+    """
+    Have a controller read the selected objects from the staged backup, and fetch them.
+
+    Return the path of the fetched file, which exists until the run ends, and the controller's report.
+    """
     directory, order = run.config["backups"]["sets"], Order(name=time.strftime(backup.STAMP, time.gmtime()))
     encryption, path = os.path.join(directory, catalog.ENCRYPTION), os.path.join(directory, FETCHED)
     for file in (encryption, path, f"{path}.part"):
-        files.remove(file)  # of a run that was killed
+        files.remove(file)  # left by a run that was killed
         run.cleanup.callback(files.remove, file)
     files.write(encryption, go_yaml.dump(encryption_config(contents, run.config, node)))
     sent: dict[Payload, str] = {"snapshot": catalog.staged(run), "encryption": encryption}
@@ -47,7 +53,8 @@ def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tupl
     try:
         for what, file in sent.items():
             run.stop_if_requested()
-            transfer.deliver(run, [node], {**order, "what": what, "unpacked": contents.size * (what == "snapshot")}, file)
+            unpacked = contents.size if what == "snapshot" else 0
+            transfer.deliver(run, [node], {**order, "what": what, "unpacked": unpacked}, file)
         run.stop_if_requested()
         run.say(f"{node} reads the backup in its sandbox")
         wanted = {"namespaces": [*selection.namespaces], "kinds": [*selection.kinds], "names": [*selection.names]}
@@ -64,14 +71,14 @@ def encryption_config(contents: Contents, config: Config, node: str) -> dict[str
     """
     Return an EncryptionConfiguration that reads any resource with any key of the backup or the master.
 
-    A snapshot alone, or a backup of an earlier release, does not say which keys and providers its data need, and the pillar may
+    A snapshot alone, or a backup of an earlier release, does not say which keys and providers its data needs, and the pillar may
     no longer name them.
     """
     if contents.pki:
         keys.require(contents)
     pki, secrets = config["pki"], dict[str, str]()
     references = {file: name for name, file in pki["files"].items()}
-    for texts in (fingerprints.read(pki["directory"]), contents.texts):  # under the same name, the backup's key counts
+    for texts in (fingerprints.read(pki["directory"]), contents.texts):  # if both have a key of one name, the backup's wins
         names = [os.path.basename(path) for path in texts if path.startswith(("shared/", "brought/"))]
         for name in sorted({*names, *(references.get(name, name) for name in names)}):
             if _key_bytes(secret := texts.get(fingerprints.secret_path(pki, texts, name, node), "").strip()):
@@ -84,7 +91,7 @@ def encryption_config(contents: Contents, config: Config, node: str) -> dict[str
 
 
 def write(run: Run, source: str, target: str) -> Written:
-    """Write the fetched objects in the order of applying. ``target`` appears whole or not at all, and replaces nothing."""
+    """Write the fetched objects in the order in which to apply them. ``target`` is never left partial or overwritten."""
     directory, kinds, largest = os.path.dirname(target), collections.Counter[str](), 0
     places: list[tuple[int, int, int]] = []  # rank, offset and size of each document
     with tempfile.TemporaryFile(dir=os.path.dirname(source)) as spool:

@@ -1,4 +1,4 @@
-"""The keys in a backup: whether they fit its data and this master, and how a new master takes them over."""
+"""Checks that the keys in a backup match its data and this master, and imports them on a new master."""
 
 import glob
 import os
@@ -22,7 +22,7 @@ from k8s_core.system.pki import fingerprints, tree
 
 
 def require(contents: Contents) -> None:
-    """Raise FormulaError unless a backup has keys that only its master can have put there."""
+    """Raise FormulaError unless a backup contains keys, and these can only have come from its master."""
     if not contents.pki:
         raise FormulaError(
             f"{contents.label} is a snapshot without keys, and cannot rebuild a cluster by itself. `salt-run k8s_rollout.backup` "
@@ -33,7 +33,7 @@ def require(contents: Contents) -> None:
 
 
 def require_either(contents: Contents | None, pki: Pki) -> None:
-    """Raise FormulaError unless the master or the backup has the cluster's keys: new ones could not read what is restored."""
+    """Raise FormulaError unless the master or the backup has the cluster's keys. New keys could not read the restored data."""
     if material.begun(pki):
         return
     if not contents or not contents.pki:
@@ -54,14 +54,14 @@ def without_foreign(run: Run, members: Mapping[str, File]) -> dict[str, File]:
 
 
 def adopt(members: Mapping[str, File], pki: Pki, label: str) -> Result:
-    """Give a new master the files of a backup. Other files stay, and one that is replaced is archived. It can be repeated."""
+    """Import a backup's PKI files on a new master. Other files stay, and replaced files are archived. This is idempotent."""
     root, stamp = pki["directory"], archive.now()
     os.makedirs(root, mode=0o700, exist_ok=True)
     with archive.locked(root):
         replaced = _replaced(members, root)
         kept = [archive.keep(root, os.path.join(root, path), stamp=stamp) for path in replaced]
         archives.write_directory(root, {path: file for path, file in members.items() if path != ".lock"})
-    warnings = [f"The backup replaced files of this master, which are archived: {', '.join(kept)}."] * bool(kept)
+    warnings = [f"The backup replaced files of this master, which are archived: {', '.join(kept)}."] if kept else []
     message = f"The master had no certificates, and imported those of {label}."
     return Result(message, changes={root: f"{len(members)} files"}, warnings=warnings)
 
@@ -73,21 +73,23 @@ def notes(contents: Contents | None, pki: Pki) -> list[str]:
     root = pki["directory"]
     if not material.begun(pki):
         replaced = _replaced(contents.pki, root)
-        return [
+        lines = [
             "This master has no keys yet, and would take those of the backup. A machine that was evicted after it was made would "
             "be trusted again: then use a newer backup.",
-            *[f"These files would be archived and replaced: {messages.some(replaced, 5)}."] * bool(replaced),
         ]
+        if replaced:
+            lines.append(f"These files would be archived and replaced: {messages.some(replaced, 5)}.")
+        return lines
     paths = {name: paths_of("", name)["public"].lstrip("/") for name in managed(pki)}
-    theirs = {name: contents.texts[path] for name, path in paths.items() if path in contents.pki}
-    own = {name: files.text(os.path.join(root, paths[name])) for name in theirs}
-    others = [name for name in theirs if pem.public_keys(theirs[name])[:1] != pem.public_keys(own[name])[:1]]
+    backup_texts = {name: contents.texts[path] for name, path in paths.items() if path in contents.pki}
+    master_texts = {name: files.text(os.path.join(root, paths[name])) for name in backup_texts}
+    others = [name for name in backup_texts if pem.public_keys(backup_texts[name])[:1] != pem.public_keys(master_texts[name])[:1]]
     note = f"This master keeps its own CAs and keys. The backup has others, which are not used: {', '.join(others)}."
     return [note] if others else []
 
 
 def refuse_older(contents: Contents, pki: Pki, live: fingerprints.Reports) -> None:
-    """Raise FormulaError if a new master would take keys that the controllers have replaced since."""
+    """Raise FormulaError if a new master would import keys that the controllers have replaced since the backup."""
     if errors := fingerprints.errors(pki, contents.texts, live):
         heading = f"{contents.label} does not have the keys that the controllers use, and this master has none. In its pki/:"
         advice = f"Restore a newer backup, or first get the present keys: {fingerprints.RUNBOOK}. {messages.override('overlap')}"
@@ -101,11 +103,12 @@ def _replaced(members: Mapping[str, File], root: str) -> list[str]:
 
 def verify(contents: Contents, pki: Pki, live: fingerprints.Reports | None = None) -> None:
     """
-    Raise FormulaError if a backup does not have the keys that its cluster used. A snapshot alone passes.
+    Raise FormulaError if a backup does not have the keys that its cluster used. A bare snapshot passes.
 
     live
-        What controllers use now. A backup without fingerprints has only the names of the encryption keys. Its keys are compared
-        with those of the same names on the controllers, or else on the master: a rehearsal reads the data with these.
+        The fingerprints of the keys that the controllers use now. They are needed for a backup that recorded only the names of
+        its encryption keys. Its keys are compared with the keys of the same names on the controllers, or else on the master,
+        because the rehearsal reads the data with those.
     """
     if not contents.pki and "encryption" not in contents.facts:
         return
@@ -124,8 +127,8 @@ def refuse_newer(contents: Contents, pki: Pki) -> None:
     """Raise FormulaError if the master would generate an encryption key under a name that a backup has or uses."""
     names = {path.removeprefix("shared/") for path in contents.pki} | {*encryption_keys(contents.facts.get("encryption", []))}
     for name in pki["encryption_keys"] if pki["encryption"]["managed"] else ():
-        is_adopted = f"shared/{name}" in contents.pki and not material.begun(pki)
-        if name in names and not is_adopted and not os.path.exists(f"{pki['directory']}/shared/{name}"):
+        will_be_imported = f"shared/{name}" in contents.pki and not material.begun(pki)
+        if name in names and not will_be_imported and not os.path.exists(f"{pki['directory']}/shared/{name}"):
             raise FormulaError(
                 f"{pki['directory']}/shared/{name} is missing, but the cluster of {contents.label} had this key, so none was "
                 f"generated. Put it back first: {fingerprints.RUNBOOK}."
@@ -141,25 +144,25 @@ def lost(contents: Contents, pki: Pki) -> list[str]:
 
 def undeclared(contents: Contents, encryption: list[configuration.Entry]) -> list[str]:
     """
-    Return the keys with which the data of a backup may be encrypted, and which the pillar's ``encryption`` does not name.
+    Return the keys that may have encrypted a backup's data, but that the pillar's ``encryption`` does not name.
 
-    These are the key that wrote, and during a rotation also the one before or after it.
+    The candidates are the write key at the time of the backup and, during a rotation, the previous or next key.
     """
     live, now, missing = configuration.flat(contents.facts.get("encryption", [])), configuration.flat(encryption), set()
     declared = configuration.flat(contents.facts.get("declared", contents.facts.get("encryption", [])))
     for resource, pairs in live.items():
-        then = configuration.read_with(declared, resource)
-        used = [pairs[0], *(pair for pair in pairs if pair not in then)]
-        used += [then[0]] if f"shared/{then[0][1]}" in contents.pki else []
+        declared_pairs = configuration.read_with(declared, resource)
+        used = [pairs[0], *(pair for pair in pairs if pair not in declared_pairs)]
+        used += [declared_pairs[0]] if f"shared/{declared_pairs[0][1]}" in contents.pki else []
         missing |= {*configuration.unread([*map(configuration.provider_identity, used)], configuration.read_with(now, resource))}
     return sorted(missing)
 
 
 def encryption_config(contents: Contents, pki: Pki, fallback: list[configuration.Entry], node: str) -> dict[str, Any]:
     """
-    Return the EncryptionConfiguration that the keys in a backup give. It has these keys.
+    Build an EncryptionConfiguration from the keys in a backup. The result contains these secret keys.
 
-    ``fallback`` stands in for a backup of an earlier release, which may not say what is encrypted.
+    ``fallback`` is used for a backup of an earlier release, which may not say what is encrypted.
     """
     texts = contents.texts
 

@@ -1,4 +1,4 @@
-"""Make a backup on the master: fetch a snapshot, add the master's part, and store the file."""
+"""Takes a backup on the master: it fetches a snapshot, adds the master's part, and stores the file."""
 
 import glob
 import itertools
@@ -24,16 +24,18 @@ from k8s_core.system.pki import fingerprints
 
 PENDING = ".pending.json"  # the snapshot that is being fetched
 UNFINISHED = (f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.gz*", PENDING, catalog.STAGED, catalog.ENCRYPTION)
-RESUME_S = 3600  # an older snapshot is not what the operator asks for now
+RESUME_S = 3600  # the fetch of an older snapshot is not resumed, because the operator expects current data
 URGENT_S = 60  # for the upload before a repair or an eviction
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
 
 
 class Backup(NamedTuple):
+    """Describes a backup that was just written."""
+
     path: str
-    node: str  # that gave the snapshot
+    node: str  # the controller that provided the snapshot
     warnings: list[str]
-    pruned: list[str]  # sentences
+    pruned: list[str]  # messages about the older backups that were pruned
 
 
 def require_keys(config: Config, cluster: ClusterStatus) -> None:
@@ -68,7 +70,11 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
 
 
 def make(run: Run, resume: bool, prune: bool = True) -> Backup:
-    """With ``resume``, the snapshot of an interrupted backup is fetched to its end, if it is recent and no key has changed."""
+    """
+    Take a backup, and store it in ``backups:sets``.
+
+    With ``resume``, continue to fetch the snapshot of an interrupted backup, if it is recent and no key has changed.
+    """
     settings = run.config["backups"]
     nodes, warnings = sources(run.config, run.cluster)
     encrypt = bool(settings["recipients"]) and (age.is_installed() or bool(settings["destination"]))
@@ -101,7 +107,7 @@ def _owner(config: Config, url: str) -> str:
 
 
 def upload(run: Run, path: str, urgent: bool = False) -> Upload:
-    """Copy a backup to the destination, and unless it is ``urgent``, prune there. The status shows a failure."""
+    """Copy a backup to the destination, and prune there unless it is ``urgent``. Record a failure for the status to show."""
     destination, log = catalog.destination(run, URGENT_S if urgent else math.inf), TaskLog(run.declaration, run.request)
     run.say(f"uploading to {destination.path}: {backup.size(os.path.getsize(path))}")
     try:
@@ -115,7 +121,7 @@ def upload(run: Run, path: str, urgent: bool = False) -> Upload:
 
 
 def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: bool) -> dict[str, Any]:
-    """Return ``name``, ``node`` and ``offer`` of a snapshot that is now on the master."""
+    """Fetch a snapshot to the master, preferably from a member with a quorum. Return its ``name``, ``node`` and ``offer``."""
     directory, errors = run.config["backups"]["sets"], []
     pending = files.load(os.path.join(directory, PENDING)) if resume else {}
     if (
@@ -166,16 +172,17 @@ def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]
     config, offer = run.config, pending["offer"]
     directory, live = config["backups"]["sets"], plan.live_releases(run.cluster)
     warnings += signing.ensure_key(config["pki"]["directory"]) if encrypt else []
-    own = part.collect(run, live)
-    warnings += own.warnings
+    master_part = part.collect(run, live)
+    warnings += master_part.warnings
     facts: dict[str, Any] = {"made": tasks.moment(pending["at"]), "node": _origin(config, pending)}
     facts |= {key: offer.get(key) for key in ("revision", "totalKey", "hash", "binaries", "cluster", "etcd_cluster", "quorum")}
     facts |= {**part.facts(config, offer.get("encryption", [])), "keys": run.cluster.keys}
     members = {
         backup.FACTS: archives.text(json.dumps(facts, indent=1) + "\n"),
-        **(part.seal(config, own, facts) if encrypt else own.members),
+        **(part.seal(config, master_part, facts) if encrypt else master_part.members),
     }
-    snapshot, recipients = os.path.join(directory, f".{pending['name']}.db.gz"), config["backups"]["recipients"] * encrypt
+    snapshot = os.path.join(directory, f".{pending['name']}.db.gz")
+    recipients = config["backups"]["recipients"] if encrypt else []
     return backups.store(directory, pending["name"], snapshot, members, recipients, backup.note(facts, live[API], complete=True))
 
 

@@ -1,4 +1,4 @@
-"""Objects of a backup as a file for ``kubectl apply``. The cluster is not changed, and need not serve."""
+"""Defines the step that extracts objects from a backup. It does not change the cluster, and works while the API is down."""
 
 import itertools
 import os
@@ -22,6 +22,8 @@ REBIND = "Run the whole command below. Without its `kubectl annotate`, a second 
 
 @dataclass(frozen=True)
 class ExtractObjects(Step):
+    """Writes the selected objects of a backup to a file for ``kubectl apply``."""
+
     source: str  # a file or a name
     selection: Selection
     part = "extraction"
@@ -37,7 +39,7 @@ class ExtractObjects(Step):
         contents = catalog.open_backup(run, self.source)
         fetched, report = extraction.fetch(run, node, contents, self.selection)
         origin, remarks = f"{contents.label} ({contents.taken})", _remarks(report)
-        unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] * bool(report["unreadable"])
+        unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] if report["unreadable"] else []
         if not report["count"]:
             advice = (
                 [] if remarks or unreadable else ["Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"]
@@ -46,15 +48,14 @@ class ExtractObjects(Step):
             raise FormulaError("\n".join([heading, *unreadable, *remarks, *advice]))
         written = extraction.write(run, fetched, path)
         count = written.kinds.total()
-        lines = [
-            f"{path} has {count} object{'s' * (count != 1)} from {origin}.",
-            f"Extracted: {extraction.counted(written.kinds)}.",
-            *remarks,
-            *["The file has unencrypted Secrets, so delete it afterwards."] * ("Secret" in written.kinds),
-            "Applying it also resets those of its objects that still exist.",
-            *([REBIND] if report.get("reclaimed") else []),
-            f"  Next: {_command(run, path, written.largest, report)}",
-        ]
+        noun = "object" if count == 1 else "objects"
+        lines = [f"{path} has {count} {noun} from {origin}.", f"Extracted: {extraction.counted(written.kinds)}.", *remarks]
+        if "Secret" in written.kinds:
+            lines.append("The file has unencrypted Secrets, so delete it afterwards.")
+        lines.append("Applying it also resets those of its objects that still exist.")
+        if report.get("reclaimed"):
+            lines.append(REBIND)
+        lines.append(f"  Next: {_command(run, path, written.largest, report)}")
         fields = {"extraction": {"path": path, "objects": dict(written.kinds), "omitted": report["omitted"]}}
         if unreadable:
             return Result("\n".join([f"The file is INCOMPLETE. {unreadable[0]}", *lines]), Outcome.FAILED, fields=fields)
@@ -66,14 +67,15 @@ def _command(run: Run, path: str, largest: int, report: dict[str, Any]) -> str:
     # With several clusters, the operator's current context may be that of another one.
     kubeconfig = run.config["admin"]["kubeconfig"] if run.request.cluster else ""
     kubectl = ["kubectl", f"--kubeconfig={kubeconfig}"] if kubeconfig else ["kubectl"]
-    # Others own fields of the objects that still exist, as the controller manager owns the claimRef of a retained volume.
+    # A server-side apply must force conflicts, because other managers own fields of the objects that still exist. For example,
+    # the controller manager owns the claimRef of a retained volume.
     options = ["--server-side", "--force-conflicts"] if largest > ANNOTATION_BYTES - 4096 else []
     apply = shlex.join([*kubectl, "apply", *options, "-f", path])
     command = apply
     if definitions := report.get("definitions"):
         wait = shlex.join([*kubectl, "wait", "--for=condition=Established", *(f"crd/{name}" for name in definitions)])
         command += f" || ({wait} && {apply})"
-    # A second apply frees a volume that is bound by then, and its claim becomes Lost. Without this annotation, it binds again.
+    # A second apply unbinds a volume that is bound by then, and its claim becomes Lost. Removing this annotation rebinds it.
     claims = sorted(claim.split("/") for claim in report.get("reclaimed", ()))
     for namespace, group in itertools.groupby(claims, key=lambda claim: claim[0]):
         names = [name for _, name in group]
@@ -82,7 +84,7 @@ def _command(run: Run, path: str, largest: int, report: dict[str, Any]) -> str:
 
 
 def _output(run: Run) -> str:
-    """Return the path to write. Raises FormulaError if that would fail, before the work begins."""
+    """Return the output path. Raises FormulaError if it cannot be written, so that the command fails before the work begins."""
     if not (path := run.request.path):
         return os.path.join(run.config["backups"]["sets"], f"extract-{time.strftime(backup.STAMP, time.gmtime())}.yaml")
     directory = os.path.dirname(path)
@@ -94,4 +96,5 @@ def _output(run: Run) -> str:
 
 def _remarks(report: dict[str, Any]) -> list[str]:
     omitted = [f"  {reason}: {extraction.counted(counts)}" for reason, counts in report["omitted"].items()]
-    return [*["Left out, unless you name them with kind=:"] * bool(omitted), *omitted, *report["notes"]]
+    heading = ["Left out, unless you name them with kind=:"] if omitted else []
+    return [*heading, *omitted, *report["notes"]]

@@ -1,4 +1,8 @@
-"""What the status says of the destination. It asks the place itself: a record of an upload does not show that a copy is left."""
+"""
+Checks the backup destination for the status.
+
+It lists the destination itself, because the record of an upload does not prove that the copy still exists.
+"""
 
 import concurrent.futures
 import threading
@@ -17,7 +21,11 @@ Listing = concurrent.futures.Future[list[Copy]]
 
 
 def start_listing(run: Run, timeout_s: float) -> Listing:
-    """List the destination while the controllers are asked. A daemon thread, since a dead NFS server blocks it for good."""
+    """
+    Start listing the destination in the background, while the controllers are queried.
+
+    The thread is a daemon, because a dead NFS server would block it forever.
+    """
     future, destination = Listing(), catalog.destination(run, timeout_s)
 
     def list_copies() -> None:
@@ -31,7 +39,12 @@ def start_listing(run: Run, timeout_s: float) -> Listing:
 
 
 def findings(run: Run, newest: Copy | None, on_master: Task, on_controllers: Task | None, now: float) -> Iterator[Finding]:
-    """``newest`` is this cluster's last backup at the destination, and the tasks are the uploads."""
+    """
+    Yield findings for a failed upload from the master, and for an uploaded backup that the destination lacks.
+
+    ``newest`` is this cluster's last backup at the destination. ``on_master`` and ``on_controllers`` are the states of the upload
+    tasks.
+    """
     declared, made = run.config["backups"], clock.epoch(newest["made"]) if newest else 0
     if on_master["failed"] > made and (finding := tasks.failure_finding(tasks.UPLOAD, on_master, now)):
         yield finding

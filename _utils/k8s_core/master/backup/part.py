@@ -1,8 +1,8 @@
 """
-The master's part of a backup: its directory of certificates and the pillar.
+Builds the master's part of a backup, which consists of the PKI directory and the pillar.
 
-Encrypted for the recipients and signed, it also lies on each controller, whose timer adds it to the snapshot without being able
-to read it. So complete backups go on while the master is down.
+Each controller keeps a copy that is signed, and encrypted for the recipients. The controller's timer adds this copy to the
+snapshot without being able to read it, so complete backups continue while the master is down.
 """
 
 import hashlib
@@ -29,29 +29,36 @@ from k8s_core.model.request import with_overrides
 from k8s_core.system import age, archives, pillar
 from k8s_core.system.pki import fingerprints
 
-FORMAT = 2  # in the digest, so that a part without the fingerprints of its keys is replaced
+FORMAT = 2  # part of the digest, so that an older part without the fingerprints of its keys is replaced
 
 
 @dataclass(frozen=True)
 class Part:
+    """Holds the master's part of a backup, unencrypted."""
+
     pki: dict[str, File]
     pillar: str
     warnings: list[str]
 
     @property
     def members(self) -> dict[str, File]:
+        """Return the part's files by their paths in the archive."""
         return {backup.PILLAR: archives.text(self.pillar), **{f"{backup.PKI}/{path}": file for path, file in self.pki.items()}}
 
     def digest(self, config: Config) -> str:
         """Return KEYS:PILLAR, two digests by which the master tells whether a controller's copy is current."""
         contents = {path: hashlib.sha256(file.data).hexdigest() for path, file in self.pki.items()}
         keys = json.dumps([FORMAT, contents, config["backups"]["recipients"]], sort_keys=True)
-        # Without the keys in it, the second one would let a controller guess a secret of the pillar.
+        # The pillar's digest includes the keys. Otherwise a controller could use it to test guesses of a pillar secret.
         return ":".join(hashlib.sha256(text.encode()).hexdigest() for text in (keys, keys + self.pillar))
 
 
 def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
-    """``releases`` are those that wrote the data, by component. They replace the declared ones in the pillar."""
+    """
+    Collect the files of the PKI directory and the cluster's pillar.
+
+    ``releases`` has the release of each component that wrote the data. These replace the declared releases in the saved pillar.
+    """
     config, stored = run.config, run.declaration.stored
     declared = clusters.declared(stored, run.request.cluster, is_deployed)  # without the overrides of this run
     pinned = {
@@ -62,9 +69,9 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
     if pinned["release"] != config["release"] and "binaries" in values[PILLAR]:  # the pins are those of the next release
         values[PILLAR]["binaries"] = {**values[PILLAR]["binaries"], "checksums": {}}
     warnings = []
-    own = clusters.pillar_of(stored, run.request.cluster)
-    of_components = {":".join(path): fields.value_at(own, *path) for path in _references(config)}
-    for key, value in (of_components | references.values(run)).items():
+    cluster_pillar = clusters.pillar_of(stored, run.request.cluster)
+    component_values = {":".join(path): fields.value_at(cluster_pillar, *path) for path in _references(config)}
+    for key, value in (component_values | references.values(run)).items():
         if value is None:
             warnings.append(f"Backups lack the pillar key {key}, because the master's own id does not have it.")
         else:
@@ -75,12 +82,16 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
 
 
 def facts(config: Config, live: list[Any]) -> dict[str, Any]:
-    """``live`` is the encryption that the controllers use. During a rotation, it is not the declared one."""
+    """
+    Return the formula's version and the encryption settings, for a backup's metadata.
+
+    ``live`` is the encryption that the controllers use, which differs from the declared one during a rotation.
+    """
     return {"formula": pillar.VERSION, "encryption": live, "declared": config["encryption"]}
 
 
 def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[str, File]:
-    """Return the members that stand for the part in an encrypted backup."""
+    """Encrypt and sign the master's part, and return the two files that represent it in an encrypted backup."""
     recipients = config["backups"]["recipients"]
     document = json.dumps({**signed_facts, "sealed": clock.timestamp(time.time())}, indent=1)
     with tempfile.TemporaryFile() as target:
@@ -97,7 +108,7 @@ def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[st
 
 
 def as_archive(members: Mapping[str, File]) -> bytes:
-    """Return the file that a controller keeps. Its timer appends the snapshot to a copy."""
+    """Pack files into the archive that a controller keeps. The controller's timer appends the snapshot to a copy of it."""
     buffer = io.BytesIO()
     with archives.writing(buffer) as archive:
         archives.add(archive, members)
@@ -105,7 +116,7 @@ def as_archive(members: Mapping[str, File]) -> bytes:
 
 
 def _references(config: Config) -> list[list[str]]:
-    """Return the paths of the other pillar keys from which the components get files, up to a placeholder."""
+    """Return the paths of the other pillar keys from which components get files, each cut off before its first placeholder."""
     names = {file["pillar"] for key in CONTROL_PLANE for file in config[key]["files"].values() if "pillar" in file}
     paths = [name.partition("{")[0].rpartition(":")[0].split(":") if "{" in name else name.split(":") for name in sorted(names)]
     return [path for path in paths if path[0] not in ("", PILLAR, config["pki"]["pillar"])]

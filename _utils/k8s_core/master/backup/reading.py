@@ -1,6 +1,7 @@
 """
-Open what an operator restores from: a backup of any release, a snapshot of etcdctl, or a copied ``member/snap/db``; encrypted,
-compressed or in an archive. The file is read once, as a stream, and its content tells what it is.
+Reads and verifies a file to restore from: a backup of any release, an etcdctl snapshot, or a copied ``member/snap/db``.
+
+The file may be encrypted, compressed or in an archive. It is read once, as a stream, and its format is detected from its content.
 """
 
 import bz2
@@ -33,23 +34,23 @@ UNSUPPORTED = {
     b"\x04\x22\x4d\x18": "lz4",
     b"7z\xbc\xaf": "7-Zip",
     b"Rar!": "RAR",
-    b"PK\x03\x04": "zip",  # inside of something else: it cannot be read as a stream
+    b"PK\x03\x04": "zip",  # only when nested in another format, because zip cannot be read as a stream
     b"-----BEGIN PGP": "OpenPGP",
     b"Salted__": "openssl enc",
 }
-# tarfile and zipfile also let built-in exceptions through, for the numbers, names and versions in their headers.
+# The exceptions that mean a damaged file. tarfile and zipfile also raise built-in ones for invalid fields in their headers.
 DAMAGE = (
     *(EOFError, tarfile.TarError, zlib.error, lzma.LZMAError, zipfile.BadZipFile, struct.error),
     *(ValueError, IndexError, OverflowError, NotImplementedError, RecursionError),
 )
 BOLT_MAGIC = {b"\xed\xda\x0c\xed": "<", b"\xed\x0c\xda\xed": ">"}  # with the byte order, at byte 16 of a database
-HASH_BYTES, SECTOR = 32, 512  # etcd appends the SHA-256 to a snapshot, and knows it by the size that is left over
+HASH_BYTES, SECTOR = 32, 512  # etcd appends a SHA-256 to a snapshot, and detects it by the file size modulo SECTOR
 MAX_LAYERS = 4
 MAX_PART_BYTES = 512 * MIB  # all but the snapshot is held in memory
 
 
 class Stream:
-    """A source whose first bytes can be looked at. It counts what is read."""
+    """Wraps a binary source, exposes its first bytes as ``head``, and counts the bytes that are read."""
 
     def __init__(self, source: Any) -> None:
         self._source, self.count = source, 0
@@ -74,15 +75,15 @@ class Stream:
 
 def read(path: str, staged: str = "", identity: str = "", signers: Collection[str] = (), label: str = "") -> Contents:
     """
-    Verify a file, and return its contents. Raises FormulaError with one sentence.
+    Verify a file, and return its contents. Raises FormulaError.
 
     staged
-        Where to write the snapshot, compressed and with its checksum (default: nowhere).
+        Where to write the snapshot, compressed and with its checksum. By default, it is not written.
     signers
-        Whose signature counts. Unsigned keys count only in a plain file that the operator knows to be plain, and has put
-        there. Anything else may be a controller's.
+        The fingerprints of the trusted signers. Unsigned keys are trusted only in an unencrypted file that the operator has put
+        on the master and knows to be unencrypted. A controller could have written any other file.
     label
-        Names a file that was fetched from elsewhere.
+        The name to show for a file that was fetched from elsewhere.
     """
     contents = Contents(label or path)
     try:
@@ -137,7 +138,7 @@ def _decompressed(stream: Stream, label: str) -> Stream:
 
 
 def _read_content(stream: Stream, staged: str, contents: Contents) -> dict[str, File]:
-    """Stage the snapshot, and return the other members of a backup."""
+    """Stage the snapshot, and return the other files of a backup."""
     if stream.is_database:
         _stage(stream, staged, contents)
         return {}
@@ -150,14 +151,14 @@ def _read_content(stream: Stream, staged: str, contents: Contents) -> dict[str, 
 
 
 def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict[str, File], int]:
-    members, snapshots, held = {}, 0, 0
+    members, snapshots, held_bytes = {}, 0, 0
     with tarfile.open(fileobj=cast(IO[bytes], stream), mode="r|", bufsize=MIB) as archive:
         for member in archive:
             name, source = os.path.normpath(member.name), archive.extractfile(member) if member.isreg() else None
             if source is None:
                 continue
             if name in (backup.FACTS, backup.PILLAR, backup.KEYS, backup.SIGNATURE) or name.startswith(f"{backup.PKI}/"):
-                if (held := held + member.size) > MAX_PART_BYTES:
+                if (held_bytes := held_bytes + member.size) > MAX_PART_BYTES:
                     raise FormulaError(f"{contents.label} has more than {backup.size(MAX_PART_BYTES)} of keys and pillar.")
                 members[name] = File(member.mode & 0o777, source.read())
             elif (inner := _decompressed(Stream(source), contents.label)).is_database:
@@ -165,14 +166,14 @@ def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict
                 _stage(inner, staged, contents)
         while stream.read(MIB):
             pass
-        # tarfile takes a missing or damaged header for the end.
+        # tarfile mistakes a missing or damaged header for the end of the archive, so check how many bytes are left.
         if not 2 * SECTOR <= stream.count - archive.offset <= (tarfile.RECORDSIZE + 2 * SECTOR if members else stream.count):
             raise EOFError
     return members, snapshots
 
 
 def _stage(stream: Stream, staged: str, contents: Contents) -> None:
-    """Verify a database, and add the checksum that a copied ``db`` lacks."""
+    """Verify a database and write it to ``staged``, adding the checksum that a copied ``db`` lacks."""
     digest, block = hashlib.sha256(), stream.read(MIB)
     needed = _used_bytes(block)
     with open(staged or os.devnull, "wb", opener=files.private) as target:
@@ -210,7 +211,7 @@ def _used_bytes(head: bytes) -> int:
 
 
 def _read_part(members: dict[str, File], contents: Contents, identity: str, signers: Collection[str], is_own: bool) -> None:
-    """Take facts, keys and pillar from the members. Beside a signed part, unsigned keys and pillars are ignored."""
+    """Fill ``contents`` with the archive's facts, keys and pillar. If it has a signed part, ignore unsigned keys and pillars."""
     contents.facts, signer = _facts(members, contents.label), ""
     unsigned = contents.facts
     if not is_own:

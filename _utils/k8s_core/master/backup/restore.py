@@ -1,4 +1,8 @@
-"""The steps of a confirmed restore, and of one that is abandoned. Each can be repeated: the controllers note how far they are."""
+"""
+Defines the steps that carry out or abandon a confirmed restore.
+
+Each step can be repeated, because the controllers record their progress.
+"""
 
 import os
 import shutil
@@ -21,30 +25,35 @@ from k8s_core.model.order import Order
 from k8s_core.model.result import Result
 from k8s_core.system import archives
 
-BUMP = 1_000_000_000  # revisions beyond the present one, more than can be written until all is stopped
+BUMP = 1_000_000_000  # added to the current revision; more than clients can write before all components have stopped
 States = Mapping[str, Mapping[str, Any]]  # the controllers' responses to ``known``
 
 
 @dataclass(frozen=True)
 class RestoreStep(Step):
+    """Gives the steps of a restore access to its plan and to the controllers."""
+
     name: str  # of the restore
     part = "restore"
 
     def plan(self, run: Run) -> restoring.Plan:
-        """Return {} for a restore of which only the controllers know."""
+        """Return the plan of this restore; {} if only the controllers know of the restore."""
         plan = restoring.plan(run.config["backups"]["sets"])
         return plan if plan.get("name") == self.name else {}
 
     def note(self, run: Run, facts: restoring.Plan) -> None:
+        """Add facts to the stored plan, if the master has one for this restore."""
         if plan := self.plan(run):
             restoring.write(run.config["backups"]["sets"], {**plan, **facts})
 
     def ask(
         self, run: Run, nodes: Sequence[str], step: str, order: Order | None = None
     ) -> tuple[dict[str, dict[str, Any]], list[str]]:
+        """Run a step of this restore on controllers, and return their results and the errors."""
         return orders.ask_any(run.transport, nodes, step, self._named(order)) if nodes else ({}, [])
 
     def require(self, run: Run, nodes: Sequence[str], step: str, order: Order | None = None) -> dict[str, dict[str, Any]]:
+        """Run a step of this restore on controllers, and return their results. Raises FormulaError if any fails."""
         return orders.ask(run.transport, nodes, step, self._named(order)) if nodes else {}
 
     def _named(self, order: Order | None) -> Order:
@@ -53,10 +62,14 @@ class RestoreStep(Step):
 
 @dataclass(frozen=True)
 class CheckConfirmation(RestoreStep):
-    """The snapshot is staged since the preview, so the file and its identity are not needed again."""
+    """
+    Checks that the confirmation matches the preview and is still valid.
+
+    The preview has staged the snapshot, so the backup file and its identity file are not needed again.
+    """
 
     source: Mapping[str, str]
-    repeatable: bool = False  # a state passes at any time once its restore has ended
+    repeatable: bool = False  # for a Salt state, which must keep passing after its restore has ended
 
     def execute(self, run: Run) -> Result:
         plan, pki = restoring.plan(run.config["backups"]["sets"]), run.config["pki"]
@@ -78,7 +91,9 @@ class CheckConfirmation(RestoreStep):
 
 @dataclass(frozen=True)
 class BeginRestore(RestoreStep):
-    revision: int  # the highest that a member has
+    """Records that the restore has begun, and by how much it raises etcd's revision."""
+
+    revision: int  # the highest revision of any member
     listed = False
 
     def execute(self, run: Run) -> Result:
@@ -89,13 +104,15 @@ class BeginRestore(RestoreStep):
 
 @dataclass(frozen=True)
 class AdoptKeys(RestoreStep):
+    """Imports the keys that the preview has staged for a new master."""
+
     def execute(self, run: Run) -> Result:
         staged = restoring.keys_path(run.config["backups"]["sets"], self.name)
         if not os.path.isdir(staged):
             return Result("The master has its keys.")
         members = keys.without_foreign(run, archives.read_directory(staged))
         result = keys.adopt(members, run.config["pki"], self.plan(run)["source"]["file"])
-        os.rename(staged, f"{staged}.adopted")  # a directory that is half removed would be adopted again
+        os.rename(staged, f"{staged}.adopted")  # rename first, or a half-removed directory would be imported again
         shutil.rmtree(f"{staged}.adopted")
         return result
 
@@ -114,6 +131,8 @@ class EndWayBack(RestoreStep):
 
 @dataclass(frozen=True)
 class NodeStep(RestoreStep):
+    """Serves as the base of the restore steps that change controllers."""
+
     nodes: Sequence[str]
     changes_nodes = True
 
@@ -123,7 +142,11 @@ class NodeStep(RestoreStep):
 
 @dataclass(frozen=True)
 class PrepareData(NodeStep):
-    """The new data are written beside the present ones. A node may have been installed again since the preview."""
+    """
+    Writes the restored data beside the current data on each controller.
+
+    It first sends the snapshot to controllers that lack it, because one may have been reinstalled since the preview.
+    """
 
     def execute(self, run: Run) -> Result:
         plan = self.plan(run)
@@ -134,6 +157,8 @@ class PrepareData(NodeStep):
 
 @dataclass(frozen=True)
 class StopControlPlane(NodeStep):
+    """Stops all components. If the run fails before the next step begins, it executes ``recovery``."""
+
     recovery: Step
 
     def execute(self, run: Run) -> Result:
@@ -144,6 +169,8 @@ class StopControlPlane(NodeStep):
 
 @dataclass(frozen=True)
 class ExchangeData(NodeStep):
+    """Moves the current data aside, and puts the restored data in its place. If that fails, the run executes ``recovery``."""
+
     recovery: Step
 
     def execute(self, run: Run) -> Result:
@@ -156,6 +183,8 @@ class ExchangeData(NodeStep):
 
 @dataclass(frozen=True)
 class StartControlPlane(NodeStep):
+    """Starts all components on the restored data, and records the API's downtime."""
+
     def execute(self, run: Run) -> Result:
         run.outage = None  # if this fails, there is nothing else to try
         notes = self.require(run, self.nodes, "start").values()
@@ -166,7 +195,7 @@ class StartControlPlane(NodeStep):
 
 @dataclass(frozen=True)
 class Recovery(NodeStep):
-    """A controller that is silent is not waited for again."""
+    """Starts the control plane again after a failed step, without waiting for controllers that have stopped responding."""
 
     def responding(self, run: Run) -> list[str]:
         return [node for node in self.nodes if node not in run.transport.silent]
@@ -182,7 +211,7 @@ class Recovery(NodeStep):
 
 @dataclass(frozen=True)
 class StartAsBefore(Recovery):
-    """After a failed stop, with no data replaced."""
+    """Starts the control plane on the previous data after a failed stop, when no data has been replaced yet."""
 
     def execute(self, run: Run) -> Result:
         return self.start(run, self.responding(run), "the previous data", {"back": True})
@@ -190,7 +219,9 @@ class StartAsBefore(Recovery):
 
 @dataclass(frozen=True)
 class StartRestored(Recovery):
-    """After a failed exchange. The others serve the new data, if they are a quorum."""
+    """
+    Recovers from a failed replacement of the data: starts the controllers that have the restored data, if they are a quorum.
+    """
 
     def execute(self, run: Run) -> Result:
         cluster.note_restore(run.config)
@@ -203,7 +234,7 @@ class StartRestored(Recovery):
 
 @dataclass(frozen=True)
 class FinishRestore(RestoreStep):
-    """From here on, any rollout can do what is left."""
+    """Records the restore as finished, and removes its staged files. From here on, any rollout can do the remaining work."""
 
     def execute(self, run: Run) -> Result:
         self.require(run, list(run.config["controllers"]), "finish")
@@ -219,9 +250,10 @@ class FinishRestore(RestoreStep):
 @dataclass(frozen=True)
 class AbandonRestore(RestoreStep):
     """
-    Bring each controller that responds to the data that count: the restored ones if ``forward``, else the previous ones.
+    Ends an unfinished restore, leaving the controllers with the restored data if ``forward``, or else with the previous data.
 
-    One that is silent keeps its note, so the next command that sees it asks for this again.
+    A controller that does not respond keeps its note on the restore. The next command that sees the note asks the operator to
+    abandon the restore again.
     """
 
     states: States
@@ -246,10 +278,10 @@ class AbandonRestore(RestoreStep):
         data = "the restored data" if self.forward else "the data from before it"
         message = f"The restore {self.name} has ended. The cluster has {data}."
         if self.forward:
-            message += f"\n  To go back: {restoring.command(run.request, {'former': self.name})}"
+            message += f"\n  To undo the restore: {restoring.command(run.request, {'former': self.name})}"
         return Result(message, changes=dict.fromkeys(nodes, data), warnings=errors, summary=message)
 
 
 def _was_stopped(state: Mapping[str, Any]) -> bool:
-    """Release 1.0.0 did not note that."""
+    """Tell whether the restore has stopped a controller's components. Assume so for release 1.0.0, which did not record it."""
     return bool(state.get("held", True) or state.get("touched"))

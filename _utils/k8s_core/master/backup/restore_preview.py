@@ -1,4 +1,8 @@
-"""The preview of a restore. It stages the snapshot and a new master's keys, and changes nothing that serves or is handed out."""
+"""
+Defines the steps that preview a restore.
+
+They stage the snapshot and, for a new master, the keys. They change no running component, and no file that minions already get.
+"""
 
 import time
 from collections.abc import Mapping
@@ -26,6 +30,8 @@ UNTOUCHED = "Nothing was stopped, and no data were changed."
 
 @dataclass(frozen=True)
 class PreviewStep(Step):
+    """Serves as the base of the preview's steps, whose errors add that nothing was changed."""
+
     part = "restore"
 
     def explain(self, error: Exception, run: Run) -> str:
@@ -34,9 +40,9 @@ class PreviewStep(Step):
 
 @dataclass(frozen=True)
 class OpenBackup(PreviewStep):
-    """Reads the file before any controller is asked."""
+    """Reads the backup file and checks its keys, before any controller is contacted."""
 
-    file: str  # "" if something else is restored, for which the master has to have certificates
+    file: str  # "" if the source is not a file; then the master must already have the certificates
 
     def execute(self, run: Run) -> Result:
         if run.test:
@@ -55,7 +61,7 @@ class OpenBackup(PreviewStep):
 
 @dataclass(frozen=True)
 class UnpackCertificates(OpenBackup):
-    """For the state ``k8s_backup.unpacked``, which is no preview: a new master takes the certificates at once."""
+    """Opens a backup, and imports its certificates on a new master at once, without a preview, for ``k8s_backup.unpacked``."""
 
     def execute(self, run: Run) -> Result:
         result, pki = super().execute(run), run.config["pki"]
@@ -66,14 +72,18 @@ class UnpackCertificates(OpenBackup):
 
 @dataclass(frozen=True)
 class InstallBinaries(Apply):
-    """Adds the declared releases. That changes nothing that runs, so the controllers need not report their health again."""
+    """Installs the declared releases. No running component changes, so the controllers need not report their health again."""
 
     changes_nodes = False
 
 
 @dataclass(frozen=True)
 class TrySnapshot(PreviewStep):
-    """All controllers get the snapshot, and one tries it beside what serves. If that fails, an earlier plan stays valid."""
+    """
+    Sends the snapshot to all controllers, rehearses it in the sandbox of one, and writes the plan of the restore.
+
+    If this fails, an earlier plan stays valid.
+    """
 
     source: Mapping[str, str]
 
@@ -104,7 +114,11 @@ class TrySnapshot(PreviewStep):
         return Result(text, summary=text, pending="has not begun: no data were changed yet")
 
     def _clear_nodes(self, run: Run, names: set[str]) -> None:
-        """Remove the snapshots that no token leads to any more. A controller that is silent removes its own when it is old."""
+        """
+        Remove the snapshots of previews that can no longer be confirmed from the controllers.
+
+        A controller that does not respond removes its own copy once that is old.
+        """
         nodes = [node for node in run.config["controllers"] if node not in run.transport.silent]
         if not nodes:
             return
@@ -130,7 +144,7 @@ class TrySnapshot(PreviewStep):
         in_use = {node: state["keys"] for node, state in states.items() if "keys" in state}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
             keys.refuse_older(contents, config["pki"], in_use)
-        # A new master hands out no key yet that the live API server lacks.
+        # A new master distributes no keys yet, so it cannot rehearse on a controller whose live API server lacks one.
         able = [node for node, state in states.items() if state["whole"] and not (adopts and state["joins"])]
         down = [node for node, status in run.cluster.nodes.items() if status["member"].get("down")]
         able = sorted(able, key=lambda node: node in down)[:1]  # only a member that responds can tell what would be lost
@@ -148,7 +162,7 @@ class TrySnapshot(PreviewStep):
 
 
 def opened(run: Run, file: str) -> Contents | None:
-    """A run reads its file once."""
+    """Return the contents of the run's backup file, reading it only on the first call; None if there is no file."""
     if file and not run.backup:
         run.backup = catalog.open_backup(run, file)
         run.cleanup.callback(setattr, run, "backup", None)
@@ -156,12 +170,12 @@ def opened(run: Run, file: str) -> Contents | None:
 
 
 def deliver(run: Run, plan: restoring.Plan, nodes: list[str]) -> None:
-    """A controller needs room for the snapshot, and for the data that are made from it."""
+    """Send the snapshot to controllers. Each needs room for the snapshot, and for the data that is restored from it."""
     transfer.deliver(run, nodes, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
 
 
 def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None:
-    """Raise FormulaError if nobody could read the Secrets of a backup. For where no controller can try it."""
+    """Raise FormulaError if the API servers could not read a backup's Secrets. Used when no controller can rehearse it."""
     file = contents.label
     if not adopts and (lost := keys.lost(contents, config["pki"])):
         raise FormulaError(
@@ -177,7 +191,7 @@ def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None
 
 
 def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> restoring.Plan:
-    """Put the data that a controller has, or had, at a path on the master, and return what is known of them."""
+    """Fetch a snapshot of a controller's current or previous data to ``path``, and return its description and size."""
     controllers = list(run.config["controllers"])
     order = Order(name=name, own=True)
     if source.get("former"):

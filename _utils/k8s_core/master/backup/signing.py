@@ -1,8 +1,8 @@
 """
-The signature of the master's part of a backup.
+Signs the master's part of a backup, and verifies such signatures.
 
-Every controller knows the recipients, and age does not tell who encrypted a file. So one that was taken over could write a backup
-with keys and a pillar of its own. It cannot sign them: the key for that is on the master alone.
+Every controller knows the recipients, and age does not reveal who encrypted a file. A compromised controller could therefore
+write a backup with its own keys and pillar. It cannot sign them, because only the master has the signing key.
 """
 
 import hashlib
@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey,
 from k8s_core.errors import FormulaError
 from k8s_core.system import files
 
-KEY = "backup-signing.key"  # in pki:directory, so a master that was restored goes on with it
+KEY = "backup-signing.key"  # in pki:directory, so that a restored master keeps the same key
 LABEL = b"kubernetes_controller backup\0"
 LINE = "# signer: {}"  # in an identity file, where age ignores it
 UNSIGNED = "none"
@@ -31,7 +31,7 @@ def own_signer(directory: str) -> str:
 
 
 def ensure_key(directory: str) -> list[str]:
-    """Generate the signing key if there is none. Returns what the operator has to do then."""
+    """Generate the signing key if there is none. Return instructions for the operator if a key was generated."""
     if own_signer(directory):
         return []
     encoding = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -49,7 +49,7 @@ def sign(directory: str, data: bytes) -> dict[str, str]:
 
 
 def signer(data: bytes, document: bytes, label: str) -> str:
-    """Return the fingerprint of who signed ``data``. Raises FormulaError if ``document`` does not have its signature."""
+    """Verify the signature of ``data`` in ``document``, and return the signer's fingerprint. Raises FormulaError."""
     try:
         fields: dict[str, Any] = json.loads(document)
         public = bytes.fromhex(fields["public"])
@@ -61,7 +61,7 @@ def signer(data: bytes, document: bytes, label: str) -> str:
 
 
 def trusted(directory: str, identity: str, named: str) -> Collection[str]:
-    """Return the signers that count: this master, those in the identity file, and the one that the operator names."""
+    """Return the trusted signers: this master, those in the identity file, and the one that the operator names."""
     lines = re.findall(r"^#\s*signer:\s*(\S+)", files.text(identity), re.M) if identity else []
     return {*lines, named, own_signer(directory) if directory else ""} - {""}
 

@@ -1,4 +1,4 @@
-"""Steps of backups and drills."""
+"""Defines the steps that take, list and prove backups."""
 
 import os
 import tempfile
@@ -23,6 +23,8 @@ SKIP = "backup"  # in ``rollout:ignore``
 
 @dataclass(frozen=True)
 class WriteBackup(Step):
+    """Takes a backup, and uploads it if there is a destination."""
+
     title: str = "Take a backup"
     part = "backup"
 
@@ -30,18 +32,23 @@ class WriteBackup(Step):
         if run.test:
             message = f"A backup would be written to {run.config['backups']['sets']}."
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
-        made = making.make(run, resume=True)
-        message = (
-            f"Wrote {made.path} ({backup.size(os.path.getsize(made.path))}, snapshot from {made.node}).{_caution(made.path)}"
-        )
+        new_backup = making.make(run, resume=True)
+        size = backup.size(os.path.getsize(new_backup.path))
+        message = f"Wrote {new_backup.path} ({size}, snapshot from {new_backup.node}).{_caution(new_backup.path)}"
         try:
-            upload = making.upload(run, made.path) if run.config["backups"]["destination"] else None
+            upload = making.upload(run, new_backup.path) if run.config["backups"]["destination"] else None
         except FormulaError as exc:
-            lines = [message, *made.pruned, f"It was NOT uploaded: {exc}"]
-            return Result("\n".join(lines), Outcome.FAILED, warnings=made.warnings)
+            lines = [message, *new_backup.pruned, f"It was NOT uploaded: {exc}"]
+            return Result("\n".join(lines), Outcome.FAILED, warnings=new_backup.warnings)
         message += f"\nA verified copy is at {upload.path}." if upload else ""
-        message = "\n".join([message, *made.pruned, *(upload.pruned if upload else ())])
-        return Result(message, changes={made.path: "made"}, warnings=made.warnings, summary=message, fields={"backup": made.path})
+        message = "\n".join([message, *new_backup.pruned, *(upload.pruned if upload else ())])
+        return Result(
+            message,
+            changes={new_backup.path: "made"},
+            warnings=new_backup.warnings,
+            summary=message,
+            fields={"backup": new_backup.path},
+        )
 
     def explain(self, error: Exception, run: Run) -> str:
         return f"No backup was taken: {super().explain(error, run)}"
@@ -50,8 +57,10 @@ class WriteBackup(Step):
 @dataclass(frozen=True)
 class BackUpFirst(Step):
     """
-    Before a risky change. For a repair or an eviction it is not ``required``: these wait only briefly for the destination, and
-    prune nothing, because the older backups may be the last good ones.
+    Takes a backup before a risky change.
+
+    For a repair or an eviction, the backup is not ``required``. The step then only warns of a failure, waits only briefly for the
+    destination, and prunes nothing, because the older backups may be the last good ones.
     """
 
     title: str = "Take a backup before the change"
@@ -75,16 +84,23 @@ class BackUpFirst(Step):
             making.sources(run.config, run.cluster)
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
-        made = making.make(run, resume=False, prune=self.required)
-        copy, pruned = "", made.pruned
+        new_backup = making.make(run, resume=False, prune=self.required)
+        copy, pruned = "", new_backup.pruned
         try:
             if run.config["backups"]["destination"]:
-                upload = making.upload(run, made.path, urgent=not self.required)
+                upload = making.upload(run, new_backup.path, urgent=not self.required)
                 copy, pruned = f", and at {upload.path}", [*pruned, *upload.pruned]
         except FormulaError as exc:
-            made.warnings.append(f"{made.path} was not uploaded: {exc}")
-        message = " ".join([f"The backup from before this change is {made.path}{copy}.{_caution(made.path)}", *pruned])
-        return Result(message, changes={made.path: "made"}, warnings=[*made.warnings, message], fields={"backup": made.path})
+            new_backup.warnings.append(f"{new_backup.path} was not uploaded: {exc}")
+        message = " ".join(
+            [f"The backup from before this change is {new_backup.path}{copy}.{_caution(new_backup.path)}", *pruned]
+        )
+        return Result(
+            message,
+            changes={new_backup.path: "made"},
+            warnings=[*new_backup.warnings, message],
+            fields={"backup": new_backup.path},
+        )
 
 
 def controllers_keep_keys(config: Config) -> bool:
@@ -94,7 +110,11 @@ def controllers_keep_keys(config: Config) -> bool:
 
 @dataclass(frozen=True)
 class RefreshBackupKeys(Step):
-    """Give the controllers the master's part for their scheduled backups. A failure is a warning: the cluster works without."""
+    """
+    Sends the master's part to the controllers, for their scheduled backups.
+
+    A failure is only a warning, because the cluster works without this part.
+    """
 
     title: str = "Update the keys and pillar of scheduled backups"
     keys_only: bool = False  # a pillar that is not rolled out yet is no reason to replace the part
@@ -112,24 +132,28 @@ class RefreshBackupKeys(Step):
         if run.test and not material.begun(config["pki"]):
             return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
         run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
-        own = part.collect(run, plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster))
-        digest, compared = own.digest(config), 1 if self.keys_only else 2
-        held = {node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only}
-        nodes = [node for node in held if held[node].split(":")[:compared] != digest.split(":")[:compared]]
+        master_part = part.collect(
+            run, plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster)
+        )
+        digest, compared = master_part.digest(config), 1 if self.keys_only else 2
+        digests = {
+            node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only
+        }
+        nodes = [node for node in digests if digests[node].split(":")[:compared] != digest.split(":")[:compared]]
         if not nodes:
-            return Result("Up to date.", warnings=own.warnings)
+            return Result("Up to date.", warnings=master_part.warnings)
         changes = dict.fromkeys(nodes, "the master's part of backups")
         message = f"{', '.join(nodes)} {'would get' if run.test else 'got'} the keys and the pillar for backups, encrypted."
         if run.test:
             return Result(message, run.changed, changes)
-        making.require_keys(config, run.cluster)  # or an older master would replace the right keys with wrong ones
+        making.require_keys(config, run.cluster)  # otherwise an outdated master would replace correct keys with wrong ones
         with tempfile.NamedTemporaryFile() as file:
-            file.write(part.as_archive(part.seal(config, own, part.facts(config, _live_encryption(run)))))
+            file.write(part.as_archive(part.seal(config, master_part, part.facts(config, _live_encryption(run)))))
             file.flush()
             transfer.deliver(run, nodes, {"what": "keys"}, file.name)
         for node in nodes:
             statuses[node]["backup_keys"] = digest
-        return Result(message, changes=changes, warnings=own.warnings)
+        return Result(message, changes=changes, warnings=master_part.warnings)
 
 
 def _caution(path: str) -> str:
@@ -137,7 +161,11 @@ def _caution(path: str) -> str:
 
 
 def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
-    """Not even a bug in these steps, or nonsense from a controller, may stop an eviction or a repair."""
+    """
+    Call ``attempt``, and turn any exception into a failed result.
+
+    Neither a bug in these steps nor a malformed response from a controller may stop an eviction or a repair.
+    """
     try:
         return attempt(run)
     except Exception as exc:  # noqa: BLE001
@@ -145,7 +173,7 @@ def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
 
 
 def _live_encryption(run: Run) -> list[configuration.Entry]:
-    """Return what any controller reads with, as far as the master knows these keys. A controller must not name others."""
+    """Return the encryption providers that any controller reads with. Ignore reports with keys that the master does not know."""
     names, entries = material.key_names(run.config), list[configuration.Entry]()
     for node, live in run.transport.call(run.cluster.nodes, "k8s_encryption.live").items():
         if not configuration.judged({node: live}, names) and live["providers"] != configuration.flat(run.config["encryption"]):
@@ -172,6 +200,8 @@ class ListBackups(Step):
 
 @dataclass(frozen=True)
 class ProveBackup(Step):
+    """Runs a drill, which tests that an API server can read a backup with the keys in it."""
+
     title: str = "Test the backup"
     source: str = ""  # a file or a name; "" for the newest
     part = "drill"

@@ -1,5 +1,7 @@
 """
-Move a file between the master and controllers through Salt's own channels, in windows of sealed pieces, one job each.
+Transfers a file between the master and controllers through Salt's own channels.
+
+The file is split into encrypted pieces. Each job transfers one *window*, which is a range of consecutive pieces.
 
 | direction | channel | if the master does not offer it |
 | to the master | ``cp.push``, with ``file_recv: True`` | events |
@@ -26,9 +28,9 @@ from k8s_core.model.order import Order
 from k8s_core.model.sealed import PIECE
 from k8s_core.system import backups, checksums, files
 
-WINDOW = 148 * PIECE  # sealed, it is within Salt's default file_recv_max_size
-EVENT_WINDOW = 32 * PIECE  # which is held in memory
-ATTEMPTS = 3  # of a window
+WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
+EVENT_WINDOW = 32 * PIECE  # smaller, because a window that is sent as events is held in memory
+ATTEMPTS = 3  # a fetch fails after this many windows of events without progress
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
 NO_PUSH = "This transfer uses the event bus, and slows other Salt commands. `file_recv: True` on the master is much faster."
@@ -59,9 +61,9 @@ class Progress:
 
 def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
     """
-    Fetch the file that a node offers to the path ``target``. It continues with ``target``.part if that is there.
+    Fetch the file that a controller offers to the path ``target``, resuming from ``target``.part if that exists.
 
-    Raises FormulaError if the node sends anything else: somebody may have taken it over.
+    Raises FormulaError if the content does not match the offer, since the controller may be compromised.
     """
     partial = f"{target}.part"
     try:
@@ -101,7 +103,7 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
                 raise ValueError("a piece has the wrong size")
             offset += len(piece)
             yield piece
-        if offset == before and limit:  # such as a minion below a syndic, or a master that was not restarted
+        if offset == before and limit:  # cp.push failed, as below a syndic or if the master was not restarted; use events
             limit = 0
         elif offset == before and (failures := failures + 1) == ATTEMPTS:
             raise FormulaError(f"The events of {node} do not reach this master. Is max_event_size below its default of 1 MiB?")
@@ -109,9 +111,10 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
 
 
 def _pushed(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
+    """Yield the decrypted pieces of a window that the controller uploads with ``cp.push``."""
     cache = run.transport.opts["cachedir"]
     directory, name = os.path.join(cache, "minions", node, "files", DIRECTORY), secrets.token_hex(8)
-    shutil.rmtree(directory, ignore_errors=True)  # of a run that was killed
+    shutil.rmtree(directory, ignore_errors=True)  # left by a run that was killed
     backups.require_room(cache, order["end"] - order["offset"], "the transfer")
     try:
         orders.ask(run.transport, [node], "give", {**order, "upload": f"/{DIRECTORY}/{name}"})
@@ -124,11 +127,15 @@ def _pushed(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
 
 
 def _published(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
-    """Events may be lost or overtake each other. The next window begins at the first piece that is missing."""
+    """
+    Yield the decrypted pieces of a window that the controller sends as events, up to the first missing piece.
+
+    Events may be lost or arrive out of order. The next window begins at the missing piece.
+    """
     offsets, pieces = range(order["offset"], order["end"], PIECE), {}
 
     def receive(event: Mapping[str, Any]) -> None:
-        with suppress(KeyError, TypeError, ValueError):  # such as a late one of the window before
+        with suppress(KeyError, TypeError, ValueError):  # for example, a late event of the previous window
             if event["offset"] in offsets:
                 pieces[event["offset"]] = sealed.decrypt(key, int(event["offset"]), base64.b64decode(event["piece"]))
 
@@ -142,9 +149,10 @@ def _published(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]
 
 def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
     """
-    Bring a file of the master to those controllers that lack it. Returns whether any did.
+    Send a file from the master to the controllers that lack it. Return whether any controller lacked it.
 
-    ``order`` tells the step ``expect`` what the file is, and with ``unpacked`` how many more bytes it needs there.
+    ``order`` tells the controller's step ``expect`` what the file is. Its ``unpacked`` says how many additional bytes of disk
+    space are needed there.
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
     room = size + min(size, WINDOW) + order.get("unpacked", 0)
@@ -155,7 +163,7 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
     offset = min(offsets.values())
     progress = Progress(run, f"sending to {', '.join(offsets)}", size, offset)
     with _served_directory(run) as directory, open(source, "rb") as file:
-        served = directory  # until a controller does not find a window there
+        served = directory  # becomes None if a controller cannot get a window from the file server
         while offset < size:
             key, end = sealed.new_key(), min(size, offset + (WINDOW if served else PIECE))
             waiting = [node for node in offsets if offsets[node] < end]
@@ -181,7 +189,7 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
 
 
 def _serve(saltenv: str, directory: str, pieces: Iterator[bytes]) -> Order:
-    """Replace the window on the file server. Each has its own name, because Salt caches checksums by path and time."""
+    """Replace the window on the file server. Each window gets a new name, because Salt caches checksums by path and time."""
     for name in os.listdir(directory):
         os.unlink(os.path.join(directory, name))
     name = secrets.token_hex(8)
