@@ -1,1 +1,1 @@
-"""Configuration, what nodes report, requests and results. No Salt and no I/O."""
+"""This package models the configuration, the machines' reports, requests and results. It uses no Salt and does no I/O."""

@@ -1,7 +1,8 @@
 """
-The arguments of commands. Each kind is a type whose annotation is its parser, so a signature says all there is to check.
+This module parses and validates the arguments of commands.
 
-A parser returns the value in its one form, or raises ValueError with what it expected.
+Each kind of argument is an ``Annotated`` type that carries its parser, so a command's signature defines all its checks. A parser
+returns the value in its canonical form, or raises ValueError with a description of what it expected.
 """
 
 import datetime
@@ -28,26 +29,30 @@ Parser = Callable[[Any], Any]
 DATE = re.compile(
     r"(\d{4})(?:[-/]?(\d\d)(?:[-/]?(\d\d)(?:[T ](\d\d)(?::?(\d\d)(?::?(\d\d))?)?(?:Z|([+-]\d\d):?(\d\d))?)?)?)?", re.ASCII
 )
-WORD = re.compile(r"[\w*?,][\w*?,.:@\[\]-]*")  # one or more names, and so no pillar, which may have secrets
+WORD = re.compile(r"[\w*?,][\w*?,.:@\[\]-]*")  # matches names, but no inline pillar, which may have secrets
 
 
 boolean: Parser = replace(kinds.switch, expected="True or False")
 
 
 def text(value: object) -> str:
-    """A whole number passes: this is for what is looked up, where a wrong spelling finds nothing."""
+    """
+    Parse a name or path that will be looked up.
+
+    An integer is accepted, because a wrong spelling only makes the lookup fail.
+    """
     if isinstance(value, bool) or not isinstance(value, (str, int)) or value == "":
         raise ValueError("a name or path")
     return str(value)
 
 
 def known_name(value: object) -> str:
-    """The name of something that the pillar declares. Unlike a ``text``, it may be the word null."""
+    """Parse the name of something that the pillar declares. Unlike a ``text``, the name may be the word null."""
     return text(value)
 
 
 def exact_name(value: object) -> str:
-    """A name that nothing verifies. A number is refused, because YAML makes 7 of 007 and 750 of 12:30."""
+    """Parse a name that no lookup verifies. A number is refused, because YAML turns 007 into 7 and 12:30 into 750."""
     if isinstance(value, (int, float)):
         raise ValueError("a name in quotes, because YAML reads this one as a number or boolean")
     return text(value)
@@ -71,7 +76,11 @@ def is_directory(path: str) -> bool:
 
 
 def token(value: object) -> str | None:
-    """The ``confirm`` of a restore. Other commands take a boolean there."""
+    """
+    Parse a ``confirm`` that takes a token, as that of a restore does.
+
+    Other commands take a boolean there, so True is refused with advice, and False counts as no token.
+    """
     is_on = kinds.BOOLEANS.get(str(value).lower())
     if is_on:
         raise ValueError("the token that a run without `confirm` prints")
@@ -94,11 +103,12 @@ NAMING = (known_name, exact_name, *LISTS)
 
 
 def integer(least: int, most: int, unit: str = "") -> Parser:
-    """With a ``unit``, it takes the suffixes that the pillar takes."""
+    """Return a parser for integers in a range. With a ``unit``, the parser accepts the same suffixes as the pillar."""
     return replace(kinds.number(unit, least, most), expected=f"a whole number{f' of {unit}' * bool(unit)} from {least} to {most}")
 
 
 def until(value: object) -> str:
+    """Parse the stage at which a rotation is to pause."""
     if value not in ("trust", "sign"):
         raise ValueError("trust or sign")
     return str(value)
@@ -131,7 +141,7 @@ def past_time(value: object) -> str:
 
 
 def overrides(value: object) -> dict[str, Any]:
-    """Parse ``pillar={...}``. Keys that are not the formula's pass: a site's own states may read them."""
+    """Parse ``pillar={...}``. Keys that are not the formula's are accepted, because a site's own states may read them."""
     if not isinstance(value, dict) or not isinstance(value.get(PILLAR, {}), dict):
         raise ValueError(f"""a dictionary such as '{{"{PILLAR}": {{"rollout": {{"adopt": true}}}}}}'""")
     for key in map(str, value):
@@ -164,7 +174,7 @@ Overrides = Annotated[dict[str, Any] | None, overrides]
 
 
 class Typed(NamedTuple):
-    """The arguments of a command line, before Salt read them as YAML."""
+    """Holds the arguments of a command line as the operator typed them, before Salt parsed them as YAML."""
 
     words: Sequence[tuple[str, str]]  # keyword and value; "" for the keyword of a positional argument
 
@@ -178,7 +188,11 @@ class Typed(NamedTuple):
 
 
 def refuse_private_keys(positional: Sequence[Any], keywords: Mapping[str, Any]) -> None:
-    """Raise ConfigError, without the key, if an argument has one. Only the options of rclone's remotes may."""
+    """
+    Raise ConfigError if an argument contains a private key.
+
+    The error does not quote the key. Only the options of rclone's remotes may contain keys.
+    """
     values = [*map(_without_remotes, positional), *((name, _without_remotes(value)) for name, value in keywords.items())]
     # A shell splits an unquoted PEM file into words.
     if masking.has_private_key([values, " ".join(value for value in positional if isinstance(value, str))]):
@@ -203,7 +217,7 @@ def refuse_lost_names(pillar: str) -> None:
 
 
 def parse(parsers: Mapping[str, Parser], values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the values in their one form. Raises ConfigError with a sentence for each that is wrong or unknown."""
+    """Return the values in their canonical form. Raises ConfigError with a sentence for each invalid or unknown argument."""
     refuse_private_keys((), values)
     parsed, errors = {}, []
     for name, value in values.items():
@@ -272,7 +286,11 @@ def bind(
 
 
 def doubts(function: Callable[..., Any], typed: Typed) -> Iterator[str]:
-    """Yield a sentence for each list that bare words follow, as in ``remove=w1 w2``. They count as positional arguments."""
+    """
+    Yield a warning for each list that is followed by bare words, as in ``remove=w1 w2``.
+
+    Salt passes such words as positional arguments, and not as part of the list.
+    """
     parameters = inspect.signature(function).parameters
     required = [name for name in parameters if parameters[name].default is inspect.Parameter.empty and name not in typed.keywords]
     for index, (name, value) in enumerate(typed.words):
@@ -284,7 +302,7 @@ def doubts(function: Callable[..., Any], typed: Typed) -> Iterator[str]:
 
 
 def _refuse_repeated(typed: Typed, parsers: Mapping[str, Parser]) -> None:
-    """Raise ConfigError for a keyword with different values, of which Salt passes only the last."""
+    """Raise ConfigError if a keyword is given several times with different values. Salt would pass only the last value."""
     errors = []
     for name in filter(parsers.get, typed.keywords):
         values = [*dict.fromkeys(value for keyword, value in typed.words if keyword == name)]
@@ -299,7 +317,7 @@ def _refuse_repeated(typed: Typed, parsers: Mapping[str, Parser]) -> None:
 
 
 def _refuse_spaces(order: Sequence[str], words: Sequence[str], parsers: Mapping[str, Parser]) -> None:
-    """Raise ConfigError if a positional list goes on with a name that the next argument cannot take."""
+    """Raise ConfigError if the names of a positional list are separated by spaces, and the next argument cannot take a name."""
     for index, (name, following) in enumerate(itertools.pairwise(order)):
         items = [*itertools.takewhile(_is_name, words[index:])]
         if parsers[name] in LISTS and len(items) > 1:
@@ -322,7 +340,7 @@ def _joined(words: Sequence[str]) -> str:
 
 
 def _as_typed(value: Any, word: str, annotation: Any) -> Any:
-    """Return an argument that takes text as it was typed, if Salt has read it as something else."""
+    """Return a text argument as the operator typed it, if Salt has parsed it into another type."""
     base, parser = get_args(annotation)
     if parser is overrides and isinstance(value, dict):
         refuse_lost_names(word)

@@ -1,4 +1,8 @@
-"""What a backup consists of, where its snapshot comes from, and which backups expire. docs/backup.md describes the formats."""
+"""
+This module defines the contents of a backup, chooses the member for its snapshot, and decides which backups expire.
+
+docs/backup.md describes the formats.
+"""
 
 import collections
 import datetime
@@ -14,12 +18,12 @@ from k8s_core.model import encoding
 from k8s_core.model.etcd.quorum import quorum
 
 SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
-KEYS, SIGNATURE = "master.tar.age", "master.json"  # in an encrypted one, in the place of PILLAR and PKI
+KEYS, SIGNATURE = "master.tar.age", "master.json"  # replace PILLAR and PKI in an encrypted backup
 NAME = re.compile(r"(kubernetes|etcd)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z")  # an etcd-… has no keys
 FILE = re.compile(rf"({NAME.pattern})\.(?:tar|db\.gz)(?:\.age)?")
-INDEX, PROOF = ".json", ".proven"  # beside a backup: what the list shows of it, and when it passed a drill
+INDEX, PROOF = ".json", ".proven"  # suffixes of the files beside a backup: its ``Note``, and when it passed a drill
 MIB = 1 << 20
-RESERVE = 64 * MIB  # of a disk, which a backup leaves free
+RESERVE = 64 * MIB  # the disk space that a backup leaves free
 SAMPLE, SAMPLES = 2048, 8
 STAMP = "%Y%m%dT%H%M%SZ"
 ANY_STAMP = f"{'[0-9]' * 8}T{'[0-9]' * 6}Z"  # as a glob pattern; an operator's file with a similar name must not match
@@ -34,10 +38,10 @@ class File(NamedTuple):
 
 @dataclass
 class Contents:
-    """What a file that was opened has beside its snapshot. ``pki`` has private keys."""
+    """Holds everything in an opened backup except the snapshot. ``pki`` contains private keys."""
 
     label: str  # of the file, for messages
-    taken: str = ""  # when, in words
+    taken: str = ""  # when the backup was taken, as text for messages
     facts: dict[str, Any] = field(default_factory=dict)
     pki: dict[str, File] = field(default_factory=dict, repr=False)  # by the path below pki:directory
     pillar: bytes = field(default=b"", repr=False)
@@ -50,20 +54,20 @@ class Contents:
 
 
 class Member(NamedTuple):
-    """A member of etcd, as a source of snapshots."""
+    """Describes an etcd member as a possible source of a snapshot."""
 
     url: str
     quorum: bool
     revision: int
     cluster: str | None  # the UID of the namespace kube-system; "" if that is missing, None if it is encrypted
     etcd_cluster: str
-    peers: int = 0  # how many members it lists, if it has a quorum and says
+    peers: int = 0  # how many members it lists; 0 if it has no quorum or returns no list
     digest: str = ""  # of its data, if the members were compared
-    diverged: bool = False  # its data are not those of the majority
+    diverged: bool = False  # its data differs from the majority's
 
 
 class Note(TypedDict, total=False):
-    """The INDEX beside a backup. Release 1.0.0 wrote only the first two fields."""
+    """Holds the content of the INDEX file beside a backup. Release 1.0.0 wrote only the first two fields."""
 
     revision: int | None
     release: str | None
@@ -73,18 +77,18 @@ class Note(TypedDict, total=False):
     complete: bool
     size: int
     node: str  # the controller whose timer took it
-    period: int  # when the next one was due; the same for all controllers that act on one scheduled time
+    period: int  # when the next backup was due; the same for all controllers that act on one scheduled time
 
 
 class Listing(TypedDict):
-    """A directory with backups. Any controller can write its files."""
+    """Lists the files in a directory with backups. They are not trusted, because any controller can write them."""
 
     sizes: dict[str, int]
     notes: dict[str, str]  # the texts of the INDEX and PROOF files
 
 
 class Copy(TypedDict):
-    """A backup in one place. None stands for what is not known."""
+    """Describes one copy of a backup, in one location. None stands for a value that is not known."""
 
     name: str
     location: str  # master, destination, or a controller
@@ -102,11 +106,11 @@ class Copy(TypedDict):
 
 def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> list[Member]:
     """
-    Return members by their worth as a source. ``quorum`` stays set only for those in the quorum of this cluster.
+    Sort the members, the best source of a snapshot first. ``quorum`` stays set only for members of this cluster's quorum.
 
-    A member that was restored or bootstrapped alone has a quorum of its own. So it must also have the cluster ID of most of the
-    ``declared`` members, or else the ``known`` one, and the ``known`` namespace kube-system. One that was started with
-    --force-new-cluster keeps both, but lists too few members. A damaged one differs only in its digest.
+    A member that was restored or bootstrapped alone has a quorum of its own. So a member must also have the cluster ID of most of
+    the ``declared`` members (or else the ``known`` ID), and the ``known`` UID of the namespace kube-system. A member that was
+    started with --force-new-cluster keeps both, but lists too few members. A damaged member differs only in its digest.
     """
     declared = max(declared, len(members))
     etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
@@ -138,6 +142,7 @@ def out_of_step(first: Mapping[str, int], second: Mapping[str, int]) -> list[str
 
 
 def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> Note:
+    """Return the content of the INDEX file for a new backup."""
     return {
         "revision": facts.get("revision"),
         "release": release,
@@ -149,7 +154,7 @@ def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> Note:
 
 
 def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mapping[str, str]) -> list[Copy]:
-    """Return the backups among the files of a ``Listing``, oldest first. A copy that was interrupted is none."""
+    """Return the backups among the files of a ``Listing``, oldest first. Files that were only partly copied are skipped."""
     listed: list[Copy] = []
     for file, size in sizes.items():
         if not (match := FILE.fullmatch(file)):
@@ -170,22 +175,28 @@ def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mappi
 
 
 def is_foreign(copy: Copy, cluster: str | None) -> bool:
+    """Tell whether a backup is known to belong to another cluster."""
     return bool(cluster and copy["cluster"] and copy["cluster"] != cluster)
 
 
 def usable(listed: Sequence[Copy], cluster: str | None, now: float) -> list[Copy]:
-    """Leave out the backups that are another cluster's, outside the quorum or dated in the future, or that may be."""
+    """
+    Return the backups without those that belong to another cluster, were taken outside the quorum or have a future date.
+
+    A backup whose note cannot be read is left out too, because it may be one of those.
+    """
     latest = f"{datetime.datetime.fromtimestamp(now + 60, datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
     known = [copy for copy in listed if not copy["unreadable_note"] and copy["made"] <= latest]
     return [copy for copy in known if copy["quorum"] is not False and not is_foreign(copy, cluster)]
 
 
 def epoch(name: str) -> float:
-    """Raises ValueError for a name with an impossible date."""
+    """Return the time in a backup's name as seconds since the epoch. Raises ValueError for an impossible date."""
     return datetime.datetime.strptime(name.partition("-")[2][:15] + "+0000", STAMP.replace("Z", "%z")).timestamp()
 
 
 def later(name: str, seconds: int) -> str:
+    """Return the name that a backup would have if it were taken ``seconds`` later."""
     return f"{name.partition('-')[0]}-{datetime.datetime.fromtimestamp(epoch(name) + seconds, datetime.timezone.utc):{STAMP}}"
 
 
@@ -197,6 +208,7 @@ def made(name: str) -> str:
 
 
 def is_complete(name: str) -> bool:
+    """Tell whether the name is that of a backup with pillar and keys, and not of a bare snapshot."""
     return name.startswith("kubernetes-")
 
 
@@ -205,17 +217,21 @@ def is_encrypted(path: str) -> bool:
 
 
 def join(directory: str, file: str) -> str:
-    """``directory`` may be a remote of rclone, where a slash after the colon would change the meaning."""
+    """
+    Join a directory and a file name.
+
+    The directory may be an rclone remote, where a slash after the colon changes the meaning.
+    """
     return directory + "/" * (not directory.endswith((":", "/"))) + file
 
 
 def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     """
-    Return the files to delete, now that the backup ``newest`` is stored and verified: all before the last ``keep`` good ones.
+    Return the files to delete once the backup ``newest`` is stored and verified: all before the last ``keep`` good backups.
 
-    Only backups whose notes name the same cluster count or expire, and not those that are dated later: a wrong clock must not
-    push the good ones out. A backup from outside the quorum expires none, and an incomplete one no complete one. The last
-    proven backup always stays.
+    A backup counts or expires only if its note names the same cluster as ``newest``, and its date is not later: a wrong clock
+    must not push the good backups out. Nothing expires if ``newest`` was taken outside the quorum, and no complete backup expires
+    if ``newest`` is incomplete. The last backup that passed a drill always stays.
     """
     notes = {file.removesuffix(INDEX): _index(text) for file, text in listing["notes"].items() if file.endswith(INDEX)}
     owner = _owner(notes.get(newest, {}))
@@ -229,13 +245,16 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     kept |= set() if complete else {name for name, copy in stored.items() if copy["complete"]}
     old = {name for name in names - kept if peers[keep - 1 :] and made(name) < made(peers[-keep])}
     files = [file for file in listing["sizes"] if file.partition(".")[0] in old and is_ours(file)]
-    return sorted(
-        files, key=lambda file: (file.endswith(INDEX), file)
-    )  # without its note, a file that is left would never expire
+    # The notes are deleted last, because a backup that is left without its note would never expire.
+    return sorted(files, key=lambda file: (file.endswith(INDEX), file))
 
 
 def _one_per_period(names: Sequence[str], notes: Mapping[str, Mapping[str, Any]]) -> list[str]:
-    """Leave out the backups that further controllers took for one scheduled time, as they do if the first is slow or fails."""
+    """
+    Return the backups of only one controller for each scheduled time.
+
+    Further controllers take a backup for the same time if the first controller is slow or fails.
+    """
     first_nodes: dict[str, object] = {}
     counted = []
     for name in names:
@@ -251,6 +270,7 @@ def describe_pruned(directory: str, files: Sequence[str]) -> list[str]:
 
 
 def describe_foreign(directory: str, listing: Listing, newest: str) -> list[str]:
+    """Return a warning if a directory also holds backups of another cluster."""
     cluster = _owner(_index(listing["notes"].get(newest + INDEX, "")))[0]
     if not (foreign := [copy["name"] for copy in copies("", "", **listing) if is_foreign(copy, cluster)]):
         return []
@@ -267,9 +287,10 @@ def is_ours(file: str) -> bool:
 
 def compress(block: bytes) -> bytes:
     """
-    Return a block as one member of a gzip file. The same block always gives the same bytes.
+    Compress a block into a gzip stream that can be appended to others. The same block always gives the same bytes.
 
-    Encrypted Secrets do not shrink, and gzip takes longer for them than all else in a backup. So a sample decides.
+    Encrypted Secrets do not shrink, and compressing them takes longer than all the rest of a backup. So a block is stored without
+    compression unless a sample of it shrinks.
     """
     step = max(SAMPLE, len(block) // SAMPLES)
     sample = b"".join(block[start : start + SAMPLE] for start in range(0, len(block), step))
@@ -278,17 +299,23 @@ def compress(block: bytes) -> bytes:
 
 
 def size(count: float) -> str:
+    """Format a number of bytes for a message."""
     return f"{count / MIB:.1f} MiB" if count < 100 * MIB else f"{count / MIB:.0f} MiB"
 
 
 def age(seconds: float) -> str:
+    """Format a duration for a message."""
     if seconds < 2 * 3600:
         return f"{seconds / 60:.0f} min"
     return f"{seconds / 3600:.0f} h" if seconds < 48 * 3600 else f"{seconds / 86400:.0f} days"
 
 
 def _owner(index: Mapping[str, Any]) -> tuple[str | None, ...]:
-    """A copy that was restored on other machines differs from its original only in the second ID."""
+    """
+    Return the two IDs of the cluster in a backup's note: the UID of kube-system, and etcd's cluster ID.
+
+    A cluster that was restored on other machines differs from its original only in the second ID.
+    """
     return tuple(
         str(index[key]) if re.fullmatch(r"[0-9a-f-]{1,36}", str(index.get(key))) else None for key in ("cluster", "etcd_cluster")
     )

@@ -1,14 +1,18 @@
 """
-The mark that a cluster exists: since when, who bootstrapped it, and whose data it has. A cluster is bootstrapped once.
+This module handles the cluster mark, which records that a cluster exists, so that it is bootstrapped only once.
 
-The master keeps the mark with the certificates and hands it out with them; nodes keep it beside etcd's generations. With a mark,
-no member bootstraps an empty cluster in place of the existing one. etcd derives its IDs from names and URLs, so an empty cluster
-can have those of the previous one.
+The master keeps the cluster mark with the certificates and distributes it with them. Controllers keep it beside etcd's
+generations. With a cluster mark, no member bootstraps an empty cluster in place of the existing one. etcd's IDs cannot prevent
+that: etcd derives them from names and URLs, so an empty cluster can have the IDs of the previous cluster.
 
-``state`` is ``founding`` (the master allows the ``controllers`` to bootstrap) or ``founded``. ``since`` and ``at`` (seconds since
-the epoch) say when. ``members`` (IDs by minion; {} after a restore), ``etcd_cluster`` and ``kube_system`` (a UID) say whose data
-it has, as far as they are known. ``nodes`` (addresses by minion) are the controllers at the end of the last complete rollout, and
-``coming`` those that were declared since.
+``state`` is ``founding`` while the master allows the ``controllers`` to bootstrap, and ``founded`` afterwards. ``since`` and
+``at`` (seconds since the epoch) say when.
+
+``members`` (IDs by minion; {} after a restore), ``etcd_cluster`` and ``kube_system`` (a UID) identify the cluster's data, as far
+as they are known.
+
+``nodes`` (addresses by minion) holds the controllers at the end of the last complete rollout, and ``coming`` holds the
+controllers that were declared since.
 """
 
 import datetime
@@ -42,7 +46,9 @@ def is_new_place(mark: Mark, address: str) -> bool:
 
 def expecting(present: Mark, controllers: Mapping[str, str]) -> Mark:
     """
-    Add the new ``controllers`` as ``coming``, so that what a rollout left half done is known even if the pillar changes again.
+    Return the cluster mark with the new ``controllers`` added to ``coming``.
+
+    The master then still knows a half-installed controller if the pillar changes again.
     """
     nodes, pending = present.get("nodes"), present.get("coming") or {}
     new = {minion: address for minion, address in controllers.items() if nodes and nodes.get(minion) != address}
@@ -51,21 +57,23 @@ def expecting(present: Mark, controllers: Mapping[str, str]) -> Mark:
 
 def restored(mark: Mark, controllers: Mapping[str, str]) -> Mark:
     """
-    Return the mark after a restore: only the declared ``controllers`` have a member, and its ID is not known yet.
+    Return the cluster mark after a restore: only the declared ``controllers`` have members, whose IDs are not known yet.
 
-    ``mark`` may be that of another cluster, which keeps running and of which this one is a copy. A controller that moved has yet
-    to be rolled out at its new address.
+    ``mark`` may come from another cluster that keeps running, if the restore has made a copy of it. A controller that has moved
+    keeps its old address in ``nodes``, because it has yet to be rolled out at the new address.
     """
     lasting = {key: value for key, value in mark.items() if key != "etcd_cluster"}
     return {**lasting, "members": {}, "nodes": {**controllers, **(mark.get("nodes") or {})}}
 
 
 def moment(seconds: float | None = None) -> dict[str, Any]:
+    """Return the fields ``since`` and ``at`` of a cluster mark for a time, by default now."""
     moment = int(datetime.datetime.now(datetime.timezone.utc).timestamp() if seconds is None else seconds)
     return {"since": datetime.datetime.fromtimestamp(moment, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ"), "at": moment}
 
 
 def parsed(text: str | None) -> Mark:
+    """Parse a cluster mark. Return {} if the text is missing or invalid."""
     try:
         mark = json.loads(text or "{}")
     except (ValueError, TypeError) as exc:

@@ -1,11 +1,12 @@
 """
-The table of causes: what can be wrong with a running cluster, and the next command for each.
+This module lists the causes of problems in a running cluster, with the next command for each cause.
 
-Preflight, gate, health and status all return a ``Finding`` with one of them. Each cause has a section of docs/runbook.md.
+Preflight, gate, health and status all report a problem as a ``Finding`` with one of these causes. Each cause has a section in the
+runbook.
 
-A finding is the consequence of another if it needs a service that the other breaks. A service is a component of the finding's
-node, such as ``etcd``, one of another node (``at``), or one of ``SHARED``. Services form layers, and a finding needs only lower
-ones than it breaks, so findings cannot hide each other.
+A finding is the consequence of another finding if it needs a service that the other breaks. A service is a component on the
+finding's own machine (such as ``etcd``), a component on another machine (see ``at``), or one of ``SHARED``. Services form layers,
+and a finding needs only services below those that it breaks, so two findings can never hide each other.
 """
 
 import enum
@@ -17,11 +18,11 @@ from k8s_core.model.config.schema import API
 from k8s_core.model.etcd.quorum import quorum
 
 ETCD = "etcd"
-READS, WRITES, SAME_DATA, BACKUPS = SHARED = ("reads", "writes", "same data", "backups")  # of the whole cluster
+READS, WRITES, SAME_DATA, BACKUPS = SHARED = ("reads", "writes", "same data", "backups")  # the services of the whole cluster
 
 
 class Cause(str, enum.Enum):
-    """The values are in the JSON of ``k8s_rollout.status``."""
+    """Names what is wrong, the gravest cause first. The values are in the JSON of ``k8s_rollout.status``."""
 
     NO_RESPONSE = "NoResponse"
     NOT_SYNCED = "NotSynced"
@@ -84,19 +85,21 @@ class Cause(str, enum.Enum):
     BACKUP_UNPROVEN = "BackupUnproven"
     TIMEOUT = "CheckTimeout"
     CHECK_FAILED = "CheckFailed"
-    REFUSED = "ChangeRefused"  # the last two are the preflight's, for what is declared and does not run yet
+    REFUSED = "ChangeRefused"  # the last two come from the preflight, and concern a change that does not run yet
     RISKY = "ChangeRisky"
 
     __str__ = str.__str__
 
 
 class Advice(NamedTuple):
+    """Holds what the operator is told about a cause, and how the cause relates to others."""
+
     summary: str  # "" if the detail of a finding says it all
-    command: str  # with the fields {node}, {subject}, its {words}, and {file}, which is named after it
+    command: str  # a template with {node}, {subject}, {words} (the subject, split) and {file} (named after the subject)
     section: str  # of the runbook
     final: bool = False  # waiting cannot help
-    breaks: tuple[str, ...] = ()  # services, beside the component of a finding
-    needs: tuple[str, ...] = ()  # beside those of a finding
+    breaks: tuple[str, ...] = ()  # the services that it breaks, in addition to ``Finding.component``
+    needs: tuple[str, ...] = ()  # the services that it needs, in addition to ``Finding.needs``
 
 
 LOG = "Its log: "
@@ -121,7 +124,7 @@ TABLE = {
         breaks=(ETCD, API),
     ),
     Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", "A rollout fails"),
-    Cause.UNFINISHED: Advice("", RUN + "status", "An operation is unfinished"),  # each has its own command
+    Cause.UNFINISHED: Advice("", RUN + "status", "An operation is unfinished"),  # each operation has its own command
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
         RUN + "deploy",
@@ -243,15 +246,15 @@ TABLE = {
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
-MAY_HAVE_OWN_WRITES = (Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)  # it may have served apart from the others
+MAY_HAVE_OWN_WRITES = (Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)  # such a member may have served apart from the others
 CANNOT_READ = (Cause.UNREADABLE_OBJECT, Cause.MISSING_KEY, Cause.READ_FAILS)
 OF_EXTENSIONS = (Cause.CONVERSION_WEBHOOK, Cause.AGGREGATED_API)  # the control plane starts and serves despite them
-OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # whichever generation runs
-LONGER_S = 60  # the least timeout that is advised after one was too short
+OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # these do not depend on the generation
+LONGER_S = 60  # the shortest timeout that is advised after a check has timed out
 
 
 class Problem(TypedDict):
-    """A finding, as the master reports it."""
+    """Holds a finding in the form in which the master reports it."""
 
     nodes: list[str]
     cause: str
@@ -261,16 +264,18 @@ class Problem(TypedDict):
 
 
 class Finding(NamedTuple):
+    """Describes one thing that a check has found wrong on a machine."""
+
     cause: Cause
     detail: str = ""  # the evidence
-    subject: str = ""  # of the next command
-    component: str = ""  # of its node, which is out of service by it
+    subject: str = ""  # what the next command acts on
+    component: str = ""  # the component on the same machine that this fault puts out of service
     needs: tuple[str, ...] = ()  # services whose failure explains it
     uncertain: bool = False  # the evidence is not enough to act on
 
     @classmethod
     def load(cls, fields: Sequence[Any]) -> "Finding":
-        """Salt delivers a list. That of a node with release 1.0.0 ends after the subject."""
+        """Build a finding from the list that Salt delivers. A controller with release 1.0.0 sends only the first three fields."""
         finding = cls(Cause(fields[0]), *fields[1:])
         return finding._replace(needs=tuple(finding.needs))
 
@@ -278,6 +283,7 @@ class Finding(NamedTuple):
         return self._replace(detail=f"{self.detail} {sentence}")
 
     def problem(self, node: str, cluster: str | None = None) -> Problem:
+        """Return the finding with its message, its next command and its link to the runbook."""
         advice = TABLE[self.cause]
         fields = {"node": node, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
         quoted = {name: shlex.quote(value) for name, value in fields.items()}
@@ -291,7 +297,7 @@ class Finding(NamedTuple):
         }
 
     def explain(self, node: str, message: str = "") -> str:
-        """Return ``message`` with what it lacks of the cause, and the next command, in one line."""
+        """Return one line with ``message``, the cause and the next command. Evidence that ``message`` quotes is not repeated."""
         is_quoted = self.detail.removeprefix(LOG) in message
         problem = self._replace(detail="" if is_quoted else self.detail).problem(node)
         sentences = [f"{text.rstrip('.')}." for text in (message, problem["message"]) if text]
@@ -299,13 +305,13 @@ class Finding(NamedTuple):
 
 
 class Check(NamedTuple):
-    """The result of a probe that has something to say also if all is well."""
+    """Holds the result of a probe that has a message even if it passes."""
 
     message: str
     finding: Finding | None = None
     leader: str | None = None  # the host that holds the lease of a component with an election; "" for none
-    seconds: float = 0  # for which the gate waited
-    downtime_s: float = 0  # of them without a response, as far as this was seen
+    seconds: float = 0  # how long the gate waited
+    downtime_s: float = 0  # for how much of that time the component was seen not to respond
     final: bool = False  # it has failed, and waiting cannot help
 
     @property
@@ -314,7 +320,11 @@ class Check(NamedTuple):
 
     @property
     def blames_generation(self) -> bool:
-        """A gate that fails returns NOT_READY unless it has found a cause outside of the generation."""
+        """
+        Tell whether the generation itself is the cause of the failure.
+
+        A failed gate returns NOT_READY unless it has found a cause outside the generation.
+        """
         return self.finding is not None and self.finding.cause is Cause.NOT_READY
 
 
@@ -323,19 +333,19 @@ def failed(message: str, cause: Cause = Cause.NOT_READY, **fields: Any) -> Check
 
 
 def unknown(check: str, reason: str = "", needs: Iterable[str] = ()) -> Finding:
-    """Return the finding of a check that could not run. Without a reason, it ran out of time."""
+    """Return the finding of a check that could not run. An empty ``reason`` means that the check timed out."""
     if reason:
         return Finding(Cause.CHECK_FAILED, f"Unknown: the check of {check} failed: {reason}", needs=tuple(needs))
     return Finding(Cause.TIMEOUT, f"Unknown: the check of {check} timed out.", str(LONGER_S), needs=tuple(needs))
 
 
 def at(component: str, node: str) -> str:
-    """Return the service that a component of a node is."""
+    """Return the name of the service for a component on a given machine."""
     return f"{component}@{node}"
 
 
 def roots(findings: Iterable[tuple[str, Finding]]) -> list[tuple[str, Finding]]:
-    """Return the findings of some nodes without those that are consequences of others."""
+    """Return the root causes: the pairs of machine and finding that are not consequences of other findings."""
 
     def services(node: str, names: Iterable[str]) -> set[str]:
         return {name if name in SHARED or "@" in name else at(name, node) for name in names if name}
@@ -349,14 +359,14 @@ def roots(findings: Iterable[tuple[str, Finding]]) -> list[tuple[str, Finding]]:
 
 def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str, bool], size: int) -> list[tuple[str, Finding]]:
     """
-    Tell a lost quorum from a member that is cut off, which look the same on its node.
+    Refine the findings to tell a lost quorum from a member that is cut off. Both look the same on the member's controller.
 
-    ``has_leader`` has the nodes whose voting member responded, and ``size`` is the number of controllers. Stopping a member is
-    advised only if most controllers were seen to have a leader without it.
+    ``has_leader`` covers the controllers whose voting member responded, and ``size`` is the number of controllers. Stopping a
+    member is advised only if a majority of the controllers was seen to have a leader without that member.
     """
     if not any(has_leader.values()):
         return [*findings, *((node, Finding(Cause.NO_QUORUM)) for node in has_leader)]
-    apart = {node for node, finding in findings if finding.cause in BROKEN_MEMBER}  # it may lead a cluster of its own
+    apart = {node for node, finding in findings if finding.cause in BROKEN_MEMBER}  # each may lead a cluster of its own
     followers = sum(has_leader[node] for node in has_leader.keys() - apart)
     isolated = Finding(Cause.NOT_READY, "etcd knows no leader, although another member does.", ETCD, ETCD)
     verdict = Finding(Cause.MEMBER_CUT_OFF) if followers >= quorum(size) else isolated
@@ -369,10 +379,10 @@ def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str
 
 
 def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None) -> list[Problem]:
-    """Return the findings of some nodes, each once, the gravest first, and without the consequences of others."""
+    """Turn findings into problems, the gravest first. Equal findings are merged, and consequences of others are dropped."""
     groups: dict[tuple[str, ...], list[tuple[str, Finding]]] = {}
     for node, finding in sorted(roots(findings), key=lambda entry: list(Cause).index(entry[1].cause)):
-        is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each node has its own evidence of the same fault
+        is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each controller has its own evidence of one fault
         groups.setdefault((finding.cause, finding.subject, "" if is_shared else finding.detail), []).append((node, finding))
     merged = []
     for group in groups.values():

@@ -1,20 +1,20 @@
-"""What a component needs after a change of its generation: a reload, a restart, a start, or nothing."""
+"""This module decides what a component needs after a change of its generation: a reload, a restart, a start, or nothing."""
 
 from typing import Any, Literal, NamedTuple
 
 from k8s_core.model.config.types import Component
 
-Changes = dict[str, Any]  # as a state has them
+Changes = dict[str, Any]  # the ``changes`` of a Salt state
 
 
 class Plan(NamedTuple):
-    """What happens to a process, and why. ``str`` gives the operator's text, such as ``restart (flag v)``."""
+    """Says what happens to a component's process, and why. ``str`` gives the operator's text, such as ``restart (flag v)``."""
 
     action: Literal["start", "restart", "reload", "none"]
     reason: str = ""
     interrupted: bool = False  # an earlier run promoted a generation and did not reach its gate
     adopted: bool = False  # the process was not started by this formula
-    only_renews: bool = False  # nothing that is declared applies, except for certificates
+    only_renews: bool = False  # only certificates are renewed, and no other declared change is applied
 
     def __str__(self) -> str:
         reasons = [self.reason, "an earlier run was interrupted" if self.interrupted else "", "adopted" if self.adopted else ""]
@@ -23,12 +23,12 @@ class Plan(NamedTuple):
 
     @property
     def starts(self) -> bool:
-        """Whether another process runs afterwards."""
+        """Tell whether the plan starts a new process."""
         return self.action in ("start", "restart")
 
 
 def for_changes(component: Component, changes: dict[str, Any]) -> Plan:
-    """Return what ``changes`` need: a reload is enough if nothing but files changed and the component reloads each of them."""
+    """Return the plan that applies ``changes``. A reload is enough if only files changed, and the component can reload each."""
     reasons = ["release"] if "release" in changes else []
     reasons += [f"flag {name}" for name in changes.get("flags", {})]
     reasons += ["unit"] if "unit" in changes else []

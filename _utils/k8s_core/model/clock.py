@@ -1,4 +1,4 @@
-"""Timestamps as Kubernetes writes them: UTC, in whole seconds. They compare as text."""
+"""This module handles timestamps as Kubernetes writes them: UTC, in whole seconds. They can be compared as text."""
 
 import datetime
 
@@ -12,5 +12,5 @@ def epoch(text: str) -> float:
 
 
 def compact(seconds: float) -> str:
-    """Return the form for names of files: ``20261217T200000Z``."""
+    """Return a timestamp for use in file names, such as ``20261217T200000Z``."""
     return timestamp(seconds).replace("-", "").replace(":", "")

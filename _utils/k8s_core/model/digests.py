@@ -1,4 +1,4 @@
-"""Read checksums as mirrors publish them and as people paste them."""
+"""This module parses checksums in the forms in which mirrors publish them and people paste them."""
 
 import re
 from typing import NamedTuple
@@ -34,6 +34,11 @@ def parse(content: bytes | str) -> list[Entry]:
 
 
 def of_file(entries: list[Entry], url: str) -> list[Entry]:
-    """Return the first entry whose path ends a file's URL, or that has none. Failing that, all of its name in any directory."""
+    """
+    Return the checksums that may belong to the file at ``url``.
+
+    That is the first entry that has no path, or whose path matches the end of the URL. Without such an entry, it is all entries
+    with the same file name, in any directory.
+    """
     exact = [entry for entry in entries if not entry.path or url.endswith(f"/{entry.path}")]
     return exact[:1] or [entry for entry in entries if entry.path.rpartition("/")[2] == url.rpartition("/")[2]]

@@ -1,4 +1,4 @@
-"""Which running pods a kubelet setting or a taint would push off their node."""
+"""This module predicts which running pods a new kubelet setting, label or taint would push off their node."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,15 +22,15 @@ SUFFIXES = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**
 
 
 class Limits(TypedDict, total=False):
-    """What a node is about to get."""
+    """Holds the changes of a node that could displace its pods."""
 
-    settings: dict[str, Any]  # of FLAGS; missing if they stay as they are
+    settings: dict[str, Any]  # by the keys of FLAGS; missing if the settings do not change
     taints: list[str]  # new ones, with the effect NoExecute
     labels: dict[str, str | None]  # changes, None for a removal; missing if the kubelet does not restart
 
 
 def settings(texts: Mapping[str, str]) -> dict[str, Any]:
-    """Return the settings in a node's files that decide its capacity. A flag of the unit replaces that of kubelet.yaml."""
+    """Return the settings in a node's files that decide its capacity. A flag in the unit overrides the field in kubelet.yaml."""
     document = election.parsed(texts["kubelet.yaml"])
     result = {key: document[key] for key in FLAGS if key in document} if isinstance(document, Mapping) else {}
     for key, flag in FLAGS.items():
@@ -40,13 +40,13 @@ def settings(texts: Mapping[str, str]) -> dict[str, Any]:
 
 
 def quantity(value: object, whole: float = 0) -> float:
-    """Parse a quantity, or a percentage of ``whole``. An invalid one counts as 0, and is left to the kubelet."""
+    """Parse a quantity, or a percentage of ``whole``. An invalid value counts as 0, and is left for the kubelet to reject."""
     match = QUANTITY.fullmatch(str(value))
     return float(match[1]) * {**SUFFIXES, "%": whole / 100}.get(match[2], 0) if match else 0
 
 
 def allocatable(capacity: Mapping[str, str], declared: Mapping[str, Any]) -> dict[str, float]:
-    """Return what a kubelet with these settings offers to pods."""
+    """Return the allocatable resources of a Node whose kubelet has the ``declared`` settings."""
 
     def entry(key: str, name: str, default: Mapping[str, str] | None = None) -> object:
         table = declared.get(key, default)
@@ -64,7 +64,7 @@ def allocatable(capacity: Mapping[str, str], declared: Mapping[str, Any]) -> dic
 
 
 def _shrinking(node: Mapping[str, Any], limits: Limits) -> dict[str, float]:
-    """Return the new amounts of the resources of which a Node would offer less."""
+    """Return the new allocatable amount of each resource that would shrink."""
     status = node.get("status", {})
     amounts = allocatable(status.get("capacity", {}), limits["settings"]) if "settings" in limits else {}
     return {name: amount for name, amount in amounts.items() if amount < quantity(status.get("allocatable", {}).get(name))}
@@ -94,6 +94,8 @@ def _amount(value: float, resource: str) -> str:
 
 
 def _requested(spec: Mapping[str, Any], resource: str) -> float:
+    """Return a pod's effective request for a resource, with its init containers, sidecars and overhead."""
+
     def request(part: Mapping[str, Any]) -> float:
         return quantity(part.get("resources", {}).get("requests", {}).get(resource))
 
@@ -106,6 +108,8 @@ def _requested(spec: Mapping[str, Any], resource: str) -> float:
 
 
 def _selects(pod: drain.Pod, labels: Mapping[str, str | None]) -> bool:
+    """Tell whether a Node with these labels satisfies a pod's node selector and required node affinity."""
+
     def matches(expression: Mapping[str, Any]) -> bool:
         value, values = labels.get(expression["key"]), expression.get("values", ())
         results = {"In": value in values, "NotIn": value not in values, "DoesNotExist": value is None}

@@ -1,4 +1,4 @@
-"""Which pods a drain evicts, and what keeps them."""
+"""This module decides which pods a drain moves off a node, and describes what blocks them."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, TypedDict
@@ -15,13 +15,15 @@ MAX_PODS = 10  # in a message
 
 
 class Blocker(TypedDict):
+    """Names a pod that keeps a drain from finishing, and the reason."""
+
     pod: str  # NAMESPACE/NAME
     uid: str
     reason: str
 
 
 def controller_of(pod: Pod) -> str:
-    """Return the kind of what recreates a pod; "" for none."""
+    """Return the kind of the owner that would recreate a pod, such as ReplicaSet; "" if there is none."""
     return next((owner["kind"] for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller")), "")
 
 
@@ -30,7 +32,11 @@ def name_of(pod: Pod) -> str:
 
 
 def is_test_pod(pod: Pod) -> bool:
-    """Tell whether the gate has created a pod. In other namespaces, any user can set the label."""
+    """
+    Tell whether a pod is one of the gate's test pods.
+
+    The namespace counts too, because elsewhere any user can set the label.
+    """
     return pod["metadata"]["namespace"] == TEST_NAMESPACE and TEST_POD in pod["metadata"].get("labels", {})
 
 
@@ -45,7 +51,7 @@ def stays(pod: Pod) -> bool:
 
 def must_leave(pod: Pod) -> bool:
     """
-    Tell whether a drain has to evict a pod, or wait for it.
+    Tell whether a drain has to move a pod off its node, or wait until the pod is gone.
 
     A kubelet reports the final phase before it unmounts the volumes. Afterwards it deletes the pod without a grace period, and
     only a finalizer can keep the object.
@@ -61,11 +67,13 @@ def is_volume(name: str, source: Mapping[str, Any]) -> bool:
 
 
 def terminating(pod: Pod) -> str:
+    """Return the reason for a pod that blocks a drain because it is still terminating."""
     finalizers = pod["metadata"].get("finalizers")
     return TERMINATING + (f", and has the finalizers {', '.join(finalizers)}" if finalizers else "")
 
 
 def by_node(pods: Iterable[tuple[Pod, str]]) -> dict[str, list[Blocker]]:
+    """Turn pairs of pod and reason into blockers, by node."""
     blockers: dict[str, list[Blocker]] = {}
     for pod, reason in pods:
         blockers.setdefault(pod["spec"]["nodeName"], []).append(
@@ -84,7 +92,7 @@ def describe(blockers: Mapping[str, Sequence[Blocker]]) -> list[str]:
 
 
 def advice(blockers: Mapping[str, Sequence[Blocker]]) -> str:
-    """Return what would let a drain end."""
+    """Return what the operator can do to let a blocked drain finish."""
     if all(entry["reason"].startswith(TERMINATING) for entries in blockers.values() for entry in entries):
         return "Find out why the pod does not end, or raise that timeout"
     return "Make room for the pod elsewhere, or relax its budget"

@@ -1,11 +1,12 @@
-"""Decode the files that people bring, however their editor saved them."""
+"""This module decodes the operator's files, whichever encoding an editor has saved them in."""
 
 import re
 
 from k8s_core.errors import FormulaError
 
 BOM = "\ufeff"
-# By the byte order mark, or by the zeros between the first characters. UTF-32 comes first: its mark begins with that of UTF-16.
+# These encodings are recognized by their byte order mark, or by the zeros between the first characters. UTF-32 comes first,
+# because its byte order mark begins with that of UTF-16.
 WIDE = {
     "utf-32-le": re.compile(rb"\xff\xfe\0\0"),
     "utf-32-be": re.compile(rb"\0\0\xfe\xff"),
@@ -17,9 +18,10 @@ PEM = re.compile(r"^-----BEGIN ", re.M)
 
 def decode(content: bytes | str) -> str:
     """
-    Return the text of a file. UTF-8 is returned as it is, since any other text would restart the components that use it.
+    Return the text of a file. Raises FormulaError with the reason if it cannot be decoded.
 
-    Raises FormulaError with the cause. Latin-1 and its kin cannot be told apart, so they pass only around PEM blocks.
+    UTF-8 is returned unchanged, because any change would restart the components that use the file. Single-byte encodings such as
+    Latin-1 cannot be told apart, so they are accepted only in the text around PEM blocks.
     """
     data = _bytes(content)
     encoding = _encoding(data)
@@ -42,7 +44,7 @@ def plain(content: bytes | str) -> str:
 
 
 def _bytes(content: bytes | str) -> bytes:
-    """Salt makes a str of whatever is valid UTF-8, and so of UTF-16 without a byte order mark."""
+    """Return the content as bytes. Salt passes anything that is valid UTF-8 as a str, even UTF-16 without a byte order mark."""
     return content.encode(errors="surrogateescape") if isinstance(content, str) else content
 
 

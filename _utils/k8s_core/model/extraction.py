@@ -1,4 +1,4 @@
-"""Which objects of a backup an extraction takes: those that are selected, and what they need and the cluster lacks."""
+"""This module chooses the objects to extract from a backup: the selected ones, and their dependencies that the cluster lacks."""
 
 import collections
 import itertools
@@ -12,11 +12,11 @@ from k8s_core.model.resources import Object, Resource
 NAMESPACES, VOLUMES, CLAIMS = "namespaces", "persistentvolumes", "persistentvolumeclaims"
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 EVENTS = "events.events.k8s.io"  # the same objects as the core group's
-NAMED = 5  # objects in a note
+NAMED = 5  # the most objects that a note names
 Read = Callable[[Resource, str, str], Iterable[Object]]  # from the backup, by namespace and name; "" for any
 Live = Callable[[Resource, str], Object | None]  # an object of the cluster, by [NAMESPACE/]NAME: {} if absent, None if unknown
 
-# Each is followed by the names that it concerns.
+# The notes for the operator. Each is printed with the names that it concerns.
 AMBIGUOUS = "The kind also names these, which were not taken"
 UNMATCHED = "The backup has nothing for"
 CONTENT = "To get the content of a namespace too, use namespace= instead of name="
@@ -39,7 +39,7 @@ IN_FULL = (HELM, SEALED)  # the operator has to act on each name, and the file d
 
 
 class Extraction:
-    """``manifests`` does the work, and fills ``omitted`` and ``notes``."""
+    """Turns the selected objects of a backup into manifests. Iterating over ``manifests()`` fills ``omitted`` and ``notes``."""
 
     def __init__(self, selection: Selection, served: Sequence[Resource], read: Read, live: Live) -> None:
         self._selection, self._served, self._read, self._live = selection, served, read, live
@@ -70,7 +70,11 @@ class Extraction:
         return [claim for volume, claim in self._claims.items() if volume in self._freed]
 
     def manifests(self) -> Iterator[Object]:
-        """Raises FormulaError for a kind that the backup does not have."""
+        """
+        Yield the manifests of the selected objects and of their dependencies.
+
+        Raises FormulaError for a kind that the backup does not have.
+        """
         matched: set[str] = set()
         for resource, is_explicit in self._resources().items():
             for stored in self._matches(resource):
@@ -93,7 +97,7 @@ class Extraction:
         return [*(f"namespace={name}" for name in selection.namespaces), *(f"name={name}" for name in selection.names)]
 
     def _resources(self) -> dict[Resource, bool]:
-        """Return what to read, Services before their Endpoints, and whether each was asked for by its own name."""
+        """Map the resources to read, Services before Endpoints, to whether the operator has named each of them explicitly."""
         selection, chosen = self._selection, dict[Resource, bool]()
         for word in selection.kinds:
             if candidates := resources.named(word, self._served):
@@ -110,13 +114,14 @@ class Extraction:
         return dict(sorted(chosen.items(), key=lambda entry: manifests.rank(entry[0].kind)))
 
     def _matches(self, resource: Resource) -> Iterator[Object]:
-        """As for kubectl, a namespace does not restrict cluster-scoped kinds."""
+        """Yield the selected objects of a resource. As with kubectl, a namespace does not restrict cluster-scoped kinds."""
         namespaces = self._selection.namespaces if resource.namespaced else ()
         names = self._selection.names or (self._selection.namespaces if resource.name == NAMESPACES else ())
         for namespace, name in itertools.product(namespaces or [""], names or [""]):
             yield from self._read(resource, namespace, name)
 
     def _take(self, resource: Resource, stored: Object) -> Iterator[Object]:
+        """Yield an object's manifest, after that of its volume if needed, and record its dependencies and notes."""
         manifest, metadata = manifests.clean(resource, stored), stored["metadata"]
         label = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
         if resource.namespaced:
@@ -192,7 +197,11 @@ class Extraction:
         return any(owner is not None and _is_deleted(owner) for owner in owners)
 
     def _take_if_missing(self, resource: Resource, name: str) -> Iterator[Object]:
-        """One that the cluster has is not taken unasked: an old definition would replace a newer one in all namespaces."""
+        """
+        Yield the manifest of a Namespace or CustomResourceDefinition that other objects need, unless the cluster has it.
+
+        Otherwise an old definition from the backup would replace a newer one, for all namespaces.
+        """
         live, is_taken = self._live(resource, name), (resource.name, name) in self._taken
         is_missing = live is None or _is_deleted(live)
         if live and is_missing:

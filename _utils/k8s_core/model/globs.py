@@ -1,4 +1,4 @@
-"""Globs in lists of names, as Salt's targets have them."""
+"""This module expands globs in lists of names, as Salt does in its targets."""
 
 import fnmatch
 from collections.abc import Collection, Iterable

@@ -1,4 +1,4 @@
-"""What clients rely on by the components' flags: issuers and audiences of tokens, and the ranges of services and pods."""
+"""This module guards the settings that clients rely on: issuers and audiences of tokens, and the Service and pod ranges."""
 
 import ipaddress
 import re
@@ -17,7 +17,9 @@ SETTINGS = "kubernetes_controller:apiserver:settings"
 
 def held(flags: dict[str, Settings]) -> dict[str, list[str]]:
     """
-    Return what clients rely on, by ``KINDS``, if components run with ``flags`` ({component: flags}). The first issuer signs.
+    Return the values that clients rely on, by ``KINDS``, given the ``flags`` of each component.
+
+    The first issuer signs tokens.
     """
     promises: dict[str, list[str]] = {}
     api, manager = flags.get(schema.API), flags.get(schema.MANAGER)
@@ -37,16 +39,16 @@ def refusals(
     old: dict[str, list[str]], new: dict[str, list[str]], ignore: Collection[str] = (), where: str = "is live"
 ) -> list[str]:
     """
-    Return an error for each guarantee (``held``) of ``old`` that ``new`` breaks. ``where`` says where ``old`` applies.
+    Return an error for each guarantee in ``old`` that ``new`` breaks. Both arguments are results of ``held``.
 
-    Only kinds that are in both are compared.
+    Only kinds that are in both are compared. ``where`` tells the operator where the old values apply.
     """
     kinds = [kind for kind in KINDS if kind in old and kind in new]
     lost = {kind: [value for value in old[kind] if value not in new[kind]] for kind in kinds}
     errors = {}
     if lost.get("issuers"):
         errors["issuers"] = _lost_issuers(lost["issuers"], new["issuers"], where)
-    if set(lost.get("audiences", [])) - set(lost.get("issuers", [])):  # one that is an issuer, too, is reported as that
+    if set(lost.get("audiences", [])) - set(lost.get("issuers", [])):  # a lost issuer is not reported twice
         errors["audiences"] = _lost_audiences(lost["audiences"], new["audiences"], where)
     if "service-cidr" in kinds and not is_extended(old["service-cidr"], new["service-cidr"]):
         errors["service-cidr"] = _moved_services(old["service-cidr"], new["service-cidr"], where)
@@ -102,7 +104,7 @@ def is_extended(old: list[str], new: list[str]) -> bool:
 
 
 def _contains(old: list[str], new: list[str]) -> bool:
-    """Tell whether each range of ``old`` is within the one at the same place of ``new``: nodes have an address from each."""
+    """Tell whether each range of ``old`` lies within the range at the same position in ``new``. Nodes have a subnet of each."""
     before, after = _networks(old), _networks(new)
     if before is None or after is None:
         return True
@@ -113,7 +115,7 @@ def _contains(old: list[str], new: list[str]) -> bool:
 def _networks(ranges: list[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None:
     with suppress(ValueError):
         return [ipaddress.ip_network(cidr, strict=False) for cidr in ranges]
-    return None  # the binary reports it
+    return None  # the component itself reports an invalid range
 
 
 def canonical(ranges: str) -> str:
@@ -127,4 +129,5 @@ def first_addresses(ranges: list[str]) -> list[str]:
 
 
 def split(value: str | list[str]) -> list[str]:
+    """Return the items of a flag that may be repeated, and whose values are separated by commas."""
     return [part.strip() for entry in schema.listed(value) for part in entry.split(",") if part.strip()]

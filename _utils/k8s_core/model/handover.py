@@ -1,7 +1,7 @@
 """
-What a kubelet would lose or gain when the formula replaces that of another installer.
+This module reports what a kubelet would lose or gain when the formula takes it over from another installer.
 
-Each of its settings, flags and unit options is declared alike, known to be harmless, or named.
+Each setting, flag and unit option is reported, unless the pillar declares the same value or it is known to be harmless.
 """
 
 import json
@@ -21,10 +21,11 @@ from k8s_core.model.inventory import Target
 from k8s_core.model.nodes import CONTAINER_FLAG, CONTAINER_SETTING, CONTAINERD, Machine
 
 RESOLVER, UPSTREAM_RESOLVER = "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"
-DETECTED_RESOLVER = "$RESOLV_CONF"  # beside a kubelet's settings: which of the two the formula's unit would choose there
+DETECTED_RESOLVER = "$RESOLV_CONF"  # an extra key in a kubelet's settings: the resolver that the formula's unit would choose
 UNKNOWN = "It does not run, so its settings are unknown, and would be lost. Start it first to have them compared."
 
-# The formula has its own credentials and paths. Registration is over, and the runtime chooses the sandbox image.
+# These settings are not compared: the formula has its own credentials and paths, the Node is registered already, and the
+# container runtime chooses the sandbox image.
 REPLACED = {
     *("apiVersion", "kind", "authentication:x509:clientCAFile", "tlsCertFile", "tlsPrivateKeyFile", "rotateCertificates"),
     *("registerWithTaints", "--bootstrap-kubeconfig", "--config", "--kubeconfig", "--hostname-override", "--node-ip"),
@@ -32,7 +33,8 @@ REPLACED = {
     *("--pod-infra-container-image", "--pod-manifest-path", "--cert-dir", DETECTED_RESOLVER),
     *("registerNode", "--register-node", "serverTLSBootstrap", "--rotate-server-certificates"),
 }
-# What a declared kubelet has if its files do not say: its own defaults that installers spell out, and what its unit detects.
+# The values that a declared kubelet has if its files do not set them: the kubelet's defaults, which installers often spell out,
+# and what the formula's unit detects.
 IMPLIED: dict[str, tuple[object, ...]] = {
     "address": tuple(net.WILDCARDS),
     "authentication:anonymous:enabled": (False,),
@@ -60,7 +62,7 @@ IMPLIED: dict[str, tuple[object, ...]] = {
     "port": (10250,),
     "--root-dir": ("/var/lib/kubelet",),
 }
-# Elsewhere, a zero value stands for the default. kubeadm writes many.
+# In these fields, a zero value has a meaning. In all others it stands for the default, and kubeadm writes many such zeros.
 MEANINGFUL_ZERO = {
     *("enforceNodeAllocatable", "eventRecordQPS", "evictionHard", "healthzPort", "imageGCHighThresholdPercent"),
     *("imageGCLowThresholdPercent", "kubeAPIQPS", "nodeStatusMaxImages", "oomScoreAdj", "registryPullQPS", "resolvConf"),
@@ -72,6 +74,7 @@ HARMLESS_OPTION = re.compile(
 
 
 def _running(machine: Machine) -> dict[str, Any]:
+    """Return the settings and flags of the running kubelet."""
     settings = {}
     for key, text in machine["foreign_settings"].items():
         with suppress(ValueError, RecursionError):  # a worker is not trusted
@@ -80,7 +83,7 @@ def _running(machine: Machine) -> dict[str, Any]:
 
 
 def _leaves(value: Any, schema: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
-    """Yield each field. A dictionary with free keys, such as the feature gates, counts as one."""
+    """Yield the path and value of each field. A map with arbitrary keys, such as the feature gates, counts as one field."""
     if isinstance(value, dict) and isinstance(schema, dict) and "*" not in schema:
         for key, item in value.items():
             yield from _leaves(item, schema.get(key), (*path, key))
@@ -94,6 +97,7 @@ def _is_unset(name: str, value: object) -> bool:
 
 
 def _declared(target: Target) -> dict[str, Any]:
+    """Return the settings and flags of the declared kubelet."""
     document = election.parsed(target.texts["kubelet.yaml"])
     declared = dict(document) if isinstance(document, Mapping) else {}
     with suppress(ValueError):
@@ -130,7 +134,11 @@ def _gains(target: Target, machine: Machine) -> Iterator[str]:
 
 
 def needs_drain(target: Target, machine: Machine) -> bool:
-    """Tell whether a setting would change that running containers depend on. A stopped kubelet could end no pod."""
+    """
+    Tell whether the takeover changes a setting that running containers depend on.
+
+    A node whose kubelet is stopped is not drained, because that kubelet could not terminate any pod.
+    """
     running, declared = _container_settings(_running(machine)), _container_settings(_declared(target))
     if "cgroupdriver" not in declared:  # the formula's unit follows the runtime
         running.pop("cgroupdriver", None)
@@ -138,7 +146,11 @@ def needs_drain(target: Target, machine: Machine) -> bool:
 
 
 def _container_settings(settings: Mapping[str, Any]) -> dict[str, str]:
-    """Return those that are not implied, with one spelling for a field and its flag. The flag wins."""
+    """
+    Return the settings that running containers depend on, except those that have an IMPLIED value.
+
+    A field and its flag get the same key, and the flag wins.
+    """
     values = {}
     for name in sorted(map(str, settings), key=lambda name: name.startswith("--")):
         if CONTAINER_SETTING.match(f"{name}: _") or CONTAINER_FLAG.match(f"{name}=_"):
@@ -161,24 +173,29 @@ def lost_addresses(target: Target, machine: Machine) -> list[str]:
 
 
 def _pool(target: Target, minion: str) -> str:
-    """Return the pool of a declared node, also if that is the controllers' and has no entry in ``pools``."""
+    """Return the pool of a declared node. That may be the controllers' pool, even if it has no entry in ``pools``."""
     listed = target.config["workers"].get(minion)
     return listed.get("pool", "") if listed else workers.CONTROLLERS
 
 
 def entry(target: Target, **keys: object) -> dict[str, Any]:
-    """Return the part of the pillar that gives a node more keys."""
+    """Return the pillar with a node's entry in ``workers``, extended by ``keys``."""
     node, listed = target.node, target.config["workers"].get(target.node.minion)
     address = node.addresses if node.addresses[1:] else node.address
     return {"workers": {node.minion: {**(listed or {"pool": workers.CONTROLLERS}), "address": address, **keys}}}
 
 
 def pasted(pillar: Mapping[str, Any]) -> str:
+    """Format a part of the pillar as YAML that the operator can paste."""
     return f"\n\n{yaml.safe_dump({PILLAR: pillar}, sort_keys=False, default_flow_style=False, width=1000)}\n"
 
 
 def report(target: Target, machine: Machine) -> str:
-    """Describe what would change: first the pillar that keeps it, then what no key can keep. "" if nothing would."""
+    """
+    Describe what the takeover of a kubelet would change; "" if nothing would.
+
+    The text begins with the pillar that keeps the present settings. The changes that this pillar does not cover follow.
+    """
     if not machine["foreign_settings"]:
         return " ".join([UNKNOWN, *_other_changes(target, machine)])
     settings: dict[str, Any] = {}
@@ -242,7 +259,9 @@ def _lost_options(target: Target, machine: Machine) -> Iterator[str]:
 
 
 def loses_balancer(target: Target, machine: Machine) -> bool:
-    """Tell whether a worker would move from a load balancer to one of several controllers, without anybody saying so."""
+    """
+    Tell whether a worker would move from a load balancer to one of several controllers, although ``worker:server`` is not set.
+    """
     config, controllers = target.config, target.config["controllers"].values()
     if target.node.is_controller or config["worker"]["server"] or len(controllers) < 2 or not machine["foreign_server"]:
         return False

@@ -1,7 +1,8 @@
 """
-What a change of the control plane does to the cluster's workloads: the comparison of two rehearsals, and its messages.
+This module compares two rehearsals to tell what a change of the control plane does to the cluster's workloads.
 
-The declared generations answer questions about the stored objects. A failure is a loss only if the live ones pass that question.
+A rehearsal answers questions about the stored objects, such as whether a Deployment's next pod would be admitted. A question that
+fails with the declared generations counts as a loss only if it passes with the live generations.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -21,13 +22,16 @@ CONSEQUENCES: Mapping[Check, str] = {
     "endpoints": "endpoints would no longer follow the pods",
     "access": "the kubelet would lose access",
 }
-# Begins the aspect of a pod without what admission has added. If the live generations fail that, too, a webhook may add it.
+# The prefix of ``Question.aspect`` for a pod without the defaults that admission has added. A failure with the live generations
+# too is not reported, because a webhook may add those defaults in the real cluster.
 WITHOUT_DEFAULTS = "without defaults "
 NO_WORKLOADS = ("Node", "Service")
 TIMEOUT = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
 
 
 class Subject(NamedTuple):
+    """Identifies the object that a question is about."""
+
     kind: str
     namespace: str
     name: str
@@ -37,6 +41,8 @@ class Subject(NamedTuple):
 
 
 class Question(NamedTuple):
+    """Identifies one check of one object in a rehearsal."""
+
     subject: Subject
     check: Check
     aspect: str = ""  # tells apart the questions of one check, such as the requests of a kubelet
@@ -44,7 +50,7 @@ class Question(NamedTuple):
 
 @dataclass
 class Answers:
-    """The results of one rehearsal."""
+    """Holds the results of one rehearsal."""
 
     errors: dict[Question, str] = field(default_factory=dict)  # "" for a question that passed
     unknown: dict[Question, str] = field(default_factory=dict)  # why there is no answer
@@ -63,7 +69,7 @@ class Entry(TypedDict):
 
 
 class Report(TypedDict):
-    """The field ``workloads`` of a run's record."""
+    """Holds the comparison of two rehearsals. It is the field ``workloads`` of a run's record."""
 
     checked: int  # workloads with an answer to every question
     affected: list[Entry]
@@ -72,10 +78,15 @@ class Report(TypedDict):
 
 
 def compare(declared: Answers, live: Answers) -> Report:
-    """Return what fails with the declared generations and passes with the live ones, which need only answer the failures."""
+    """
+    Report what fails with the declared generations and passes with the live ones.
+
+    ``live`` needs answers only to the questions that have failed in ``declared``.
+    """
     losses, known, unknown = {}, {}, dict(declared.unknown)
     for question, error in declared.failures.items():
-        # A controller that works again catches up with what its users asked for meanwhile.
+        # If the change fixes a workload's controller, such as the Deployment controller, it catches up with the requests that
+        # users have made meanwhile.
         is_catching_up = question.check == "stability" and live.errors.get(Question(question.subject, "creation"))
         if question not in live.errors:
             unknown[question] = live.unknown.get(question, "the live configuration gave no answer to compare with")
@@ -127,7 +138,7 @@ def describe_losses(report: Report) -> str:
 
 
 def describe_unchecked(report: Report) -> list[str]:
-    """Return a warning for each of the first reasons for which questions have no answer."""
+    """Return a warning for each reason why questions have no answer, up to NAMED warnings."""
     groups = [*_by_reason(report["not_checked"]).items()][:NAMED]
     return [f"Not checked ({check}): {messages.some(names, NAMED)}: {reason.rstrip('.')}." for (check, reason), names in groups]
 

@@ -1,4 +1,4 @@
-"""The inventory: every machine with a kubelet, as the pillar, the master's files, the API and the machine itself know it."""
+"""This module defines the inventory: every node, as the pillar, the master's files, the API and the node itself describe it."""
 
 import enum
 import functools
@@ -16,7 +16,7 @@ from k8s_core.model.nodes import Machine, NodeObject, Question
 
 
 class Kind(str, enum.Enum):
-    """Who manages a node. The values are in the JSON of ``k8s_rollout.status``."""
+    """Says who manages a node. The values are in the JSON of ``k8s_rollout.status``."""
 
     DECLARED = "declared"  # in the pillar
     LEAVING = "leaving"  # a rollout has set it up, and the pillar no longer declares it
@@ -25,7 +25,11 @@ class Kind(str, enum.Enum):
 
 
 class Trial(TypedDict):
-    """A disturbance of a node that has not passed the gate yet. It outlasts the run, and so does its baseline."""
+    """
+    Records a change of a node, such as an update or a reboot, that has not passed the gate yet.
+
+    The master stores the trial with its baseline, so both outlast the run.
+    """
 
     baseline: Baseline
     observed: float
@@ -36,23 +40,25 @@ class Trial(TypedDict):
 
 
 class Rollback(TypedDict):
+    """Records that the last change of a node was rolled back, and why."""
+
     change: str  # "" if the last change has passed
     error: str
-    has_killed: bool  # running pods
+    has_killed: bool  # the change has killed running pods
 
 
 class Notes(TypedDict):
-    """What the master remembers of a node."""
+    """Holds what the master remembers of a node between runs."""
 
-    server: str  # as the node last confirmed it
-    credentials: dict[str, str]  # likewise, their fingerprints
+    server: str  # the API's URL, as the node last confirmed it
+    credentials: dict[str, str]  # the fingerprints of its credentials, as the node last confirmed them
     trials: dict[str, Trial]  # by the name of the action
     rollback: Rollback
 
 
 @dataclass(frozen=True)
 class Target:
-    """What a declared node is to run."""
+    """Holds the desired state of a declared node: its release, settings and files."""
 
     config: Config = field(repr=False)
     node: workers.Node
@@ -76,10 +82,12 @@ class Target:
 
     @functools.cached_property
     def texts(self) -> dict[str, str]:
+        """Return the files of the declared generation, by name."""
         return workers.generation(self.config, self.node, self.release, self.secrets)
 
     @property
     def question(self) -> Question:
+        """Return the declared settings that the node needs to respond to the survey."""
         manifest = json.loads(self.texts[nodes.MANIFEST])
         return cast(Question, {key: manifest[key] for key in Question.__annotations__})
 
@@ -91,7 +99,7 @@ class Target:
         return nodes.fingerprints(self.texts, machine["runtime"]["managed"])
 
     def is_reached(self, machine: Machine | None) -> bool:
-        """Tell whether a machine has reported that it runs these files, and has passed with them."""
+        """Tell whether a machine has reported that it runs these files, and has passed its gate with them."""
         return bool(machine and self.fingerprints(machine) == machine["files"] and not machine["unfinished"])
 
     def failure(self, machine: Machine) -> str:
@@ -103,6 +111,8 @@ class Target:
 
 @dataclass(eq=False)
 class Node:
+    """Joins everything that the master knows about one node."""
+
     name: str  # of its Node
     kind: Kind
     notes: Notes
@@ -116,7 +126,7 @@ class Node:
 
     @property
     def id(self) -> str:
-        """The name under which the pillar and the master's files have it."""
+        """Return the name by which the pillar and the master's files refer to the node."""
         return self.minion or self.name
 
     @property
@@ -129,10 +139,12 @@ class Node:
 
     @property
     def reports(self) -> bool:
+        """Tell whether the kubelet still posts the status of its Node."""
         return bool(self.api and self.api["reports"])
 
     @property
     def cordon(self) -> str:
+        """Return who has cordoned the node, "operator" or "formula"; "" if it is not cordoned."""
         return self.api["cordon"] if self.api else ""
 
     @property
@@ -141,7 +153,7 @@ class Node:
 
     @property
     def is_broken(self) -> bool:
-        """Whether its kubelet or container runtime is known to be down. Its Node may be Ready all the same."""
+        """Tell whether the kubelet or the container runtime is known to be down. The Node may still be Ready."""
         return bool(self.machine and self.machine["problems"].keys() & {nodes.KUBELET, node_gate.RUNTIME})
 
     @property
@@ -150,12 +162,12 @@ class Node:
 
     @property
     def trials(self) -> dict[str, Trial]:
-        """The disturbances that it has got, and that have not passed the gate."""
+        """Return the changes that have begun on this node and have not passed the gate, by action."""
         return {action: trial for action, trial in self.notes["trials"].items() if trial["has_begun"]}
 
     @property
     def dedication(self) -> set[str]:
-        """The taints that reserve it for some pods."""
+        """Return the taints that reserve the node for certain pods."""
         transient = ("node.kubernetes.io/", nodes.UNINITIALIZED)
         taints = self.api["taints"] if self.api else []
         return {taint for taint in taints if not taint.startswith(transient) and not taint.endswith(":PreferNoSchedule")}
@@ -163,6 +175,8 @@ class Node:
 
 @dataclass
 class Inventory:
+    """Holds all nodes of a cluster, by the name of their Node."""
+
     nodes: dict[str, Node] = field(default_factory=dict)
     listing_error: str = "the API was not asked"  # "" once the Nodes are listed
 

@@ -1,4 +1,4 @@
-"""The Salt job that has called the core. Entry points pass it down, as an argument or within a component."""
+"""This module defines the Salt job that has called the core. Entry points pass it down, as an argument or in a component."""
 
 from collections.abc import Callable, Mapping, MutableMapping
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, repr=False, eq=False)
 class Job:
-    """The pillar has secrets, so a job is never printed, returned or stored."""
+    """Holds Salt's loader globals for one call. The pillar has secrets, so a job is never printed, returned or stored."""
 
     opts: MutableMapping[str, Any]
     pillar: MutableMapping[str, Any]
@@ -27,7 +27,7 @@ class Job:
 
     @property
     def forbids_changes(self) -> bool:
-        """Salt also takes ``test: True`` from grains and pillar."""
+        """Tell whether Salt is in test mode, which ``test: True`` in the grains or the pillar also turns on."""
         return self.test or self.functions["config.get"]("test", omit_opts=True) is True
 
     @property

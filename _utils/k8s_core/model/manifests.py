@@ -1,4 +1,4 @@
-"""Turn stored objects into manifests that an API server accepts again, and tell which are better left out."""
+"""This module turns stored objects into manifests that an API server accepts again, and decides which objects to leave out."""
 
 import copy
 import enum
@@ -7,15 +7,16 @@ from typing import Any
 
 from k8s_core.model.resources import Object, Resource
 
-# In the order of applying. What is not named comes at the ellipsis. A token Secret is deleted unless its ServiceAccount exists, a
-# new quota refuses objects until it is counted, and a webhook refuses them until its Pods run.
+# The order in which kinds are applied. All other kinds come at the ellipsis. A token Secret is deleted unless its ServiceAccount
+# exists, a new ResourceQuota rejects objects until its usage is computed, and a webhook rejects objects until its pods run.
 ORDER = (
     "Namespace", "CustomResourceDefinition", "PriorityClass", "RuntimeClass", "StorageClass", "PersistentVolume", "LimitRange",
     "NetworkPolicy", "ConfigMap", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "ServiceAccount", "Secret",
     "PersistentVolumeClaim", "Service", ..., "ResourceQuota", "APIService", "MutatingAdmissionPolicyBinding",
     "ValidatingAdmissionPolicyBinding", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration",
 )  # fmt: skip
-# An owner's UID changes when the owner is created again, and the garbage collector deletes what refers to the old one.
+# The metadata that is removed. That includes ownerReferences: a recreated owner has a new UID, and the garbage collector deletes
+# objects that refer to the old UID.
 METADATA = (
     "uid", "resourceVersion", "generation", "selfLink", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
     "managedFields", "ownerReferences",
@@ -32,11 +33,13 @@ FINALIZERS = ("foregroundDeletion", "orphan", "batch.kubernetes.io/job-tracking"
 JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 (a type of Secrets)
 TRANSIENT = ("events", "events.events.k8s.io", "leases.coordination.k8s.io")
-# An operator would make these again too, but not with the same content.
+# These are kept even if they have an owner: a Kubernetes operator would recreate them, but not with the same content.
 DATA = ("secrets", "configmaps", "persistentvolumeclaims", "persistentvolumes", "namespaces")
 
 
 class Omission(str, enum.Enum):
+    """Says why an object is left out of an extraction. The values are in the record of the run."""
+
     RECREATED = "controllers make them again"
     TRANSIENT = "short-lived"
     TOKEN = "tokens of service accounts"  # noqa: S105 (a reason)
@@ -44,6 +47,7 @@ class Omission(str, enum.Enum):
 
 
 def rank(kind: str) -> int:
+    """Return the position of a kind in the order in which manifests are applied."""
     return ORDER.index(kind if kind in ORDER else ...)
 
 
@@ -69,7 +73,7 @@ def omission(resource: Resource, stored: Object, selecting: Collection[tuple[str
 
 
 def clean(resource: Resource, stored: Object) -> Object:
-    """Return an object without what the cluster had added to it, and would refuse or misread in a new one."""
+    """Return an object without the fields that the cluster has added, and would reject or misread in a new object."""
     manifest = copy.deepcopy(stored)
     metadata, chosen = manifest["metadata"], _chosen_fields(stored)
     _drop(metadata, *METADATA)

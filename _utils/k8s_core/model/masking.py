@@ -1,4 +1,8 @@
-"""Keeps secrets out of what leaves the site. A pillar is masked by an allow list, a text by known values and by patterns."""
+"""
+This module keeps secrets out of anything that leaves the site, such as a support archive.
+
+A pillar is masked by an allow list. A text is masked by known values and by patterns.
+"""
 
 import base64
 import json
@@ -15,7 +19,8 @@ SENSITIVE = r"token|pass(?:word|wd|phrase|\b)|secret|credential|(?:api|access|pr
 SECRET_FLAG = rf"(?!.*(?:file|path|dir|expiration|ttl|credentials)$).*(?:{SENSITIVE}|key$|user$|discovery$).*"
 COMPONENT = "|".join(CONTROL_PLANE)
 UNIT_OPTION = r"(Limit|Memory|CPU|IO|OOM|Tasks|Timeout|Restart|Protect|Private|Restrict|Read|SystemCall)\w*|After|Wants|Requires"
-# What is shown although it is not the default, with all below it. A path is a regular expression for each level of keys.
+# The keys that are shown, with everything below them, even if they differ from the default. Each path has one regular expression
+# for each level of keys.
 PUBLIC = (
     ("release|controllers|interface|cluster|endpoint|conf_dir|bin_dir|release_dir|log_dir|binaries|rollout|encryption",),
     ("pki|admin|phases|unsaid",),
@@ -29,7 +34,7 @@ PUBLIC = (
     ("objects", ".*", "apiVersion|kind"),
     ("objects", ".*", "metadata", "name|namespace"),
 )
-# The first group of each stays. All repetitions that can fail are bounded: a journal has long lines.
+# Each match is masked, except for its first group. All repetitions that can backtrack are bounded: a journal has long lines.
 PATTERNS = [
     re.compile(pattern)
     for pattern in (
@@ -80,8 +85,8 @@ def secrets(declared: Any, defaults: Mapping[str, Any], pillar: Mapping[str, Any
     """
     Return the texts that would give a secret away, the longest first.
 
-    They come from what is hidden of ``declared``, from ``keys``, and from the whole ``pillar``: what files refer to, the minion's
-    private keys, and any value whose name sounds like a secret.
+    The texts come from the masked values of ``declared``, from ``keys``, and from the whole ``pillar``. In the pillar, these
+    count: values that declared files refer to, the minion's private keys, and any value whose name suggests a secret.
     """
     masked = redact(mask(declared, defaults), ())
     public, shown = json.dumps([defaults, masked], default=str), dict(_leaves(masked))
@@ -105,7 +110,7 @@ def redact(value: Any, known: Collection[str]) -> Any:
     if isinstance(value, (list, tuple)):
         return [redact(item, known) for item in value]
     if isinstance(value, str):
-        value = PATTERNS[0].sub(MASK, value)  # while the key is whole
+        value = PATTERNS[0].sub(MASK, value)  # private keys first, before other replacements break them up
         for secret in known:
             value = value.replace(secret, MASK)
         for pattern in PATTERNS[1:]:
@@ -148,7 +153,11 @@ def _leaves(value: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str,
 
 
 def _parts(value: str) -> Iterator[str]:
-    """Yield what a program may quote of a value: its lines, the words that are no plain ones, and what it means as base64."""
+    """
+    Yield the parts of a secret value that a program may quote: its lines, and its words that are long or contain digits.
+
+    A value in base64 is also decoded.
+    """
     with suppress(ValueError):
         value += "\n" + base64.b64decode(value, validate=True).decode()
     yield from (line.strip() for line in value.splitlines() if not line.startswith("-----"))
@@ -173,7 +182,11 @@ def _arguments(path: tuple[str, ...], value: str) -> Iterator[str]:
 
 
 def _encodings(text: str) -> Iterator[str]:
-    """Yield a text as JSON has it, and in base64 at each of the three offsets, without the edges, which depend on context."""
+    """
+    Yield a text as JSON escapes it, and in base64 at each of the three possible offsets.
+
+    The first and last characters of the base64 are cut off, because they depend on the surrounding bytes.
+    """
     yield json.dumps(text)[1:-1]
     for offset in range(3):
         encoded = base64.b64encode(bytes(offset) + text.encode(errors="replace")).decode().rstrip("=")

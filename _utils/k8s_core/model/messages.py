@@ -1,4 +1,4 @@
-"""Words that several messages share: the nearest known name, and how to override a check for one run."""
+"""This module has the phrases that several messages share, such as the nearest known name or how to override a check."""
 
 import difflib
 import json
@@ -14,22 +14,26 @@ def closest(word: object, known: Iterable[str]) -> str:
 
 
 def hint(word: str, known: Iterable[str]) -> str:
-    """Return what ``nearest`` does, but "" if the word is like nothing that is known."""
+    """Return a suffix that suggests the known name nearest to a word; "" if no name is similar."""
     return f" (nearest: {name})" if (name := closest(word, known)) else ""
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """Return the nearest known name, or else all of them, to add to a sentence on an unknown one."""
+    """Return a suffix for a message about an unknown name. It suggests the nearest known name, or else lists all known names."""
     return hint(word, known) or f" (known: {', '.join(sorted(map(str, known)))})"
 
 
 def some(names: Collection[str], at_most: int) -> str:
-    """Return so many of some names at most, joined by commas, with the number of the others."""
+    """Join the first ``at_most`` names with commas, and add how many more there are."""
     return ", ".join([*names][:at_most]) + (f" and {len(names) - at_most} more" if len(names) > at_most else "")
 
 
 def by_nodes(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], str]]:
-    """Return each text of some nodes once, with all that have it. If each names itself in it, the first node's text counts."""
+    """
+    Group the machines that report the same text, and return each text once, with its machines.
+
+    Texts that differ only in the machine's own name count as the same, and the first machine's text is returned.
+    """
     groups = []
     for node, own in texts.items():
         for text in own:
@@ -40,14 +44,18 @@ def by_nodes(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], 
 
 
 def make_pki(masterless: bool) -> str:
-    """Return the sentence that tells this node's operator how the declared certificates are made."""
+    """Return the sentence that tells the operator how to issue the declared certificates."""
     if masterless:
         return "Run `salt-call --local state.apply kubernetes_controller.certificates`."
     return "On the master, run `salt-run state.orchestrate kubernetes_controller.orchestrate.pki`."
 
 
 def override(name: str | dict[str, Any]) -> str:
-    """Return how to override a refusal once. ``name`` goes into ``rollout:ignore``, and a dictionary below ``rollout``."""
+    """
+    Return the sentence that tells the operator how to override a refusal for one run.
+
+    ``name`` is either an entry for ``rollout:ignore``, or a dictionary of values below ``rollout``.
+    """
     return f"To override this for one run: {once({'ignore': [name]} if isinstance(name, str) else name)}."
 
 

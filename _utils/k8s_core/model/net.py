@@ -1,4 +1,4 @@
-"""Addresses and URLs."""
+"""This module parses and formats IP addresses and URLs."""
 
 import ipaddress
 import urllib.parse
@@ -15,12 +15,12 @@ def url(address: str, port: int | str, scheme: str = "https") -> str:
 
 
 def bracketed(address: str) -> str:
-    """Return an address as it stands before a colon."""
+    """Return an address in the form that a port can follow: an IPv6 address gets brackets."""
     return f"[{address}]" if ":" in str(address) else address
 
 
 def host(url: str) -> str | None:
-    """Return the host of a URL. An IPv6 address can be written in many ways: it has the one that the pillar has, too."""
+    """Return the host of a URL. An IPv6 address is returned in its canonical form, which the resolved pillar uses too."""
     name = urllib.parse.urlsplit(url).hostname
     return str(parse_ip(name)) if is_ip(name) else name
 
@@ -31,7 +31,7 @@ def place(url: str) -> tuple[str | None, int | None]:
 
 
 def parse_ip(text: str | None) -> IPAddress | None:
-    """Return None for anything but an IP address. That is an answer and not an error, so it is not logged."""
+    """Parse an IP address. Return None for any other text, which is not an error and so is not logged."""
     try:
         return ipaddress.ip_address(text or "")
     except ValueError:

@@ -1,4 +1,4 @@
-"""Read what kubelet, kube-proxy and containerd say of their configuration."""
+"""This module parses the errors and warnings that kubelet, kube-proxy and containerd print about their configuration."""
 
 import re
 import shlex
@@ -9,7 +9,7 @@ from k8s_core.model import nodes
 from k8s_core.model.config import election, fields
 from k8s_core.model.formats import toml
 
-FLAGS = "flags"  # in the place of a file
+FLAGS = "flags"  # the ``file`` of a complaint about a flag
 # ``unknown``: the program ignores the field. ``unchecked``: it could not be asked.
 Verdict = Literal["invalid", "unknown", "unchecked"]
 UNKNOWN_FIELD = re.compile(r'unknown field \\*"([^"\\]+)')
@@ -18,13 +18,15 @@ FAILURE = re.compile(r'"command failed"[ ,]"?err"?[=:](?:"((?:[^"\\]|\\.)*)"|<(.
 WRONG_TYPE = re.compile(r"cannot unmarshal (\w+).* Go struct field \w*\.(\S+) of type (\S+)")
 WRONG_FLAG = re.compile(r'(?:unknown flag: |for "(?:-\w, )?)--([\w-]+)')
 PREAMBLE = re.compile(r".*(error(: | failed to decode: )|failed (to decode|validate|complete|to parse kubelet flag): )")
-# A kubelet has accepted its configuration if it gets this far. It ends here, as it can read no key and write no lock.
+# A kubelet that gets this far has accepted its configuration. In the check it exits here: it can read no key and write no lock.
 STARTING = re.compile(r"failed to run Kubelet|failed to construct kubelet dependencies(?!.*(?i:cipher|tls version|curve))")
-VARIABLE = re.compile(r"(?<!\$)\$(?!\$|RESOLV_CONF\b|CGROUP_DRIVER\b)")  # of the operator's, in a unit
+VARIABLE = re.compile(r"(?<!\$)\$(?!\$|RESOLV_CONF\b|CGROUP_DRIVER\b)")  # a variable that the operator uses in a unit
 UNREADABLE = re.compile(r"permission denied|no such file or directory|read-only file system")
 
 
 class Complaint(TypedDict):
+    """Describes one objection of a program to its configuration."""
+
     verdict: Verdict
     file: str
     path: list[str]  # of the field, or the name of the flag; empty if the program does not say
@@ -49,7 +51,12 @@ def arguments(unit: str) -> list[str]:
 
 
 def of_kubernetes(file: str, declared: str, status: int, output: str, is_complete: bool) -> Iterator[Complaint]:
-    """Yield the complaints of kubelet or kube-proxy. Unless its command ``is_complete``, a missing flag may have caused one."""
+    """
+    Yield the complaints in the output of kubelet or kube-proxy.
+
+    ``is_complete`` is false if flags were left out of the checked command. That may cause an error, so a general error then
+    counts as ``unchecked``.
+    """
     for field in dict.fromkeys(UNKNOWN_FIELD.findall(output)):
         yield complaint("unknown", file, re.sub(r"\[\d+\]", "", field).split("."))
     failures = [" ".join("".join(groups).replace('\\"', '"').split()) for groups in FAILURE.findall(output)]
@@ -69,7 +76,7 @@ def of_kubernetes(file: str, declared: str, status: int, output: str, is_complet
 
 
 def _field(file: str, document: object, error: str) -> Sequence[str]:
-    """Return the declared field that an error is about. Go does not name one whose duration it cannot parse."""
+    """Return the path of the declared field that an error is about. Go's error for an invalid duration names no field."""
     if error.startswith("time: "):
         return next((path for path, problem in fields.problems(file, document) if "duration" in problem), ())
     keys = {str(key).lower(): str(key) for key in document} if isinstance(document, Mapping) else {}
@@ -78,7 +85,11 @@ def _field(file: str, document: object, error: str) -> Sequence[str]:
 
 
 def of_containerd(declared: str, status: int, output: str) -> Iterator[Complaint]:
-    """Yield the complaints in the output of ``config dump``. Release 2 names an unknown key, and release 1 leaves it out."""
+    """
+    Yield the complaints in the output of ``containerd config dump``.
+
+    containerd 2 warns of an unknown key. containerd 1 only leaves the key out of the dump.
+    """
     paths, file = toml.keys(declared), nodes.RUNTIME_CONFIG
     if status:
         text = next(iter(re.findall(r"^(?:containerd|panic): (.*)", output, re.M)), f"it exited with status {status}")
@@ -111,6 +122,7 @@ def _culprit(declared: str, error: str) -> Sequence[str]:
 
 
 def has_field(texts: Mapping[str, str], file: str, path: Sequence[str]) -> bool:
+    """Tell whether one of a node's files sets the field at ``path``."""
     if file == nodes.RUNTIME_CONFIG:
         return tuple(path) in toml.keys(texts.get(file, ""))
     parent = fields.value_at(election.parsed(texts.get(file)), *path[:-1])

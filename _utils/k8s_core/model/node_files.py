@@ -1,4 +1,4 @@
-"""A node's files as they may be shown. Any of them can have a password, so only what is known to be harmless stays."""
+"""This module prepares a node's files for display. Any file can contain a password, so only what is known as harmless stays."""
 
 import difflib
 import re
@@ -48,10 +48,10 @@ def _toml_line(line: str) -> str:
 
 
 def difference(name: str, live: str | None, declared: str | None) -> str:
-    """Describe the change of a file. ``live`` is public already, and None stands for a file that does not exist."""
+    """Describe the change of a file. ``live`` has passed through ``public`` already. None stands for a missing file."""
     if live is None or declared is None:
         return "added" if live is None else "removed"
-    context = int(name in ("kubelet.yaml", nodes.RUNTIME_CONFIG))  # in the others, it would differ from node to node
+    context = int(name in ("kubelet.yaml", nodes.RUNTIME_CONFIG))  # in other files, context lines would differ between nodes
     lines = difflib.unified_diff(
         live.splitlines(), public(name, declared).splitlines(), "live", "declared", lineterm="", n=context
     )

@@ -1,4 +1,4 @@
-"""Whether a node does what it did before a change: what is observed, and how two observations are compared."""
+"""This module compares observations of a node before and after a change, to tell whether everything still works."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -10,32 +10,39 @@ from k8s_core.model.nodes import KUBELET, PROXY, NodeObject
 RUNTIME, READY, PRESSURE, SANDBOX, NEW_POD, LOGS = "container runtime", "Ready", "pressure", "sandbox", "new pod", "logs"
 CHECKS = (KUBELET, RUNTIME, READY, PROXY, PRESSURE, SANDBOX, NEW_POD, LOGS)  # causes come before their symptoms
 OF_TEST_POD = (SANDBOX, NEW_POD)
-PODS = "pods"  # the key of a loss of running pods
-UNKNOWN = "unknown"  # the key of an observation that has failed
+PODS = "pods"  # the key under which lost pods are reported, beside the CHECKS
+UNKNOWN = "unknown"  # the key under which a failed observation is reported
 FULL = "the node has no room for another pod"
-OWN_LIMIT = re.compile(r"exceeds the (total )?limit|exceeded its local ephemeral")  # in the message of an evicted pod
-CRASH_LOOP_S = 600  # after which a kubelet forgets a container's crashes
+# In the status message of a pod that the kubelet has ended for exceeding its own limit.
+OWN_LIMIT = re.compile(r"exceeds the (total )?limit|exceeded its local ephemeral")
+CRASH_LOOP_S = 600  # a kubelet forgets a container's crashes after this time
 MAX_PODS = 5  # in a message
 
 
 class Pod(TypedDict):
+    """Holds what the gate needs to know about a pod."""
+
     name: str  # NAMESPACE/NAME
-    workload: str  # NAMESPACE/KIND/NAME of its controller; "" without one
-    stays: bool  # during a drain
+    workload: str  # NAMESPACE/KIND/NAME of its controlling owner; "" without one
+    stays: bool  # a drain leaves it on the node
     containers: list[str]  # their IDs
     error: str  # why it is not ready
-    is_crashing: bool  # although it may be ready just now
-    is_killed: bool  # by its kubelet, and for good
+    is_crashing: bool  # a container has crashed recently, although the pod may be ready just now
+    is_killed: bool  # its kubelet has terminated it for good
     probe_s: int  # how long its probes take to notice a failure
 
 
 class Workload(TypedDict):
+    """Holds how many pods of a workload are ready, and how many are desired."""
+
     ready: int
     desired: int
     generation: int  # 0 if only its pods are known
 
 
 class Observation(TypedDict):
+    """Holds the state of a node and of its pods at one moment."""
+
     node: NodeObject
     checks: dict[str, str]  # an error, or "" for a pass
     skipped: dict[str, str]  # why a check could not run
@@ -44,7 +51,7 @@ class Observation(TypedDict):
 
 
 class Baseline(TypedDict):
-    """What worked on a node before it was disturbed."""
+    """Holds what worked on a node before a change."""
 
     boot_id: str
     checks: list[str]
@@ -53,12 +60,12 @@ class Baseline(TypedDict):
 
 
 def expecting(*checks: str) -> Baseline:
-    """Return the baseline of a node that nobody observed before."""
+    """Return a baseline that only requires these checks, for a node that was not observed before the change."""
     return {"boot_id": "", "checks": [*checks], "pods": {}, "workloads": {}}
 
 
 def pod_key(pod: drain.Pod) -> str:
-    """Return what identifies a pod. The object of a static pod can be created again while the pod runs on."""
+    """Return a pod's UID, or the name of a static pod, whose mirror pod can be recreated while the containers keep running."""
     return drain.name_of(pod) if drain.MIRROR in pod["metadata"].get("annotations", {}) else str(pod["metadata"]["uid"])
 
 
@@ -78,7 +85,7 @@ def why_not_ready(pod: drain.Pod) -> str:
 
 
 def summarize(pod: drain.Pod, now: float) -> Pod | None:
-    """Return what the gate needs of a pod; None if its end is not the node's doing."""
+    """Return what the gate needs to know about a pod; None for a test pod, or a pod that ends through no fault of the node."""
     status = pod.get("status", {})
     is_killed = status.get("phase") == "Failed" and status.get("reason") not in (None, "DeadlineExceeded")
     is_killed = is_killed and not OWN_LIMIT.search(status.get("message", ""))
@@ -100,6 +107,7 @@ def summarize(pod: drain.Pod, now: float) -> Pod | None:
 
 
 def workload_of(pod: drain.Pod) -> str:
+    """Return NAMESPACE/KIND/NAME of a pod's controlling owner; "" for a static pod, or a pod without such an owner."""
     owners = [
         owner for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller") and owner["kind"] != "Node"
     ]
@@ -115,7 +123,11 @@ def _has_crashed(last: Mapping[str, Any] | None, now: float) -> bool:
 
 
 def baseline(observation: Observation) -> Baseline:
-    """Return what works. The pods of a kubelet that does not report have a stale status, so they are left out."""
+    """
+    Return the checks and pods that work in an observation.
+
+    If the kubelet is down or has stopped reporting, its pods are left out, because their status is stale.
+    """
     pods = observation["pods"] if observation["node"]["reports"] and not observation["checks"].get(KUBELET) else {}
     working = {key: pod for key, pod in pods.items() if not (pod["error"] or pod["is_crashing"])}
     owners = {pod["workload"] for pod in working.values()}
@@ -149,14 +161,14 @@ def unchecked(before: Baseline, observation: Observation) -> Iterator[str]:
 
 
 def killed(before: Baseline, after: Observation) -> list[str]:
-    """Return the keys of the running pods that the kubelet has ended. That is expected only of a shutdown."""
+    """Return the keys of the running pods that the kubelet has terminated; [] after a reboot, where that is expected."""
     if before["boot_id"] != after["node"]["boot_id"]:
         return []
     return [key for key, pod in after["pods"].items() if pod["is_killed"] and key in before["pods"]]
 
 
 def restarted(before: Baseline, after: Observation) -> list[str]:
-    """Return the names of the pods that have other containers, although the node was not rebooted."""
+    """Return the names of the pods whose containers were restarted, although the node was not rebooted."""
     pods = before["pods"] if before["boot_id"] == after["node"]["boot_id"] else {}
     return [pod["name"] for key, pod in after["pods"].items() if key in pods and pod["containers"] != pods[key]["containers"]]
 
@@ -178,6 +190,7 @@ def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, 
 
 
 def _lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterator[tuple[str, str]]:
+    """Yield the name of each pod that worked before the change and no longer does, with the reason."""
     is_rebooted, short = before["boot_id"] != after["node"]["boot_id"], shortfalls(before["workloads"], after["workloads"])
     for key, former in before["pods"].items():
         pod, name, workload = after["pods"].get(key), former["name"], former["workload"]
@@ -194,7 +207,11 @@ def _lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterat
 
 
 def _replacement_error(daemon_set: str, before: Baseline, after: Observation) -> str:
-    """Return why a node lacks the successor of a pod. A DaemonSet that was changed, or wants fewer nodes, needs none."""
+    """
+    Return why a static pod or a DaemonSet's pod that is gone has no working replacement on the node; "" if all is well.
+
+    No replacement is expected if the DaemonSet was changed, or now wants fewer nodes.
+    """
     if not daemon_set:
         return "the static pod is gone"
     former, present = before["workloads"].get(daemon_set), after["workloads"].get(daemon_set)
@@ -211,9 +228,10 @@ def _is_steady(before: Workload, after: Workload) -> bool:
 
 def shortfalls(before: Mapping[str, Workload], after: Mapping[str, Workload], is_early: bool = False) -> dict[str, str]:
     """
-    Describe the workloads that are less ready than before. One that was scaled down or deleted needs fewer pods.
+    Describe the workloads that have fewer ready pods than before. A workload that was scaled down or deleted needs fewer.
 
-    Of an operator's workload, only the pods are known. While it ``is_early``, a missing one counts as yet to be created.
+    For a workload of a Kubernetes operator, only the pods are known, not the desired number. With ``is_early``, a missing pod of
+    such a workload counts as yet to be created.
     """
     result = {}
     for key in sorted(before.keys() & after.keys()):

@@ -1,4 +1,4 @@
-"""The machines whose kubelets the formula installs: what they report, what the API says of them, and their files."""
+"""This module describes the nodes that the formula manages: their reports, their Node objects and their files."""
 
 import hashlib
 import json
@@ -10,7 +10,7 @@ from k8s_core.model.status import file_fingerprint
 
 KUBELET, PROXY = "kubelet", "kube-proxy"
 SHARE = "kubernetes_worker"  # the key of the pillar that has a node's files
-MANIFEST = "node.json"  # among a node's files. It has the release, and shows that rollouts manage this node
+MANIFEST = "node.json"  # one of a node's files. It names the release, and shows that rollouts manage this node.
 # The runtime's other files have an @ in their names, which no file of the pillar has. A registry's are HOST@NAME.
 RUNTIME_CONFIG, RUNTIME_UNIT, RUNTIME_PROXY = "containerd.toml", "containerd@unit.conf", "containerd@proxy.env"
 RUNTIME_PATHS = {
@@ -19,7 +19,7 @@ RUNTIME_PATHS = {
     RUNTIME_PROXY: "/etc/containerd/kubernetes.env",
 }
 REGISTRIES = "/etc/containerd/certs.d"
-RUNTIME_PROGRAMS = ("containerd", "runc")  # that the formula can download
+RUNTIME_PROGRAMS = ("containerd", "runc")  # the formula can download these
 COMMAND = re.compile(r"^ExecStart=(?=\S)((?:.*\\\n)*.*)", re.M)  # in a unit
 AUTHORITIES = ("ca.crt", "client-ca.crt")
 CREDENTIALS = (*AUTHORITIES, "kubelet.key", "kubelet.crt")  # no part of a generation, so a rollback never brings back a CA
@@ -40,22 +40,24 @@ CONTAINER_FLAG = re.compile(r"--(cgroup-driver|cgroup-root|cgroups-per-qos|conta
 
 
 class Question(TypedDict):
-    """What a node has to know of its declaration to answer the survey. These fields are in its MANIFEST, too."""
+    """Holds the declared settings that a node needs to respond to the survey. These fields are in its MANIFEST too."""
 
     server: str
     socket: str  # of the container runtime
-    ipv6: bool  # pods have such addresses
+    ipv6: bool  # pods have IPv6 addresses
     adopts_runtime: bool  # the formula also manages a containerd that was there before
 
 
 class Runtime(TypedDict):
-    managed: bool  # the formula has installed or adopted it, or would
+    """Describes the container runtime of a node."""
+
+    managed: bool  # the formula has installed it or taken it over, or would do so
     version: str  # of the containerd that the formula has not downloaded; "" without one
-    error: str  # why a kubelet cannot use one that is not managed
+    error: str  # why a kubelet cannot use the runtime, if the formula does not manage it
 
 
 class Vitals(TypedDict):
-    """What a node itself contributes to its gate."""
+    """Holds the facts that a node itself contributes to its gate."""
 
     boot_id: str
     checks: dict[str, str]  # an error or "" for kubelet and container runtime, and for kube-proxy if there is one
@@ -64,7 +66,7 @@ class Vitals(TypedDict):
 
 
 class Machine(TypedDict):
-    """A node's response to the survey."""
+    """Holds a node's response to the survey."""
 
     test: bool  # Salt's setting forbids changes
     arch: str
@@ -76,14 +78,14 @@ class Machine(TypedDict):
     runtime: Runtime
     problems: dict[str, str]  # the failed checks of ``Vitals``
     server_error: str  # why it cannot reach the server of the question
-    server: str  # that its kubelet uses now
-    is_server_gone: bool  # that is another one, which does not respond
+    server: str  # the API's URL that its kubelet uses now
+    is_server_gone: bool  # ``server`` is not the declared server, and does not respond
     container_settings: list[str]
-    tolerated: list[str]  # by the settings that its kubelet has now
+    tolerated: list[str]  # the checks of the machine that the kubelet's present settings turn off
     untrusted: str  # an error if another account could replace what root runs
     foreign: str  # the unit of a kubelet that has none of the formula's files
-    foreign_settings: dict[str, str]  # its flags, and what its configuration sets, as JSON
-    foreign_server: str  # where it reaches the API
+    foreign_settings: dict[str, str]  # that kubelet's flags and configuration fields, each value as JSON
+    foreign_server: str  # the API's URL that this foreign kubelet uses
     foreign_options: dict[str, list[str]]  # by file, what its unit sets. Variables are named as $NAME, and no value is shown
     static_pods: list[str]  # the manifests that it runs
     overridden: dict[str, str]  # the files that undo a kernel setting of the formula at the next boot, by setting
@@ -100,7 +102,7 @@ class Machine(TypedDict):
 
 
 class NodeObject(TypedDict):
-    """What the API server says of a Node."""
+    """Summarizes a Node object of the API."""
 
     ready: bool
     reports: bool  # its kubelet posts the status
@@ -113,18 +115,20 @@ class NodeObject(TypedDict):
     cordon: Literal["", "operator", "formula"]
     pressure: list[str]  # conditions such as DiskPressure
     pod_ranges: list[str]
-    volumes: int  # that are in use
+    volumes: int  # the number of volumes in use
     obstacle: str  # why it keeps the STARTUP_TAINT
-    authorities: str  # its CONFIRMED_AUTHORITIES
+    authorities: str  # the value of its annotation CONFIRMED_AUTHORITIES
 
 
 class Marks(TypedDict):
+    """Holds the labels and taints of a Node."""
+
     labels: dict[str, str]
     taints: list[str]  # as kubectl takes them
 
 
 class Update(TypedDict):
-    """How the change of a node ended."""
+    """Says how the change of a node ended."""
 
     result: Literal["new serving", "old serving", "not serving"]
     error: str
@@ -146,6 +150,7 @@ def has_type(value: object, hint: Any) -> bool:
 
 
 def generation(fingerprints: Mapping[str, str]) -> str:
+    """Return the name of the generation whose files have these fingerprints."""
     return hashlib.sha256(json.dumps(fingerprints, sort_keys=True).encode()).hexdigest()[:16]
 
 
@@ -164,7 +169,11 @@ def runtime_line(text: str) -> str:
 
 
 def fingerprints(texts: Mapping[str, str], has_own_runtime: bool) -> dict[str, str]:
-    """Return those of the files that a node takes. A runtime that was there before keeps its configuration."""
+    """
+    Return the fingerprints of the files that a node installs.
+
+    The runtime's files count only with ``has_own_runtime``: a runtime that the formula does not manage keeps its configuration.
+    """
     return {name: file_fingerprint(text) for name, text in texts.items() if has_own_runtime or not is_runtime_file(name)}
 
 
@@ -179,7 +188,7 @@ def container_settings(texts: Mapping[str, str], has_own_runtime: bool) -> list[
 
 
 def tolerated(settings: object, unit: str = "") -> list[str]:
-    """Return the kubelet's checks of its machine that its settings or the flags in its unit turn off."""
+    """Return which of the checks ``failSwapOn`` and ``failCgroupV1`` a kubelet's settings or flags turn off."""
     flags = {"failSwapOn": "--fail-swap-on=false", "failCgroupV1": "--fail-cgroupv1=false"}
     return [key for key, flag in flags.items() if flag in unit or (isinstance(settings, Mapping) and settings.get(key) is False)]
 
@@ -222,12 +231,16 @@ def _has_cordoned(entry: Mapping[str, Any]) -> bool:
 
 
 def lacks_only_network(node: NodeObject) -> bool:
-    """A kubelet joins its reasons in brackets, so this one stands alone if the message begins with it."""
+    """
+    Tell whether a missing pod network is the only reason why a Node is not Ready.
+
+    A kubelet puts several reasons in brackets, so a message that begins with this reason has no other.
+    """
     return node["reports"] and node["message"].startswith("container runtime network not ready") and NO_NETWORK in node["message"]
 
 
 def can_drain(node: NodeObject) -> bool:
-    """Tell whether its kubelet can terminate pods."""
+    """Tell whether a node can be drained, which needs a kubelet that can terminate pods."""
     return node["ready"] or lacks_only_network(node)
 
 
@@ -243,9 +256,10 @@ def taint_object(text: str) -> dict[str, str]:
 
 def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks, obstacle: str = "") -> dict[str, Any]:
     """
-    Return the merge patch that gives a Node its declared labels and taints. Of the others, only the ``previous`` ones go.
+    Return the merge patch that gives a Node its declared labels and taints.
 
-    With an ``obstacle``, the Node keeps or gets the STARTUP_TAINT.
+    Other labels and taints are removed only if they are in ``previous``. With an ``obstacle``, the Node keeps or gets the
+    STARTUP_TAINT.
     """
     ours = {
         (taint["key"], taint["effect"]) for taint in map(taint_object, [STARTUP_TAINT, *previous["taints"], *declared["taints"]])
@@ -261,4 +275,5 @@ def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks, obsta
 
 
 def has_marks(node: NodeObject, marks: Marks) -> bool:
+    """Tell whether a Node has all of these labels and taints."""
     return marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}

@@ -1,4 +1,4 @@
-"""Operations that outlast a run, and the table of what each workflow may do while one is unfinished."""
+"""This module defines operations, which may span several runs, and which workflows may run while one is unfinished."""
 
 import enum
 from collections.abc import Mapping
@@ -7,11 +7,15 @@ from typing import TypedDict, cast
 
 from k8s_core.model.request import Workflow
 
-EXPIRY_S = 3600  # of a confirmation, and of the notes of a run that has paused
+EXPIRY_S = 3600  # a confirmation, and the notes of a paused run, expire after this time
 
 
 class Kind(str, enum.Enum):
-    """In the order in which unfinished operations are to be ended. The values are stored, and are arguments of ``abandon``."""
+    """
+    Lists the kinds of operations, in the order in which unfinished ones should be ended.
+
+    The values are stored, and are the arguments of ``abandon``.
+    """
 
     RESTORE = "restore"
     EVICTION = "eviction"
@@ -22,20 +26,24 @@ class Kind(str, enum.Enum):
     ADOPTION = "adoption"  # paused once all controllers are adopted, until the operator finishes it
     ENCRYPTION = "encryption"
     ISSUER = "issuer"
-    ROTATION = "rotation"  # of CAs or the service-account key, with overlap. Last: it refuses nothing, and the others refuse it
+    # A rotation of CAs or of the service-account key, with overlap. It comes last, because it blocks no workflow, while the other
+    # operations block it.
+    ROTATION = "rotation"
 
     __str__ = str.__str__
 
 
 class Relation(enum.Enum):
+    """Says what a workflow does to an unfinished operation: it resumes it, ends it, runs beside it, or is refused."""
+
     RESUMES = "resumes"
-    ENDS = "ends"  # it does all that is left, or makes it pointless
+    ENDS = "ends"  # the workflow does the rest of the operation, or makes it pointless
     BESIDE = "beside"
     REFUSED = "refused"
 
 
 class RebootSelection(TypedDict, total=False):
-    """The arguments that make two reboots the same."""
+    """Holds the arguments that must be equal for two commands to count as the same reboot."""
 
     nodes: list[str]
     sls: list[str]
@@ -43,7 +51,7 @@ class RebootSelection(TypedDict, total=False):
 
 
 class Data(TypedDict, total=False):
-    """What the workflow of an operation stores with it."""
+    """Holds the values that a workflow stores with its operation."""
 
     must_finish: bool  # it cannot be abandoned
     resumable: bool  # a restore
@@ -62,10 +70,12 @@ class Data(TypedDict, total=False):
 
 @dataclass
 class Operation:
+    """Records an operation that has begun and is not finished."""
+
     kind: Kind
     title: str  # a noun phrase, such as "eviction of controller-2"
-    command: str  # that resumes it, without confirm=True
-    subject: str = ""  # tells two of a kind apart
+    command: str  # the command that resumes it, without confirm=True
+    subject: str = ""  # tells two operations of the same kind apart
     began: float = 0  # 0 if that is not known
     updated: float = 0
     done: list[tuple[float, str]] = field(default_factory=list)  # time and title of the steps that changed something
@@ -73,13 +83,13 @@ class Operation:
     paused: bool = False  # it waits for the operator by design
 
     def next(self, now: float) -> str:
-        """Return the command that continues it. After a longer pause, that is the preview."""
+        """Return the command that continues the operation. Once the confirmation has expired, that is the preview command."""
         return self.command + " confirm=True" * (self.kind in CONFIRMED and not self.paused and is_fresh(self.updated, now))
 
 
-CONFIRMED = (Kind.EVICTION, Kind.KEY_REPLACEMENT, Kind.REPAIR, Kind.REBOOT, Kind.ADOPTION)  # by confirm=True
+CONFIRMED = (Kind.EVICTION, Kind.KEY_REPLACEMENT, Kind.REPAIR, Kind.REBOOT, Kind.ADOPTION)  # these need confirm=True
 
-# These change no controller and no key, so nothing refuses them. A workflow in no list of a row is refused.
+# These workflows change no controller and no key, so they always run. Any other is refused unless TABLE lists it.
 HARMLESS = {
     *(Workflow.STATUS, Workflow.SUPPORT, Workflow.BACKUPS, Workflow.CONTROLLERS, Workflow.DRILL),
     *(Workflow.EXTRACT, Workflow.KUBECONFIG, Workflow.WORKER, Workflow.ABANDON),
@@ -89,7 +99,8 @@ ROTATIONS = (Workflow.ROTATE_CA, Workflow.ROTATE_SERVICE_ACCOUNT)
 RESCUES = (Workflow.BACKUP, Workflow.RESTORE, Workflow.REPAIR, Workflow.EVICT)
 # What keeps a cluster healthy must not wait for a routine task.
 UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT, Workflow.REHEARSE, Workflow.RENEW_LEFTOVERS)
-# Beside an adoption, once the survey has found all components adopted. Keys stay as they are, so that there is a way back.
+# These may run during an adoption, once the survey has found all components adopted. They replace no keys, so the adoption can
+# still be abandoned.
 WHILE_REVERSIBLE = tuple(
     workflow for workflow in (*UPKEEP, Workflow.REBOOT) if workflow not in (Workflow.EVICT, Workflow.RENEW_LEFTOVERS)
 )
@@ -109,7 +120,7 @@ TABLE: Mapping[Kind, Mapping[Relation, tuple[Workflow, ...]]] = {
 
 
 def relation(kind: Kind, workflow: Workflow) -> Relation:
-    """The first list of a row that has the workflow counts."""
+    """Return how a workflow relates to an unfinished operation. If a row of TABLE lists it twice, the first entry counts."""
     default = Relation.BESIDE if workflow in HARMLESS else Relation.REFUSED
     return next((relation for relation, workflows in TABLE[kind].items() if workflow in workflows), default)
 
@@ -119,11 +130,11 @@ def blocks_rollouts(kind: Kind) -> bool:
 
 
 def refuses(kind: Kind, command: str) -> bool:
-    """Tell whether a command line, such as the advice on a problem, would be refused."""
+    """Tell whether an unfinished operation of this kind would block a command line, such as the advice on a problem."""
     name = command.removeprefix("salt-run k8s_rollout.").replace("scheduled renewal", "renew").partition(" ")[0]
     return name in list(Workflow) and relation(kind, Workflow(name)) is Relation.REFUSED
 
 
 def is_fresh(moment: float, now: float) -> bool:
-    """A moment far in the future is that of a wrong clock."""
+    """Tell whether a time lies within EXPIRY_S of now. A time further in the future comes from a wrong clock."""
     return abs(now - moment) <= EXPIRY_S

@@ -1,4 +1,4 @@
-"""The arguments of a step of ``k8s_backup.step``. Each step reads only some of them."""
+"""This module defines the arguments that the master passes to ``k8s_backup.step`` on a controller."""
 
 from typing import Literal, TypedDict
 
@@ -8,6 +8,8 @@ Payload = Literal["snapshot", "encryption", "keys"]
 
 
 class Order(TypedDict, total=False):
+    """Holds the arguments of one step of a backup, restore or transfer. Each step reads only some of them."""
+
     name: str  # of the backup or restore
 
     # A snapshot
@@ -30,7 +32,7 @@ class Order(TypedDict, total=False):
     sha256: str
     sha256s: list[str]
     path: str
-    paths: dict[str, str]  # by node, as are the next two
+    paths: dict[str, str]  # by controller, as are the next two
     targets: dict[str, str]
     keys: dict[str, str]
     offset: int

@@ -1,11 +1,15 @@
-"""Whether all controllers accept what a new generation encrypts or signs with. It compares fingerprints, never keys."""
+"""
+This module checks that all controllers accept the keys with which a new generation encrypts or signs.
+
+It compares fingerprints, never the keys themselves.
+"""
 
 from typing import NamedTuple
 
 from k8s_core.model import messages
 from k8s_core.model.encryption import configuration
 
-PLAIN = "identity"  # what is written without encryption
+PLAIN = "identity"  # stands for the fingerprint of a resource that is written unencrypted
 WHERE = {"encryption": "encryption", "issuers": "apiserver:settings:service-account-issuer"}
 ADVICE = {
     "encryption": (
@@ -30,12 +34,12 @@ ADVICE = {
 
 
 class Credential(NamedTuple):
-    """What a generation writes or signs."""
+    """Describes a key, issuer or certificate that a generation uses, and that the other controllers have to accept."""
 
     kind: str  # what has to accept it: encryption, issuers, service-account, or a kind of CA
     fingerprint: str
     message: str  # for the operator
-    resource: str = ""  # that is encrypted
+    resource: str = ""  # the resource that an encryption key encrypts
 
 
 def differing(new: dict[str, Credential], old: dict[str, Credential]) -> dict[str, Credential]:
@@ -74,7 +78,7 @@ def refusals(credentials: dict[str, Credential], records: dict[str, dict[str, li
 
 
 def _written(writes: dict[str, Credential], name: str, credential: Credential) -> str | None:
-    """Return the fingerprint that ``writes`` has for a credential; a resource that is not mentioned is written plain."""
+    """Return the fingerprint that ``writes`` has for a credential; PLAIN for a resource that ``writes`` does not encrypt."""
     if credential.kind != "encryption":
         return writes[name].fingerprint if name in writes else None
     keys = [other for other in writes.values() if other.kind == "encryption"]

@@ -1,4 +1,4 @@
-"""Which running pods may still depend on an old service-account key or cluster CA."""
+"""This module finds the running pods that may still depend on an old service-account key or cluster CA."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
@@ -17,7 +17,12 @@ MAX_NAMES = 20
 
 
 def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: Mapping[str, str], now: str) -> DependentPods:
-    """Sort out the pods that are on a node and have not ended. ``signed`` is as in ``survey``."""
+    """
+    Group the pods that depend on the old CA or key by what they need: a restart, more time, or a new token Secret.
+
+    ``pods`` are those that are on a node and have not ended. ``signed`` holds for each rotation the time since which all
+    controllers sign with the new CA or key.
+    """
     created = {_name(secret): secret["metadata"]["creationTimestamp"] for secret in token_secrets}
     restart, wait, recreate, until = [], [], [], ""
     for pod in pods:

@@ -1,4 +1,4 @@
-"""The record of a run, as it is stored and returned. The names of its fields are released."""
+"""This module defines the record of a run, as it is stored and returned. Its field names are a public interface."""
 
 from typing import Any, Literal, TypedDict
 
@@ -8,7 +8,7 @@ from k8s_core.model.status import Overview
 
 Status = Literal["running", "ok", "failed", "stopped", "paused"]
 RETCODES: dict[Status, int] = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
-FACTS = ("from", "to", "process", "seconds", "away_s", "result", "step")  # of a row of the table
+FACTS = ("from", "to", "process", "seconds", "away_s", "result", "step")  # the fields of a row in the table of changes
 UNKNOWN = "not known yet"  # the result of a row in a test run
 # What the operator reads for some released values of ``step`` and ``result``.
 LABELS = {
@@ -19,21 +19,22 @@ TableRow = dict[str, Any]  # node, component, FACTS (None for what is not known)
 
 
 def label(value: object) -> str:
+    """Return the word that the operator reads for a stored ``step`` or ``result``."""
     return LABELS.get(str(value), str(value))
 
 
 class Step(TypedDict):
-    """A step that ended. Its name is for people, and can change."""
+    """Records a step that has ended. Its name is meant for people, and may change between releases."""
 
     name: str
     seconds: float
     result: bool | None
     nodes: list[str]  # on which it changed something, or failed
-    after_s: float  # when it began, since the run did
+    after_s: float  # when the step began, in seconds after the start of the run
 
 
 class Progress(TypedDict):
-    """What a node reported of a component while it was changed."""
+    """Records what a machine reported while one of its components was changed."""
 
     after_s: float
     node: str
@@ -44,11 +45,11 @@ class Progress(TypedDict):
 
 
 class _Kind(TypedDict, total=False):
-    kind: Literal["question", "silence"]  # of a failure that is no error message
+    kind: Literal["question", "silence"]  # set if a failure is a question or a missing response, and not an error
 
 
 class Message(_Kind):
-    """The comment of a state or step."""
+    """Records the comment of a state or step."""
 
     node: str
     state: str  # its ID, or the title of the step
@@ -57,7 +58,7 @@ class Message(_Kind):
 
 
 class Kubeconfig(TypedDict):
-    """Who got a kubeconfig."""
+    """Records who got a kubeconfig."""
 
     user: str
     groups: list[str]
@@ -69,12 +70,16 @@ class Kubeconfig(TypedDict):
 
 
 class Extraction(TypedDict):
+    """Records which objects were extracted from a backup, and to which file."""
+
     path: str
     objects: dict[str, int]  # by kind
     omitted: dict[str, dict[str, int]]  # by reason and resource
 
 
 class Record(TypedDict, total=False):
+    """Holds the result of a run. Which fields are present depends on the command."""
+
     error: str  # alone, with ``retcode``, if there is no record
     runs: list[dict[str, Any]]  # with ``retcode``, of ``k8s_rollout.scheduled``
     clusters: dict[str, str]  # with ``retcode``, of a run over several: a sentence for each
@@ -88,14 +93,14 @@ class Record(TypedDict, total=False):
     retcode: int
     summary: str  # the answer to the command, beside the components that changed
     backup: str  # the path of the backup that the run made
-    backups: list[Copy]  # of the command of this name, with ``signer`` and ``problems``
+    backups: list[Copy]  # from ``k8s_rollout.backups``, with ``signer`` and ``problems``
     kubeconfig: Kubeconfig  # that the run wrote
     extraction: Extraction  # that the run wrote
     archive: str  # the path of the support archive that the run wrote,
     missing: list[str]  # and what it lacks
     signer: str
     problems: list[Any]
-    status: Overview  # of the command of this name
+    status: Overview  # from ``k8s_rollout.status``
     workloads: Report  # as the rehearsals of the run found them
     rows: list[TableRow]
     steps: list[Step]
@@ -106,10 +111,10 @@ class Record(TypedDict, total=False):
     others: list[Message]  # what changed, or would, beside components
     progress: list[Progress]
     warnings: list[str]
-    pending: str  # what a run has not done that did all its steps, in words that follow its name
+    pending: str  # what is left to do although all steps ran, as a phrase that follows the name of the run
     unfinished: bool  # it has left an operation unfinished, and a warning has the next command
     api_down: list[str]  # after a failure or a stop at which no API server is ready: the controllers that reported so
     certificates: dict[str, Any]  # at the end, by minion and component
     awaits: str  # while it runs: the present step
     turn: str  # until it has the run lock: the run that holds it
-    behind: list[str]  # beside what ``last`` shows: a sentence on each run that waits for the lock
+    behind: list[str]  # added by ``k8s_rollout.last``: a sentence on each run that waits for the lock

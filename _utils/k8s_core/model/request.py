@@ -1,4 +1,4 @@
-"""What the operator asks of the master, and what the master asks of a node."""
+"""This module defines the operator's request to the master, and the options that the master passes to a state run."""
 
 import enum
 import shlex
@@ -33,7 +33,7 @@ RESTART_LOCK = "turn"  # in ``rollout:ignore``
 
 
 class Workflow(str, enum.Enum):
-    """The master's workflows. Each that is not RUNNER_ONLY has an SLS of this name below ``orchestrate/``."""
+    """Lists the master's workflows. Each that is not RUNNER_ONLY has an SLS of the same name below ``orchestrate/``."""
 
     DEPLOY = "deploy"
     RENEW = "renew"
@@ -64,7 +64,7 @@ class Workflow(str, enum.Enum):
 
 
 READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
-ASKING = (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON, Workflow.ADOPT)  # for confirm=True
+ASKING = (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON, Workflow.ADOPT)  # these need confirm=True
 RUNNER_ONLY = (
     *READ_ONLY,
     *(Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON, Workflow.ADOPT, Workflow.REHEARSE, Workflow.RENEW_LEFTOVERS),
@@ -73,6 +73,8 @@ RUNNER_ONLY = (
 
 @dataclass(frozen=True)
 class Worker:
+    """Holds the arguments of ``k8s_rollout.worker``."""
+
     name: str
     address: str
     server: str = ""
@@ -80,14 +82,18 @@ class Worker:
 
 @dataclass(frozen=True)
 class Reboot:
-    nodes: tuple[str, ...] = ()  # none for all
+    """Holds the arguments of ``k8s_rollout.reboot``."""
+
+    nodes: tuple[str, ...] = ()  # empty for all machines
     if_required: bool = False
-    sls: tuple[str, ...] = ()  # of the operator's, applied first
-    timeout_s: int = 900  # for a node to return
+    sls: tuple[str, ...] = ()  # the operator's own SLS, which are applied before the reboot
+    timeout_s: int = 900  # how long to wait for a machine to return
 
 
 @dataclass(frozen=True)
 class User:
+    """Holds the arguments of ``k8s_rollout.kubeconfig`` that go into the user's certificate."""
+
     name: str
     groups: tuple[str, ...] = ()
     days: int = 1
@@ -95,7 +101,7 @@ class User:
 
 @dataclass(frozen=True)
 class Selection:
-    """Of objects in a backup. A field that is empty matches all."""
+    """Selects objects in a backup. An empty field matches all objects."""
 
     namespaces: tuple[str, ...] = ()
     kinds: tuple[str, ...] = ()
@@ -108,7 +114,7 @@ class Selection:
 
 @dataclass(frozen=True)
 class Request:
-    """One command. ``k8s_rollout`` documents the arguments."""
+    """Holds one command with its parsed arguments, which ``k8s_rollout`` documents."""
 
     workflow: Workflow
     cluster: str | None = None
@@ -129,7 +135,7 @@ class Request:
     source: Mapping[str, str] = field(default_factory=dict)  # of a restore: file, from or former
     token: str | None = None  # confirms a restore, or the identities of leftovers
     identity: str = ""  # the file with the private key of backups
-    signer: str = ""  # of a backup, as the operator vouches
+    signer: str = ""  # the signer of a backup that the operator trusts
     worker: Worker | None = None
     reboot: Reboot = Reboot()
     user: User | None = None
@@ -137,13 +143,13 @@ class Request:
     path: str = ""  # of the file that the command writes
     timeout_s: int = STATUS_S  # for the controllers to report their status
     operation: str = ""  # the kind that is to be abandoned
-    nodes: tuple[str, ...] = ()  # that are to be adopted, as the operator expects
-    finish: bool = False  # an adoption
+    nodes: tuple[str, ...] = ()  # the controllers that the operator expects to be adopted
+    finish: bool = False  # finish an adoption
     remove: Sequence[str] = ()  # undeclared nodes whose removal the operator confirms
 
     @property
     def is_preview(self) -> bool:
-        """Whether this only shows what the command would do."""
+        """Tell whether the command only shows what it would do."""
         asks = self.workflow in ASKING or not self.overlap
         return self.test or (asks and not self.confirm) or (self.workflow is Workflow.RESTORE and not self.token)
 
@@ -157,10 +163,10 @@ def command(request: Request, name: str, *words: str, **keywords: object) -> str
 
 @dataclass(frozen=True)
 class Options:
-    """What one state run on a node gets beside its pillar."""
+    """Holds the values that the master passes to one state run on a controller, in addition to its pillar."""
 
     overrides: Mapping[str, Any] = field(default_factory=dict)  # below kubernetes_controller
-    vacated: tuple[str, ...] = ()  # addresses at which no controller is any more
+    vacated: tuple[str, ...] = ()  # addresses that no controller has any more
     introduced: bool = False  # the other controllers know this one, so it may share the cluster's address
     remove_members: bool = False  # undeclared etcd members are removed even if they respond
     repaired: bool = False  # earlier steps start what does not serve, so a test run cannot judge the health
@@ -174,6 +180,7 @@ class Options:
         return replace(self, overrides={"rollout": {**rollout, "ignore": [*dict.fromkeys([*rollout["ignore"], check])]}})
 
     def pillar(self) -> dict[str, Any]:
+        """Return the options that are set, as the inline pillar of a state run."""
         values = {
             OVERRIDES: dict(self.overrides),
             "kubernetes_controller_left": list(self.vacated),
@@ -188,7 +195,7 @@ class Options:
 
 
 def parse_arguments(pillar: Mapping[str, Any], **explicit: Any) -> dict[str, Any]:
-    """Return the ARGUMENTS among the keys of ``pillar={...}``, with those that the command has itself. Raises ConfigError."""
+    """Parse the ARGUMENTS in ``pillar={...}``, and merge them with the command's ``explicit`` arguments. Raises ConfigError."""
     values = arguments.parse(
         ARGUMENTS, {name: value for name, value in pillar.items() if name in ARGUMENTS and value is not None}
     )
@@ -198,7 +205,7 @@ def parse_arguments(pillar: Mapping[str, Any], **explicit: Any) -> dict[str, Any
 
 
 def parse_reboot(options: object) -> Reboot:
-    """Raises ConfigError."""
+    """Parse the options of a reboot. Raises ConfigError."""
     parsers = {"nodes": arguments.names, "if_required": arguments.boolean, "sls": arguments.names, "timeout_s": arguments.SECONDS}
     values = _parse_options("reboot", parsers, options)
     return Reboot(**values | {name: tuple(values.get(name, ())) for name in ("nodes", "sls")})
@@ -213,7 +220,7 @@ def parse_restore(options: object) -> dict[str, Any]:
 
 
 def parse_worker(options: object) -> Worker:
-    """Raises ConfigError. What is missing is left to the workflow."""
+    """Parse the options of ``k8s_rollout.worker``. Raises ConfigError. The workflow reports a missing name or address."""
     parsers: dict[str, arguments.Parser] = {"name": arguments.exact_name, "address": address, "server": arguments.https_url}
     return Worker(**{"name": "", "address": "", **_parse_options("worker", parsers, options)})
 

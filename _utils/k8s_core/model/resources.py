@@ -1,4 +1,4 @@
-"""The resources that an API server stores, and the names that kubectl takes for them."""
+"""This module describes the resources that an API server stores, and resolves their names as kubectl does."""
 
 import urllib.parse
 from collections.abc import Mapping, Sequence
@@ -13,20 +13,22 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True)
 class Resource:
+    """Describes a built-in or custom resource of the API."""
+
     group: str
-    versions: tuple[str, ...]  # that are served, first the one to read
+    versions: tuple[str, ...]  # the served versions; the first is the one to read
     plural: str
     kind: str
     namespaced: bool
     aliases: tuple[str, ...] = ()  # singular and short names
     categories: tuple[str, ...] = ()
     custom: bool = False
-    converted: bool = False  # by a webhook
-    writable_status: bool = False  # it has no such subresource, so ``status`` is a field like any other
+    converted: bool = False  # a webhook converts between its versions
+    writable_status: bool = False  # it has no status subresource, so ``status`` is a field like any other
 
     @property
     def name(self) -> str:
-        """Such as ``secrets`` or ``deployments.apps``."""
+        """Return the plural with its group, such as ``secrets`` or ``deployments.apps``."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     def api_version(self, version: str) -> str:

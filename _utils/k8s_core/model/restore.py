@@ -1,26 +1,26 @@
-"""How far the controllers are in a restore, and whether it is completed or rolled back if it is abandoned."""
+"""This module tells how far the controllers are in a restore, and whether abandoning it completes it or rolls it back."""
 
 from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
 from k8s_core.model.etcd.quorum import quorum
 
-READY, ASIDE, IN = "ready", "aside", "in"  # the new data are prepared; the old ones are aside; the new ones are in place
-OUT, BACK = "out", "back"  # a rollback: the new data are moved out again; the previous ones are in place
+READY, ASIDE, IN = "ready", "aside", "in"  # the new data is prepared; the old data is moved aside; the new data is in place
+OUT, BACK = "out", "back"  # in a rollback: the new data is moved out again; the previous data is in place
 
 
 class Note(TypedDict, total=False):
-    """restore.json on a controller."""
+    """Holds the progress of a restore on one controller, as stored in its restore.json."""
 
     name: str
     step: str
     members: int  # of the restored cluster
     held: bool  # from the stop of its components until the restore ends. Release 1.0.0 lacks it.
-    rollback: bool  # one has begun
-    alarms: bool  # False once the new data have had a quorum
+    rollback: bool  # a rollback has begun
+    alarms: bool  # False once the restored cluster has had a quorum
     stopped: float  # when its API server stopped serving
     ready: float | None  # and when it served again
-    backup: dict[str, str]  # etcd's keys on the last backups, which are to survive
+    backup: dict[str, str]  # the keys in etcd that record the last backups, and that must survive the restore
 
 
 def is_held(note: Mapping[str, Any]) -> bool:
@@ -29,14 +29,16 @@ def is_held(note: Mapping[str, Any]) -> bool:
 
 
 def has_exchanged(note: Mapping[str, Any]) -> bool:
+    """Tell whether a controller has moved its previous data aside."""
     return note.get("step") in (ASIDE, IN)
 
 
 def is_committed(notes: Collection[Mapping[str, Any]], declared: int) -> bool:
     """
-    Tell whether the previous data are out of use for good, from the notes of the controllers that respond.
+    Tell whether the previous data is out of use for good, judging by the notes of the controllers that respond.
 
-    Until then they may have served again, after a reboot for instance, and have writes that nobody has seen in a preview.
+    Until then, etcd may have served the previous data again, for instance after a reboot, and accepted writes that no preview has
+    shown.
     """
     if any(note.get("rollback") for note in notes):
         return False

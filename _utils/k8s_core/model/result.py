@@ -1,4 +1,4 @@
-"""How a step of a workflow ended."""
+"""This module describes how a step of a workflow ended, and reads the results of Salt's state runs."""
 
 import enum
 from collections.abc import Mapping, Sequence
@@ -18,6 +18,8 @@ class Outcome(enum.Enum):
 
 @dataclass(frozen=True)
 class Result:
+    """Holds the outcome of a step, and what the step adds to the record of the run."""
+
     message: str = ""
     outcome: Outcome = Outcome.OK
     changes: Mapping[str, Any] = field(default_factory=dict)  # on the master, as a state reports them
@@ -25,8 +27,8 @@ class Result:
     responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by node; None for one that did not respond
     summary: str = ""  # the answer to the command
     fields: Mapping[str, Any] = field(default_factory=dict)  # for the record
-    rows: Sequence[Mapping[str, Any]] = ()  # for its table: the changes of kubelets, which run no state
-    pending: str = ""  # what the command has not done although nothing failed, in words that follow its name
+    rows: Sequence[Mapping[str, Any]] = ()  # for the record's table: the changes of kubelets, which run no state
+    pending: str = ""  # what is left to do although nothing failed, as a phrase that follows the command's name
 
     @property
     def passed(self) -> bool:
@@ -34,15 +36,16 @@ class Result:
 
     @property
     def salt_result(self) -> bool | None:
+        """Return the outcome as the ``result`` of a Salt state: None if a test run would change something, or cannot tell."""
         return self.outcome is Outcome.OK or (None if self.passed else False)
 
     @property
     def affected_nodes(self) -> list[str]:
-        """The nodes whose state run failed or changed something."""
+        """Return the machines whose state run failed or changed something."""
         return [node for node, response in self.responses.items() if failed(response) or changed(response)]
 
     def as_state(self, name: str) -> dict[str, Any]:
-        """Return this as Salt's states do. What nodes did is in the form that Salt prints for ``salt.state``."""
+        """Return the result in the form of a Salt state. The machines' changes are nested as ``salt.state`` nests them."""
         responses = {node: self.responses[node] or False for node in self.affected_nodes}
         changes = {"out": "highstate", "ret": responses} if responses else dict(self.changes)
         optional = {"warnings": list(self.warnings), "pending": self.pending}
@@ -51,7 +54,7 @@ class Result:
 
 
 class Tag(NamedTuple):
-    """The key of a state in the result of a state run."""
+    """Holds the parts of the key that identifies a state in the result of a state run."""
 
     module: str
     id: str
@@ -65,7 +68,7 @@ class Tag(NamedTuple):
 
 
 def states(response: object) -> dict[str, dict[str, Any]]:
-    """Return the states in a node's response to a state run, by Salt's tags. Errors of rendering have none."""
+    """Return the states in a machine's response to a state run, by Salt's tags; {} if the SLS could not be rendered."""
     return {tag: state for tag, state in response.items() if isinstance(state, dict)} if isinstance(response, dict) else {}
 
 

@@ -1,11 +1,11 @@
-"""Which objects give somebody power over a cluster."""
+"""This module finds the objects that give somebody power over a cluster, so that the operator can review them."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 Object = Mapping[str, Any]
-# Verbs by which somebody gets more than was granted, and those that do so with some resources
-# (https://kubernetes.io/docs/concepts/security/rbac-good-practices/). Of a subresource only the end counts: "*/exec" is one, too.
+# ABOVE holds the verbs that always allow a privilege escalation, and POWERS those that allow it on certain resources
+# (https://kubernetes.io/docs/concepts/security/rbac-good-practices/). A subresource counts on any resource, as in "*/exec".
 ABOVE = {"escalate", "bind", "impersonate"}
 WRITE = {"*", "create", "update", "patch"}
 USE = {*WRITE, "get", "list", "watch"}
@@ -14,20 +14,20 @@ POWERS = {
     **dict.fromkeys(("*", "/token", "/ephemeralcontainers", "/approval"), WRITE),
     **dict.fromkeys(("pods", "replicationcontrollers", "replicasets", "deployments"), WRITE),
     **dict.fromkeys(("statefulsets", "daemonsets", "jobs", "cronjobs"), WRITE),
-    **dict.fromkeys(("roles", "clusterroles", "users", "groups", "serviceaccounts"), {"*"}),  # which has those above
+    **dict.fromkeys(("roles", "clusterroles", "users", "groups", "serviceaccounts"), {"*"}),  # "*" includes the verbs in ABOVE
 }
 
 
 class Entry(NamedTuple):
-    """An object to look at."""
+    """Describes an object that the operator should review."""
 
-    made: str  # or changed: when, in UTC
+    made: str  # when it was created or last changed, in UTC
     name: str  # with its namespace
     message: str
 
 
 def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Entry]:
-    """Return the bindings to roles that may do everything somewhere, or give themselves more."""
+    """Return the bindings to roles that allow everything in some scope, or allow a privilege escalation."""
     strong = {_name(role): _changed(role) for role in roles if any(map(_counts, role.get("rules") or []))}
     results = []
     for binding in bindings:
@@ -44,7 +44,7 @@ def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Entry]
 
 
 def entries(item: Object) -> list[Entry]:
-    """Return an object as something to look at, or [] for one that needs no look."""
+    """Return the entry for an object that needs a review; [] for a CSR that is not approved, or a local APIService."""
     spec, status = item.get("spec") or {}, item.get("status") or {}
     if "signerName" in spec:
         approved = any(condition["type"] == "Approved" for condition in status.get("conditions") or [])
@@ -58,7 +58,7 @@ def entries(item: Object) -> list[Entry]:
 
 
 def _counts(rule: Object) -> bool:
-    """Tell whether a rule gives power: over all resources, over rights, or over what has the rights of others."""
+    """Tell whether an RBAC rule gives power over all resources, over permissions, or over objects with the rights of others."""
     names, verbs = set(rule.get("resources") or []), set(rule["verbs"])
     if "*" in names and {"", "*"} & set(rule.get("apiGroups") or ["*"]):
         names.add("secrets")

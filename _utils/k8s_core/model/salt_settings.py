@@ -1,4 +1,4 @@
-"""Settings of Salt with which the formula cannot work. docs/salt-settings.md also lists those with which it does."""
+"""This module finds the settings of Salt with which the formula cannot work. docs/salt-settings.md also lists supported ones."""
 
 import fnmatch
 import re
@@ -20,7 +20,7 @@ DELIMITERS = {
 SAFE_PREFIXES = {"line_statement_prefix": ("%", "@", "$", "##"), "line_comment_prefix": ("%", "@", "$", "#")}
 RENDERERS = ("jinja", "yaml")
 REQUISITES = ("require", "require_any", "require_in", "watch", "watch_in", "onchanges")
-# What a controller loads of Salt, and of the formula.
+# The execution modules and states that a controller needs, from Salt and from the formula.
 SALT_MODULES = (
     *("cmd", "config", "cp", "event", "file", "group", "match", "network"),
     *("saltutil", "service", "slsutil", "state", "test", "user"),

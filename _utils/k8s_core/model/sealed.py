@@ -1,8 +1,9 @@
 """
-The encryption of a file on its way between the master and a controller.
+This module encrypts a file for its transfer between the master and a controller.
 
-Other minions can read the master's file server and jobs, and the event bus has listeners. So the master makes a key for each
-window of a file, and wraps it for the public key of each controller that takes part. Each piece is authenticated with its offset.
+Other minions can read the master's file server and jobs, and other programs listen on the event bus. So the master makes a key
+for each window, the part of a file that one job transfers, and wraps it with the public key of each controller that takes part. A
+window consists of pieces, and each piece is authenticated together with its offset.
 """
 
 import base64
@@ -15,29 +16,31 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-PIECE = 700_000  # bytes: sealed, and in base64, still less than the MiB that Salt's event bus takes
+PIECE = 700_000  # bytes; encrypted and in base64, a piece is still below the 1 MiB limit of Salt's event bus
 SEALED_PIECE = PIECE + 16
 EVENT = "kubernetes_controller/transfer"
 KEY_BYTES = 32
 
 
 def new_key() -> bytes:
-    """Return the key of a window, or the private key of a controller."""
+    """Return a random key, for use as the key of a window or as the private key of a controller."""
     return AESGCM.generate_key(8 * KEY_BYTES)
 
 
 def public(private: bytes) -> str:
+    """Return the X25519 public key of a private key, in hex."""
     raw = X25519PrivateKey.from_private_bytes(private).public_key()
     return raw.public_bytes(serialization.Encoding.Raw, serialization.PublicFormat.Raw).hex()
 
 
 def wrap(key: bytes, recipient: str) -> str:
-    """Raises ValueError if ``recipient`` is no public key."""
+    """Encrypt a key for the owner of the public key ``recipient``. Raises ValueError if that is not a public key."""
     ephemeral = new_key()
     return public(ephemeral) + encrypt(_shared(ephemeral, recipient), 0, key).hex()
 
 
 def unwrap(wrapped: str, private: bytes) -> bytes:
+    """Decrypt a result of ``wrap`` with the recipient's private key."""
     return decrypt(_shared(private, wrapped[: 2 * KEY_BYTES]), 0, bytes.fromhex(wrapped[2 * KEY_BYTES :]))
 
 
@@ -46,7 +49,7 @@ def encrypt(key: bytes, offset: int, piece: bytes) -> bytes:
 
 
 def decrypt(key: bytes, offset: int, piece: bytes) -> bytes:
-    """Raises ValueError for a piece that was changed, or belongs to another key or offset."""
+    """Decrypt one piece. Raises ValueError if the piece was changed, or belongs to another key or offset."""
     try:
         return AESGCM(key).decrypt(offset.to_bytes(12, "big"), piece, None)
     except InvalidTag:
@@ -62,14 +65,14 @@ def seal(file: IO[bytes], key: bytes, offset: int, end: int) -> Iterator[bytes]:
 
 
 def unseal(window: IO[bytes], key: bytes, offset: int) -> Iterator[bytes]:
-    """The reverse of ``seal``. ``window`` has the pieces one after another."""
+    """Yield the decrypted pieces of ``window``, which holds the pieces from ``seal`` one after another."""
     while piece := window.read(SEALED_PIECE):
         yield decrypt(key, offset, piece)
         offset += PIECE
 
 
 def as_text(piece: bytes) -> str:
-    """Returners and other listeners of Salt cannot take binary data."""
+    """Encode a piece in base64, because Salt's returners and other listeners cannot handle binary data."""
     return base64.b64encode(piece).decode()
 
 

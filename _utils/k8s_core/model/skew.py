@@ -1,4 +1,4 @@
-"""Which releases may follow the live ones, and run beside those of the other controllers."""
+"""This module checks version skew: which releases may follow the live ones, and run beside those of the other controllers."""
 
 import re
 from collections.abc import Collection, Mapping
@@ -83,9 +83,10 @@ def left_open(declared: dict[str, str], undeclared: Collection[str], others: dic
 
 def _skip_advice(key: str, release: str, before: str, others: dict[str, str | None]) -> str:
     """
-    Return what to do about a step over several minor releases: first go to the one in between, or not even that.
+    Return the advice for a change that skips a minor release. Normally, that is to roll out the skipped release first.
 
-    The pillar's release is that of all controllers. If others have made the step, the one in between would downgrade them.
+    The pillar's release applies to all controllers. If another controller has the declared release already, the skipped release
+    would downgrade it, so the advice is to override the check.
     """
     ahead = [minion for minion, runs in others.items() if runs and minor(runs) == minor(release)] if key == "release" else []
     if ahead:
@@ -105,7 +106,7 @@ def _downgrade_advice(release: str) -> str:
 
 
 def _skew(declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None]) -> list[str]:
-    """Check the rules between API servers, and between a node's API server and its other components."""
+    """Return the errors of version skew between API servers, and between a controller's API server and its other components."""
     errors, api = [], declared.get(API) or live.get(API)
     far = {
         minion: release

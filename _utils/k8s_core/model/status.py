@@ -1,4 +1,4 @@
-"""What a controller reports to the master, and what the master makes of all reports. Nothing in it is secret."""
+"""This module defines what a controller reports to the master, and the master's view of all reports. None of it is secret."""
 
 import hashlib
 from collections.abc import Mapping
@@ -18,13 +18,15 @@ PROGRESS = "kubernetes_controller/progress"  # the tag of events
 
 
 class MemberChange(TypedDict):
+    """Describes a pending change of etcd's membership. ``said`` is its message for the operator."""
+
     how: str  # a ``transition.Change.how``
     minion: str
     said: str
 
 
 class MemberStatus(TypedDict, total=False):
-    """The etcd member of a controller."""
+    """Describes the etcd member of a controller."""
 
     leads: bool
     down: bool  # a probe has found that it does not respond
@@ -35,27 +37,27 @@ class MemberStatus(TypedDict, total=False):
 
 
 class Health(TypedDict):
-    """What the record of a run keeps of a controller."""
+    """Holds the facts about a controller that the record of a run keeps."""
 
     serving: bool | None  # whether its API server is ready; None if it has none
     certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them
 
 
 class NodeStatus(TypedDict, total=False):
-    """A controller's response to the survey. With an invalid pillar, the fields below ``unrendered`` are missing."""
+    """Holds a controller's response to the survey. With an invalid pillar, the fields below ``unrendered`` are missing."""
 
     formula: str  # a digest of ``code``
     code: dict[str, str]  # digests of the formula's Python files, by their paths below extension_modules
     saltenv: str  # from which it takes SLS
     errors: list[str]
     unrendered: bool  # Salt cannot render its pillar
-    notes: list[str]  # on what the operator may not mean
+    notes: list[str]  # warnings about pillar values that the operator may not have intended
     test: bool  # Salt makes a test run of every state run that does not say test=False
     controllers: dict[str, str]  # as its pillar declares them
     files: dict[str, str]  # fingerprints of what the master handed out
-    runs: list[str]  # of API server and etcd, those whose units run
-    live: dict[str, str | None]  # of these two, the releases of the live generations
-    good: list[str]  # of these two, those with a generation that has passed its gate
+    runs: list[str]  # which of the API server and etcd are running
+    live: dict[str, str | None]  # the live releases of the API server and etcd
+    good: list[str]  # which of the API server and etcd have a generation that has passed its gate
     stopped: list[str]  # of all components, those that are installed and do not run
     data: bool  # it has data of a managed etcd
     keys: InUse
@@ -65,7 +67,7 @@ class NodeStatus(TypedDict, total=False):
     converged: bool  # no other SLS has anything to do either; missing if that was not asked
     health: Health
     restore: Note  # of the last restore
-    adoption: dict[str, str]  # by component that has a predecessor: pending, adopted or finishing
+    adoption: dict[str, str]  # for each component of a former installer: pending, adopted or finishing
     foreign: dict[str, str]  # an error by component that runs and is not the formula's
     untrusted: list[str]  # with ``pending``: errors about directories, for which even a rollout without changes is refused
     pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
@@ -74,30 +76,30 @@ class NodeStatus(TypedDict, total=False):
 class EtcdStatus(TypedDict):
     role: str  # leader, follower or learner
     has_leader: bool
-    size: int  # in bytes, as the quota; 0 for no quota
-    quota: int
+    size: int  # in bytes
+    quota: int  # in bytes; 0 for no quota
 
 
 class Diagnosis(TypedDict, total=False):
-    """A controller's part of the status. With an invalid pillar it has only ``findings``, which arrive as lists."""
+    """Holds a controller's part of the status. With an invalid pillar it has only ``findings``, which Salt delivers as lists."""
 
     findings: list[Finding]
     components: dict[str, str]  # leader, follower, standby, ready, not adopted, FAILED or unknown
     releases: dict[str, str]
     etcd: EtcdStatus
     certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them
-    backups: dict[str, int]  # the sizes of its files
+    backups: dict[str, int]  # the sizes of the files in its backup directory
     notes: dict[str, str]  # the texts of the notes among them
     tasks: dict[str, Task]
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
-    sandboxes: dict[str, str]  # by node, why pods cannot get one; missing likewise
+    sandboxes: dict[str, str]  # by node, why pods cannot get a sandbox; missing if the API server did not respond
     drift: dict[str, str]  # by component, what differs from the pillar
     leftovers: list[Any]  # each a ``Leftover`` of an adoption
     restore: Note  # of the last restore
 
 
 class Overview(TypedDict):
-    """The field ``status`` of ``k8s_rollout.status``. None stands for what is not known."""
+    """Holds the field ``status`` of ``k8s_rollout.status``. None stands for a value that is not known."""
 
     nodes: dict[str, dict[str, str] | None]  # as ``Diagnosis.components``
     releases: dict[str, list[str]]
@@ -114,27 +116,27 @@ class Overview(TypedDict):
 
 @dataclass(frozen=True)
 class FormerController:
-    """A machine that the cluster had, and that the pillar does not declare any more."""
+    """Describes a controller that the cluster had, and that the pillar no longer declares."""
 
     responds: bool
-    rejected: bool = False  # its Salt key
+    rejected: bool = False  # its Salt key is rejected
     installed: bool = False  # it has something of the formula
     serving: bool | None = None  # its API server runs; None if that is not known
-    workers: tuple[str, ...] = ()  # that know the API servers only at its address, once the nodes are surveyed
+    workers: tuple[str, ...] = ()  # the workers that reach the API only at its address; set once the nodes are surveyed
     addresses: tuple[str, ...] = ()
 
 
 @dataclass
 class ClusterStatus:
-    """The result of the survey: all that a plan depends on."""
+    """Holds the result of the survey, which is everything about the cluster that a plan depends on."""
 
-    nodes: dict[str, NodeStatus] = field(default_factory=dict)  # those with this formula and a valid pillar
+    nodes: dict[str, NodeStatus] = field(default_factory=dict)  # the controllers with this formula and a valid pillar
     unsynced: list[str] = field(default_factory=list)  # lack this version of the formula; a test run does not send it
     errors: list[str] = field(default_factory=list)  # on the other controllers
     state: dict[str, Any] = field(default_factory=dict)  # cluster.json on the master
     former: dict[str, FormerController] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # if a step has diagnosed them
-    has_workers: bool = False  # that a rollout brings their certificates; a rotation does that itself
+    has_workers: bool = False  # the rollout has to send certificates to manually installed workers. A rotation sends them itself
 
     @property
     def keys(self) -> dict[str, InUse]:
@@ -142,7 +144,7 @@ class ClusterStatus:
 
 
 class TrustReport(TypedDict):
-    """The fingerprints of the CAs and service-account keys in the live generations of a node."""
+    """Holds the fingerprints of the CAs and service-account keys in a controller's live generations."""
 
     accepts: dict[str, list[str]]  # by kind
     signs: list[str]
@@ -154,14 +156,14 @@ class BootStatus(TypedDict):
 
 
 class PodGroup(TypedDict):
-    """Some pods. A cluster may have too many to name them all."""
+    """Counts a group of pods and names the first of them. A cluster may have too many to name them all."""
 
     count: int
     names: list[str]
 
 
 class DependentPods(TypedDict):
-    """The pods that would be cut off if the former CA or key were dropped now."""
+    """Lists the pods that would be cut off if the former CA or key were dropped now."""
 
     restart: PodGroup  # read the former CA when they started
     wait: PodGroup  # have a token that is replaced by ``until``
@@ -173,12 +175,16 @@ ROTATED_KINDS = ("service-account", "client-ca", "serving-ca", "front-proxy-ca",
 
 
 def trust_fingerprint(kind: str, text: str) -> str:
-    """Return by what controllers name a CA or key that they accept."""
+    """Return the fingerprint by which controllers report a CA or key that they accept."""
     return hashlib.sha256(f"{FORMULA} {kind}\0{text}".encode()).hexdigest()
 
 
 def file_fingerprint(text: str | bytes) -> str:
-    """Return by what a handed-out file is compared. White space at its ends does not count, as Salt's pillar may drop it."""
+    """
+    Return the fingerprint of a file that the master distributes.
+
+    Leading and trailing white space is ignored, because Salt's pillar may drop it.
+    """
     content = text.encode() if isinstance(text, str) else text
     return hashlib.sha256(FORMULA.encode() + b" file " + content.strip()).hexdigest()
 
@@ -188,7 +194,7 @@ def certificate_identity(certificate: x509.Certificate) -> dict[str, str]:
 
 
 def same_data(first: Mapping[str, Any], second: Mapping[str, Any]) -> bool:
-    """Tell whether two identities can be those of the same data. A fact that one side lacks is ignored."""
+    """Tell whether two cluster identities can belong to the same data. An ID that either side lacks is ignored."""
     for key in ("kube_system", "etcd_cluster"):  # the UID counts more: a restore changes etcd's id
         if first.get(key) and second.get(key):
             return bool(first[key] == second[key])

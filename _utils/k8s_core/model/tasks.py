@@ -1,4 +1,4 @@
-"""The tasks that run unattended, and when their silence is a problem."""
+"""This module tracks the scheduled tasks, and tells when a task has failed or is overdue."""
 
 import datetime
 import posixpath
@@ -19,18 +19,18 @@ AHEAD_S = 60  # how far another clock may be ahead
 
 
 class Task(TypedDict):
-    """Times are seconds since the epoch, and 0 stands for none."""
+    """Holds the schedule and the last results of a task. Times are seconds since the epoch, and 0 stands for none."""
 
     schedule: str  # a calendar event of systemd; "" if the task is not scheduled
     succeeded: float
     due: float  # after which it is overdue
-    failed: float  # the last scheduled run, if none has succeeded since
+    failed: float  # when the last scheduled run failed, if none has succeeded since
     error: str
     timeout: float  # after which the run that has begun counts as failed
 
 
 def task(**fields: Any) -> Task:
-    """Return a task of these fields. Those of another name or type are dropped: any controller can write what is stored."""
+    """Build a task from stored fields. Unknown fields and invalid values are dropped, because any controller can write them."""
     result: Any = {"schedule": "", "succeeded": 0, "due": 0, "failed": 0, "error": "", "timeout": 0}
     for name in result.keys() & fields.keys():
         if isinstance(fields[name], str) if isinstance(result[name], str) else is_time(fields[name]):
@@ -43,7 +43,11 @@ def is_time(value: object) -> bool:
 
 
 def start(succeeded: float, scheduled: float, now: float) -> float:
-    """Return since when a run is awaited: the last success, or when the schedule was set. A time in the future does not count."""
+    """
+    Return the time from which the next run is awaited: the last success, or when the schedule was set, whichever is later.
+
+    A time in the future is ignored.
+    """
     return max((moment for moment in (succeeded, scheduled) if moment <= now + AHEAD_S), default=1)
 
 
@@ -79,7 +83,7 @@ def overdue_finding(name: str, state: Task, now: float) -> Finding | None:
 
 
 def failure_finding(name: str, state: Task, now: float, node: str = "") -> Finding | None:
-    """``node`` is the controller that ran it."""
+    """Return a finding if the last run of a task has failed. ``node`` is the controller that ran the task."""
     reason = failure(state, now)
     return Finding(CAUSES[name][1], f"The last {name}{f' on {node}' * bool(node)} {reason}", node) if reason else None
 
@@ -93,5 +97,5 @@ def moment(seconds: float) -> str:
 
 
 def key(lock_key: str) -> str:
-    """Return the key in etcd with which those of all tasks begin, beside that of the restart lock."""
+    """Return the prefix of the tasks' keys in etcd. It is in the same directory as the key of the restart lock."""
     return f"{posixpath.dirname(lock_key)}/backup"

@@ -1,4 +1,4 @@
-"""Whether a cluster's clients and kubelets allow another minor release of Kubernetes, and what a migration reports."""
+"""This module checks whether a cluster's clients and kubelets allow another minor release, and defines a migration's report."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -13,15 +13,15 @@ KUBELET_SKEW = 3  # minor releases that a kubelet may be older (https://kubernet
 
 
 class Usage(TypedDict):
-    """What one API server knows of its clients."""
+    """Holds what one API server knows about its clients."""
 
-    release: str  # its own
+    release: str  # the API server's release
     apis: dict[str, str]  # the deprecated ones that were requested since it started, with the release that removes each
     kubelets: dict[str, str]  # releases, by node; without those that have stopped reporting
 
 
 class Migration(TypedDict):
-    """The resources that have objects, by how they were migrated, or would be."""
+    """Lists the resources with stored objects by how they were migrated, or would be."""
 
     migrated: list[str]  # by Kubernetes' migrator
     rewritten: list[str]
@@ -46,14 +46,14 @@ def deprecated_apis(metrics: str) -> dict[str, str]:
 
 
 def judge(target: str, usages: Mapping[str, Usage], ignore: Sequence[Override]) -> Verdict:
-    """Return what speaks against the release ``target``. ``usages`` is by controller. What is overridden is a warning."""
+    """Return the objections to the release ``target``, given each controller's ``Usage``. An ignored objection is a warning."""
     findings: dict[Override, list[str]] = {
         "removed-apis": _removed_apis(target, usages),
         "kubelet-skew": _kubelet_skew(target, usages),
     }
     refused = [name for name, texts in findings.items() if texts and name not in ignore]
     errors = [text for name in refused for text in findings[name]]
-    if errors:  # a list that is passed replaces the previous one, so it repeats what this run overrides already
+    if errors:  # a new ``rollout:ignore`` replaces the present list, so the advice repeats what this run ignores already
         errors.append(messages.override({"ignore": [*ignore, *refused]}))
     return Verdict(errors, [text for name, texts in findings.items() if name in ignore for text in texts])
 

@@ -1,4 +1,4 @@
-"""The workloads among a cluster's objects: the pod that each would create next, and whether its pods were disrupted."""
+"""This module finds a cluster's workloads, predicts the next pod of each, and tells whether their pods were disrupted."""
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -11,18 +11,20 @@ Object = dict[str, Any]
 POD_NAME = "kubernetes-controller-rehearsal"
 ACCOUNT_VOLUME = "kube-api-access-"  # the prefix of the volume that the admission plugin ServiceAccount adds
 ACCOUNT_MOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
-ASSIGNED = ("priority", "preemptionPolicy", "overhead", "ephemeralContainers")  # a new pod must not bring these
+ASSIGNED = ("priority", "preemptionPolicy", "overhead", "ephemeralContainers")  # the request for a new pod must not set these
 PLACEMENT = ("nodeName", "nodeSelector", "affinity", "topologySpreadConstraints")  # admission and scheduling rewrite these
 SPREAD = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")  # the scheduler has default constraints for these
 NODE_CONDITION = "node.kubernetes.io/"  # the prefix of the taints that the DaemonSet controller lets its pods tolerate
-DAEMON_NODES = 5  # of a DaemonSet's nodes, so many are tried
+DAEMON_NODES = 5  # how many of a DaemonSet's nodes are tried
 
 
 class Kind(NamedTuple):
+    """Describes a built-in kind of workload."""
+
     group: str  # the path of its API
     plural: str
-    account: str  # that creates its pods
-    queue: str  # its controller's name in the metric workqueue_depth
+    account: str  # the service account that creates its pods
+    queue: str  # the name of its work queue in the controller manager's metric workqueue_depth
 
     def path(self, namespace: str = "") -> str:
         return f"{self.group}/namespaces/{namespace}/{self.plural}" if namespace else f"{self.group}/{self.plural}"
@@ -37,13 +39,17 @@ KINDS = {  # owners come before what they own
     "Job": Kind("/apis/batch/v1", "jobs", "job-controller", "job"),
     "ReplicationController": Kind("/api/v1", "replicationcontrollers", "replication-controller", "replicationmanager"),
 }
-BATCH = ("Job", "CronJob")  # their pods come and go with the time
+BATCH = ("Job", "CronJob")  # their pods start and end by themselves
 PODS, REVISIONS = "/api/v1/pods", "/apis/apps/v1/controllerrevisions"
 
 
 @dataclass
 class Workload:
-    """An object of one of KINDS, any other owner of pods, or a pod without an owner. Pods are kept as JSON, to save memory."""
+    """
+    Describes an object of one of the KINDS, any other owner of pods, or a pod without an owner.
+
+    Pods are kept as JSON text, to save memory.
+    """
 
     subject: Subject
     template: str = ""
@@ -52,7 +58,7 @@ class Workload:
     replicas: int | None = None
     pods: dict[str, tuple[str, str]] = field(default_factory=dict)  # name and node of the active ones, by UID
     revisions: set[str] = field(default_factory=set)  # names of its ReplicaSets or ControllerRevisions
-    is_observed: bool = True  # its controller has seen its present spec
+    is_observed: bool = True  # the controller manager has seen its present spec
     is_updated: bool = True  # all its pods have the present template
     replaces_pods: bool = True  # when it gets a new revision
     has_owner: bool = False
@@ -64,7 +70,7 @@ class Workload:
 
     @property
     def has_sample(self) -> bool:
-        """Whether a stored pod shows what webhooks make of the template."""
+        """Tell whether a stored pod shows how admission webhooks mutate the present template."""
         return bool(self.newest_pod and self.pods) and self.is_observed and self.is_updated
 
 
@@ -157,12 +163,16 @@ def _as_new(pod: Object) -> Object:
 
 
 def sample(workload: Workload) -> Object:
-    """Return the best likeness of the workload's next pod; {} if nothing would create one."""
+    """Return the best prediction of the workload's next pod: its newest pod or its template; {} if nothing would create a pod."""
     return dict(json.loads(workload.newest_pod if workload.has_sample else workload.template or "{}"))
 
 
 def next_pod(workload: Workload, pod: Object) -> Object:
-    """Return a sample as the request for a new pod: with what webhooks have added, but not what Kubernetes adds itself."""
+    """
+    Turn a sample into the request for a new pod.
+
+    What webhooks have added stays, and what Kubernetes adds itself is removed.
+    """
     spec = {key: value for key, value in json.loads(json.dumps(pod["spec"])).items() if key not in (*ASSIGNED, *PLACEMENT)}
     if workload.template:
         spec |= {key: value for key, value in json.loads(workload.template)["spec"].items() if key in PLACEMENT}
@@ -175,7 +185,7 @@ def next_pod(workload: Workload, pod: Object) -> Object:
 
 def without_defaults(workload: Workload) -> Object:
     """
-    Return the sample with the tolerations and resources of its template; {} if it has no others.
+    Return the sample with the tolerations and resources of its template; {} if that changes nothing.
 
     Admission plugins add these to a pod, so a stored pod would hide that such a plugin is gone.
     """
@@ -238,10 +248,10 @@ def _node_affinity(spec: Object) -> Object:
 
 def placements(workload: Workload, spec: Object) -> dict[str, str]:
     """
-    Return the fields that choose the scheduler and the nodes of an admitted pod, as JSON; nothing if it needs no scheduler.
+    Return the fields that choose the scheduler and the nodes of an admitted pod, as JSON; {} if the pod needs no scheduler.
 
-    The keys are some nodes of a DaemonSet, or "". Resources, ports, volumes and other pods are left out: the workload's running
-    pods would be in the way.
+    A DaemonSet gets an entry for each of a few of its nodes, and any other workload gets one entry with the key "". Resources,
+    ports, volumes and affinity to other pods are left out, because they would conflict with the workload's running pods.
     """
     if spec.get("nodeName"):
         return {}
@@ -264,11 +274,15 @@ def spread(names: Iterable[str], count: int) -> list[str]:
 
 
 def disruption(before: Workload, workloads: Mapping[Subject, Workload]) -> str:
-    """Return what the controller manager has done to a workload by itself, or "". ``workloads`` are as it left them."""
+    """
+    Describe how the controller manager has disrupted a workload in a rehearsal; "" if it has not.
+
+    ``workloads`` holds the workloads after the controller manager has run.
+    """
     after = workloads.get(before.subject)
     if before.subject.kind in BATCH or not before.is_observed:
         return ""
-    if after is None:  # the copy lacks some owners, such as ConfigMaps, so the garbage collector may be right
+    if after is None:  # the rehearsal's data lacks some owners, such as ConfigMaps, so the garbage collector may be right
         return "" if before.has_owner else "the controller manager deletes it"
     if after.replicas != before.replicas:
         return f"the controller manager scales it from {before.replicas} to {after.replicas}"

@@ -1,1 +1,1 @@
-"""From what another installer runs on the controllers to a pillar and its keys."""
+"""This package derives a pillar and its keys from the control plane that a former installer, such as kubeadm, has set up."""

@@ -1,4 +1,4 @@
-"""How the flags of a declared component differ from those of its predecessor, and why."""
+"""This module explains how and why the flags of a declared component differ from those that the former installer set."""
 
 from collections.abc import Collection, Iterator
 
@@ -10,7 +10,7 @@ from k8s_core.model.config.types import Component, Settings
 
 MOVED = "The formula keeps the file with each generation, and issues certificates anew where it has their CA."
 DECLARED, MAJORITY, DEFAULT = "The pillar says so.", "Other controllers have it that way.", "It is the formula's default."
-# The files of these flags do not only move: they get other content.
+# For the controller manager and the scheduler, the files that these flags name get new content, not only a new path.
 OF_CLIENTS = (
     "cluster-signing-",
     "client-ca-file",
@@ -19,8 +19,8 @@ OF_CLIENTS = (
     "authorization-kubeconfig",
     "kubeconfig",
 )
-MAX_VALUE = 60  # characters, in a list of flags
-# By the beginning of a flag's name. The first match counts.
+MAX_VALUE = 60  # a longer value is left out of the list of changes
+# The reason for each change, by prefixes of flag names. The first match counts.
 REASONS = {
     ("audit-log-path",): "The audit log needs a directory of its own. Earlier logs stay where they are.",
     ("audit-",): "The formula keeps an audit log.",
@@ -57,8 +57,10 @@ OF_COMPONENT: dict[str, dict[tuple[str, ...], str]] = {
 
 def of_flags(old: Settings, component: Component, proposed: Component, differing: Collection[str]) -> Iterator[str]:
     """
-    Yield a line for each reason, with its flags. ``proposed`` is the component of the generated pillar, and ``differing`` are the
-    flags in which the controllers differ.
+    Yield one line for each reason why flags change, with the flags that change for that reason.
+
+    ``old`` holds the former installer's flags, and ``proposed`` is the component as the generated pillar would declare it.
+    ``differing`` names the flags whose values are not the same on all controllers.
     """
     new, live, groups = component["settings"], f"{component['home']}/live/", dict[str, list[str]]()
     for flag in sorted({*old, *new}):
@@ -92,6 +94,7 @@ def _reason(name: str, flag: str) -> str:
 
 
 def _change(flag: str, before: object, after: object, is_file: bool) -> str:
+    """Describe the change of one flag: ``-flag`` if it is removed, ``+flag`` if it is added, and no sign otherwise."""
     if not after:
         return f"-{flag}"
     value = "" if is_file or len(flags.as_text(after)) > MAX_VALUE else f"={flags.as_text(after)}"

@@ -1,4 +1,8 @@
-"""Account for each directive of a unit and its drop-ins. One that no table here knows is named, without its value."""
+"""
+This module decides what becomes of each directive in a former installer's systemd unit and drop-ins.
+
+A directive that is in none of the tables below is reported by its name, without its value.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -13,20 +17,20 @@ HARMLESS = re.compile(
     r"Description|Documentation|SyslogIdentifier|\w+Accounting|ExecStart|Environment(File)?|(Pass|Unset)Environment"
     # The formula's unit starts, stops and protects the process in its own way.
     r"|Type|NotifyAccess|Restart|RestartSec|StartLimit(Burst|Interval(Sec)?)|Timeout(Start|Stop)?Sec|KillMode|OOMScoreAdjust"
-    # It has its own account, directories and sandbox (docs/security.md).
+    # The formula's unit has its own account, directories and sandbox (docs/security.md).
     r"|User|Group|UMask|PermissionsStartOnly|WorkingDirectory|ReadOnly(Paths|Directories)|LimitCORE|NoNewPrivileges|RemoveIPC"
     r"|Protect(Clock|ControlGroups|Home|Hostname|Kernel(Logs|Modules|Tunables)|Proc|System)|Private(Devices|Tmp)|LockPersonality"
     r"|Restrict(AddressFamilies|Namespaces|Realtime|SUIDSGID)|MemoryDenyWriteExecute|SystemCall(Architectures|Filter)"
     r"|CapabilityBoundingSet"
 )
 HARMLESS_VALUES = re.compile(r"Standard(Output|Error)=(journal|syslog|inherit)|AmbientCapabilities=CAP_NET_BIND_SERVICE")
-# These mean the same for the formula's unit. Of the first kind the last line counts, and of the second all do.
+# LIMITS and LISTS are carried over to the formula's unit. The last line of a limit counts, and all lines of a list do.
 LIMITS = re.compile(
     r"Memory(Max|High|Low|Min|Limit|SwapMax)|CPU(Quota|Weight|Shares|Scheduling(Policy|Priority))|AllowedCPUs|Nice|TasksMax"
     r"|(Block)?IOWeight|IOScheduling(Class|Priority)|Limit[A-Z]+|LogRateLimit(IntervalSec|Burst)"
 )
 LISTS = re.compile(r"(Requires|Wants)MountsFor|After|Before|Wants|OnFailure|CPUAffinity|IO(Device\w+|\w+Max)")
-# These could keep the formula's unit from starting or working. Their values are no secrets.
+# These are only offered to the operator, because they could break the formula's unit. Their values are not secret.
 OFFERED = re.compile(
     r"Requires|Requisite|BindsTo|PartOf|Conflicts|WantedBy|RequiredBy|Alias|(Condition|Assert)(?!Environment)\w+|Slice"
     r"|SupplementaryGroups|(Bind|BindReadOnly|ReadWrite|Inaccessible)Paths|IPAddress(Allow|Deny)|Standard(Output|Error)"
@@ -35,11 +39,15 @@ OFFERED = re.compile(
 DEPENDENCIES = ("After", "Before", "Wants", "Requires", "WantedBy")
 RELATIONS = (*DEPENDENCIES, "Requisite", "BindsTo", "PartOf", "Conflicts", "RequiredBy", "OnFailure")
 USUAL_UNITS = {"network.target", "network-online.target", "multi-user.target"}
-OPEN_FILES = 65536  # that each of the formula's units may have at least
+OPEN_FILES = 65536  # each of the formula's units may open at least this many files
 
 
 def parse(texts: Iterable[str]) -> dict[tuple[str, str], list[str]]:
-    """Return the lines of each directive by section and name. An empty one resets those before it, except dependencies."""
+    """
+    Return the values of each directive, by section and name.
+
+    An empty assignment resets the earlier values, unless the directive is one of the DEPENDENCIES.
+    """
     directives: dict[tuple[str, str], list[str]] = {}
     for text in texts:
         lines = [line for line in map(str.strip, text.splitlines()) if not line.startswith(("#", ";"))]
@@ -56,6 +64,7 @@ def parse(texts: Iterable[str]) -> dict[tuple[str, str], list[str]]:
 
 
 def _of(predecessor: Predecessor) -> dict[tuple[str, str], list[str]]:
+    """Return the directives of a component's unit and drop-ins."""
     texts = predecessor.get("unit_files") or {path: source["text"] for path, source in predecessor["sources"].items()}
     return parse(texts.values())
 
@@ -69,7 +78,12 @@ def unit_names(predecessors: Mapping[str, Predecessor]) -> set[str]:
 
 
 def account(predecessor: Predecessor, default: Component, replaced: Collection[str]) -> Ledger:
-    """Judge a unit. ``default`` is the component as the formula would run it. Nothing may start the ``replaced`` units again."""
+    """
+    Sort the directives of a unit into those that are carried over, offered to the operator, or only reported.
+
+    ``default`` is the component as the formula would run it. References to the ``replaced`` units are dropped, because nothing
+    may start those units again.
+    """
     ledger, unknown = Ledger(), []
     for (section, name), lines in _of(predecessor).items():
         path, own = ("unit", section, name), listed(default["unit"].get(section, {}).get(name, []))

@@ -1,4 +1,4 @@
-"""What a controller reports of a control plane that another installer runs, and how its flags name files."""
+"""This module defines a controller's report on a former installer's control plane, and finds the files that its flags name."""
 
 import posixpath
 import re
@@ -20,67 +20,71 @@ FILE_KEY = re.compile(
     r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)|udsName",
 )
 ETCD_FLAG = re.compile(r"ETCD_(?!(.*_)?(SERVICE_HOST|PORT(_|$)))\w+")  # not what a kubelet sets for a Service named etcd-…
-# What systemd, a shell, the container runtime or the kubelet sets by itself.
+# The variables that systemd, a shell, the container runtime or the kubelet sets by itself.
 IMPLICIT_VARIABLE = re.compile(
     r"|_|PATH|HOME|HOSTNAME|LANG|LANGUAGE|USER|LOGNAME|SHELL|SHLVL|TERM|(OLD)?PWD|container|INVOCATION_ID|JOURNAL_STREAM"
     r"|NOTIFY_SOCKET|(LC|SYSTEMD|WATCHDOG|LISTEN|MEMORY_PRESSURE)_\w+|(RUNTIME|STATE|CACHE|LOGS|CONFIGURATION)_DIRECTORY"
 )
-IMAGE_VARIABLES = {"SSL_CERT_FILE": "/etc/ssl/certs/ca-certificates.crt"}  # of the base image of Kubernetes and etcd
+IMAGE_VARIABLES = {"SSL_CERT_FILE": "/etc/ssl/certs/ca-certificates.crt"}  # set by the base image of Kubernetes and etcd
 ETCD_SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
 
 
 class _Inode(TypedDict, total=False):
-    """Records of release 1.1.0 lack these fields."""
+    """Holds the optional fields of a ``Source``. Records written by release 1.1.0 lack them."""
 
     owner: list[int]  # user and group
     link: str  # the target, if it is a symbolic link
 
 
 class Source(_Inode):
+    """Holds one of the files that define a component: a manifest, a unit or a drop-in."""
+
     text: str
     mode: str
 
 
 class _Details(TypedDict, total=False):
-    """Records up to release 1.1.1 lack these fields."""
+    """Holds the optional fields of a ``Predecessor``. Records written up to release 1.1.1 lack them."""
 
     unit_files: dict[str, str]  # the texts of its unit and all its drop-ins, in systemd's order
     resolver: str  # the resolv.conf of its pod
-    member: tuple[str, list[str]]  # of etcd: its own ID and peer URLs
+    member: tuple[str, list[str]]  # etcd only: the ID and the peer URLs of this member
 
 
 class Predecessor(_Details):
-    """A component that runs from a static pod or from a unit that is not the formula's."""
+    """Describes a component as the former installer runs it, from a static pod or a systemd unit."""
 
     unit: str  # without .service; "" for a static pod
     enabled: bool
     sources: dict[str, Source]  # by path: its manifests, the running one last, or its unit and drop-ins in /etc
     flags: Settings  # with the paths of the host
-    mounts: dict[str, str]  # the paths of the host by those that the process sees
+    mounts: dict[str, str]  # maps each path that the process sees to the path on the host
     environment: dict[str, str]  # of the process, without etcd's flags and what every process gets
     release: str
-    members: list[list[str]]  # of etcd: the peer URLs of each member
-    remarks: list[str]  # on what only its manifest or unit has
+    members: list[list[str]]  # etcd only: the peer URLs of each member
+    remarks: list[str]  # notes for the operator on what only its manifest or unit has
 
 
 class Leftover(TypedDict):
-    """The public part of a certificate, kubeconfig or copy of a CA that another installer has written."""
+    """Holds the public part of a certificate, kubeconfig or copy of a CA that the former installer has written."""
 
     path: str
-    certificate: str  # "" if it only has CAs
-    authorities: str  # that it trusts
-    has_key: bool  # that fits the certificate
+    certificate: str  # "" if the file holds only CAs
+    authorities: str  # the CAs that the file trusts
+    has_key: bool  # there is a private key that matches the certificate
     holders: dict[str, str]  # the programs or units that still have a former version of the file, by process ID
 
 
 class Kubelet(TypedDict):
+    """Holds the ``clusterDNS``, ``clusterDomain`` and ``staticPodPath`` of a running kubelet."""
+
     dns: list[str]
     domain: str
     manifests: str
 
 
 class _Surroundings(TypedDict, total=False):
-    """What only the master asks for."""
+    """Holds the optional fields of an ``Inspection``, which only the master asks for."""
 
     leftovers: list[Leftover]
     kubelets: dict[str, Kubelet]  # by Node
@@ -89,15 +93,19 @@ class _Surroundings(TypedDict, total=False):
 
 
 class Inspection(_Surroundings):
-    """It has private keys, so it travels sealed and is never stored."""
+    """
+    Holds what one controller reports about the former installer's control plane.
+
+    The report contains private keys, so it is encrypted in transit and never stored.
+    """
 
     components: dict[str, Predecessor]
     addresses: list[str]  # of the machine's interfaces
-    installed: list[str]  # components of the formula that have no predecessor
-    files: dict[str, str]  # that the components read, and the keys of their CAs, by path
-    large: list[str]  # files that are too large for that
+    installed: list[str]  # the components that the formula runs and that replace none of a former installer
+    files: dict[str, str]  # by path: the files that the components read, and the keys of their CAs
+    large: list[str]  # the files that are too large to be included in ``files``
     shared: list[str]  # directories that a component writes to, and that have other files, too
-    server: str  # in kubeadm's admin.conf
+    server: str  # the API's URL in kubeadm's admin.conf
     errors: list[str]
 
 
@@ -106,7 +114,7 @@ def origin(predecessor: Predecessor) -> str:
 
 
 def parse_flags(arguments: Iterable[str]) -> Settings:
-    """Read a command line as the components do. Only a flag that Kubernetes repeats gets a list."""
+    """Parse a command line as the components do. Only a flag that Kubernetes allows several times gets a list of values."""
     words, values = [argument for argument in arguments if argument], dict[str, list[str]]()
     for word, following in zip(words, [*words[1:], "-"], strict=False):
         if word.startswith("-"):
@@ -123,7 +131,11 @@ def _combined(name: str, parts: list[str]) -> str | list[str]:
 
 
 def etcd_flags(flags: Settings, environment: Mapping[str, str], read: Callable[[str], str]) -> Settings:
-    """etcd also takes its flags from variables. With a configuration file, it ignores both."""
+    """
+    Return the settings that etcd runs with, as flags.
+
+    etcd reads its command line and its ``ETCD_…`` variables. If it has a configuration file, it ignores both.
+    """
     variables = {name[5:].lower().replace("_", "-"): value for name, value in environment.items() if ETCD_FLAG.fullmatch(name)}
     if not (path := {**variables, **flags}.get("config-file")):
         return {**variables, **flags}
@@ -166,12 +178,12 @@ def volumes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, s
 
 
 def named_paths(flag: str, value: str | list[str]) -> list[str]:
-    """Return what may be files that a flag has the component read."""
+    """Return the paths in a flag's value that may be files which the component reads."""
     return [] if flag in (*WRITTEN, "log-file") else [path for part in listed(value) for path in PATH.findall(part)]
 
 
 def document(text: str) -> dict[str, Any]:
-    """Return the content of a YAML or JSON file; {} for any other."""
+    """Parse a YAML or JSON mapping. Return {} for any other text."""
     with suppress(yaml.YAMLError, RecursionError, ValueError):
         content = None if text.lstrip().startswith("-----BEGIN") else next(yaml.safe_load_all(text), None)
         return content if isinstance(content, dict) else {}
@@ -180,9 +192,9 @@ def document(text: str) -> dict[str, Any]:
 
 def with_files(content: Any, path: str, mounts: Mapping[str, str], replace: Callable[[str], str | None]) -> Any:
     """
-    Return the document at ``path`` with other names of the files that it refers to.
+    Return ``content``, the document from the file at ``path``, with each reference to another file rewritten.
 
-    ``replace`` gets a path of the host, and returns None for one that is no file, such as the path of a URL.
+    ``replace`` gets a path on the host and returns the new reference, or None if no file has that path (it may be part of a URL).
     """
 
     def visit(key: object, value: Any) -> Any:

@@ -1,4 +1,4 @@
-"""The CAs, keys and certificates in the files of a predecessor, by the formula's names for them."""
+"""This module collects the CAs, keys and certificates from a former installer's files, under the formula's file names."""
 
 import base64
 import functools
@@ -30,14 +30,15 @@ PAIRS = {
     "etcd-peer": ("etcd", "peer-cert-file", "peer-key-file"),
 }
 CLIENTS = {"controller-manager": MANAGER, "scheduler": SCHEDULER}
-# What may trust further CAs: the component, its flag, the formula's file for that flag, and the CA that is in there anyway.
+# The bundles that may hold further CAs. Each value names the component, its flag, the formula's file for that flag, and the CA
+# that this file always contains.
 BUNDLES = {
     "adopted-client-cas.crt": (API, "client-ca-file", "client-ca.crt", "kubernetes"),
     "adopted-kubelet-cas.crt": (API, "kubelet-certificate-authority", "kubelet-ca.crt", "kubernetes"),
     "adopted-front-proxy-cas.crt": (API, "requestheader-client-ca-file", "front-proxy-ca.crt", "front-proxy"),
     "adopted-root-cas.crt": (MANAGER, "root-ca-file", "ca.crt", "kubernetes"),
 }
-Material = dict[str, str]  # texts by the formula's names
+Material = dict[str, str]  # file contents, by the formula's file names
 
 
 @dataclass(frozen=True, repr=False)
@@ -47,11 +48,12 @@ class Files:
     inspection: Inspection
 
     def flag(self, component: str, name: str) -> Any:
+        """Return the value of a component's flag; "" if the flag is not set, or the component does not run there."""
         predecessor = self.inspection["components"].get(component)
         return predecessor["flags"].get(name, "") if predecessor else ""
 
     def text(self, component: str, flag: str) -> str:
-        """Return "" if the flag is not set. Raises FormulaError if its file could not be read."""
+        """Return the content of the files that a flag names; "" if it is not set. Raises FormulaError for an unreadable file."""
         paths = [path for path in listed(self.flag(component, flag)) if path]
         if missing := [path for path in paths if not self.inspection["files"].get(path, "").strip()]:
             reason = "is too large" if missing[0] in self.inspection["large"] else "is empty or cannot be read"
@@ -83,7 +85,7 @@ def current_context(kubeconfig: str) -> dict[str, str]:
 
 
 def material(files: Files) -> Material:
-    """Return what one controller has. Raises FormulaError for what the formula cannot work with."""
+    """Return the CAs, keys and certificates of one controller. Raises FormulaError if the formula cannot work with them."""
     texts = {
         f"{name}.{suffix}": files.text(component, flag)
         for name, (component, *flags) in PAIRS.items()
@@ -167,7 +169,7 @@ def disagreements(materials: Mapping[str, Material], secrets: Iterable[str]) -> 
 
 
 def identity(text: str) -> object:
-    """Return what two files have in common if they hold the same keys, whatever their encoding."""
+    """Return a value that is equal for two files if they hold the same keys, however the keys are encoded."""
     return _public_keys(text) or text.strip()
 
 
@@ -177,6 +179,7 @@ def _public_keys(text: str) -> frozenset[str]:
 
 
 def certificates(text: str) -> list[str]:
+    """Return each distinct certificate in a PEM text as a text of its own."""
     return [*dict.fromkeys(block.text.strip() + "\n" for block in contents.blocks(text) if pem.authorities(block.text))]
 
 
@@ -198,5 +201,6 @@ def _issuer(certificate: str, bundles: list[str]) -> str:
 
 
 def _key_of(authority: str, files: Files) -> str:
+    """Return the private key of a CA from any of a controller's files; "" if no file has it."""
     keys = [block.text for text in files.inspection["files"].values() for block in contents.blocks(text) if block.is_private]
     return next((key.strip() + "\n" for key in keys if _public_keys(key) == _public_keys(authority)), "")

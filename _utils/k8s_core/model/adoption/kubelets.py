@@ -1,4 +1,4 @@
-"""The part of the pillar with which declared nodes find DNS and the API as the running kubelets do."""
+"""This module derives the pillar keys with which declared nodes reach DNS and the API as the running kubelets do."""
 
 import collections
 from collections.abc import Collection, Iterable, Mapping
@@ -25,9 +25,11 @@ def is_local(url: str) -> bool:
 
 def way_to_api(cluster: Mapping[str, Files], controllers: Collection[str]) -> Ledger:
     """
-    Find the endpoint, or the workers' local proxy. ``controllers`` has their names and addresses.
+    Return the pillar entries for the API's endpoint, or for the workers' local proxy to the API.
 
-    The API hides a worker's kubeconfig. Installers give kube-proxy the same server, and joining nodes that of cluster-info.
+    ``controllers`` holds the names and addresses of the controllers. A worker's kubeconfig cannot be read through the API, so its
+    server is inferred: installers give kube-proxy the same server, and joining nodes get the server in the ConfigMap
+    cluster-info.
     """
 
     def shared(urls: Iterable[str]) -> list[str]:
@@ -37,7 +39,7 @@ def way_to_api(cluster: Mapping[str, Files], controllers: Collection[str]) -> Le
     servers = [inspection.get("servers", {}) for inspection in inspections]
     certificate = next(iter(cluster.values())).text(API, "tls-cert-file")
     of_nodes = shared(own.get(client, "") for client in ("kubelet", "kube-proxy", "cluster-info") for own in servers)
-    of_nodes = [url for url in of_nodes if not pem.lacks(certificate, [str(net.host(url))])]  # any other is outdated
+    of_nodes = [url for url in of_nodes if not pem.lacks(certificate, [str(net.host(url))])]  # other URLs are outdated
     of_admins = shared(inspection["server"] for inspection in inspections)
     urls = [*of_nodes, *of_admins, *shared(files.kubeconfig(MANAGER).get("server", "") for files in cluster.values())]
     if urls:
@@ -62,7 +64,7 @@ def way_to_api(cluster: Mapping[str, Files], controllers: Collection[str]) -> Le
 
 
 def dns(inspections: Iterable[Inspection], default_ip: str, domain: str) -> Ledger:
-    """Take the DNS servers and the domain that most kubelets give their pods, if these are not the defaults."""
+    """Return the pillar entries for the DNS servers and the domain that most kubelets give their pods, except for defaults."""
     ledger, groups = Ledger(), collections.defaultdict[tuple[tuple[str, ...], str], list[str]](list)
     for name, kubelet in _running(inspections).items():
         if addresses := tuple(str(address) for address in map(net.parse_ip, kubelet["dns"]) if address):

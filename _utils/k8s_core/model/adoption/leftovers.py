@@ -1,8 +1,8 @@
 """
-Judge the certificates and kubeconfigs that another installer has left on a controller.
+This module assesses leftovers: the certificates and kubeconfigs that a former installer has left on a controller.
 
-A controller could report any certificate. So each has an ``identity``, which says all that its successor would be good for, and
-the master signs only those that the operator has been shown.
+A compromised controller could report any certificate. So each certificate gets an ``identity``, which lists everything that a
+renewed certificate would be valid for, and the master signs only identities that the operator has been shown.
 """
 
 import datetime
@@ -26,16 +26,16 @@ COMPONENT = "leftovers"  # in the place of a component's name, in the status and
 
 @dataclass(frozen=True)
 class Verdict:
-    """A leftover that depends on one of the cluster's CAs."""
+    """Describes a leftover that depends on one of the cluster's CAs, and whether it needs a renewal."""
 
     node: str
     file: Leftover
     authority: str
     certificate: x509.Certificate | None  # None if the file only has CAs to trust
     identity: str
-    bundle: str  # the CAs that it should trust; "" if it does
+    bundle: str  # the CAs that the file should trust; "" if it trusts exactly those already
     defect: str  # why it needs a renewal whatever its date; "" for none
-    can_last_longer: bool  # its CA outlasts it
+    can_last_longer: bool  # its CA expires later than the certificate, so a renewal would extend its life
 
     @property
     def path(self) -> str:
@@ -50,14 +50,14 @@ class Verdict:
         return (ending - now) / datetime.timedelta(days=1).total_seconds()
 
     def reason(self, within_days: float, now: float) -> str:
-        """Return why it is due; "" if it is not."""
+        """Return why the leftover is due for renewal; "" if it is not."""
         if self.defect or self.days_left(now) >= within_days or not self.can_last_longer:
             return self.defect
         return f"{'expired' if self.days_left(now) < 0 else 'expires'} on {self.until}"
 
 
 def judge(node: str, files: Iterable[Leftover], authorities: Authorities) -> list[Verdict]:
-    """Return the verdicts on a controller's report. What is malformed, or of other CAs, is left out."""
+    """Return a verdict on each leftover that a controller reports. Malformed entries and files of unrelated CAs are skipped."""
     verdicts = {}
     for file in files:
         with suppress(FormulaError, KeyError, TypeError, AttributeError):
@@ -94,25 +94,29 @@ def _judge(node: str, file: Leftover, authorities: Authorities) -> Verdict | Non
 
 
 def usages(certificate: x509.Certificate) -> list[Usage]:
-    """Return what a certificate may be used for. Without the extension, that is everything."""
+    """Return the extended key usages of a certificate. A certificate without that extension allows all of them."""
     allowed = pem.extension(certificate, x509.ExtendedKeyUsage)
     return [usage for usage in USAGES if not allowed or pem.USAGES[usage] in allowed]
 
 
 def alternative_names(certificate: x509.Certificate) -> list[x509.GeneralName]:
-    """Return the names and addresses that a successor keeps."""
+    """Return the DNS names and IP addresses of a certificate, which a renewal keeps."""
     sans = pem.extension(certificate, x509.SubjectAlternativeName)
     return [san for san in sans if isinstance(san, (x509.DNSName, x509.IPAddress))]
 
 
 def token(verdicts: Iterable[Verdict]) -> str:
-    """Return the word that confirms exactly these identities. Its first letter keeps Salt from reading a number."""
+    """
+    Return the token with which the operator confirms exactly these identities.
+
+    The token begins with a letter, so that Salt never parses it as a number.
+    """
     rows = sorted((verdict.node, verdict.path, verdict.identity) for verdict in verdicts if verdict.certificate)
     return "k" + hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:32]
 
 
 def listing(verdicts: Iterable[Verdict]) -> list[str]:
-    """Return a line for each certificate, with all controllers that have one of that identity at that path."""
+    """Return a line for each path and identity of a certificate, with the controllers that have it."""
     groups: dict[tuple[str, str], list[Verdict]] = {}
     for verdict in (verdict for verdict in verdicts if verdict.certificate):
         groups.setdefault((verdict.path, verdict.identity), []).append(verdict)

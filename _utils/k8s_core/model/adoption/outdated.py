@@ -1,4 +1,4 @@
-"""The way from old releases, and from etcd's former flags, to those that the formula supports."""
+"""This module advises how to upgrade a release that is too old to adopt, and translates etcd's experimental flags."""
 
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.config import flags as flag_kinds
@@ -22,11 +22,11 @@ RENAMED = (
     *("peer-skip-client-san-verification", "snapshot-catchup-entries", "warning-apply-duration"),
     *("warning-unary-request-duration", "watch-progress-notify-interval"),
 )
-OF_V2 = ("enable-v2", "experimental-enable-v2v3", "proxy")  # beginnings of the flags that etcd 3.6 rejects
+OF_V2 = ("enable-v2", "experimental-enable-v2v3", "proxy")  # prefixes of the flags that etcd 3.6 rejects
 
 
 def etcd_flags(flags: Settings) -> Settings:
-    """Replace the experimental flags by their successors, unless those are set. One without a successor is left out."""
+    """Replace etcd's experimental flags by their successors, unless those are set. A flag without a successor is dropped."""
     current = {flag: value for flag, value in flags.items() if not flag.startswith(EXPERIMENTAL)}
     for flag in sorted(flags.keys() - current.keys()):
         name, gates = flag.removeprefix(EXPERIMENTAL), current.get("feature-gates", "")
@@ -38,12 +38,16 @@ def etcd_flags(flags: Settings) -> Settings:
 
 
 def advice(key: str, predecessor: Predecessor) -> str:
-    """Return why a release is not supported, with the steps to one that is; else "". ``key`` is its key in the pillar."""
+    """
+    Return why the running release is not supported, and the steps to a supported release; "" if it is supported.
+
+    ``key`` is the pillar key of the release: ``release`` or ``etcd:release``.
+    """
     release, (oldest, newest) = predecessor["release"], releases.SUPPORTED[key]
     if not releases.unsupported(key, release):
         return ""
     if not release:
-        return "its members do not use TLS with each other."  # only such an etcd is not asked
+        return "its members do not use TLS with each other."  # only such an etcd is not asked for its release
     reason = f"{'Kubernetes' if key == 'release' else 'etcd'} {release} runs, and the formula supports {oldest} to {newest}."
     present, wanted = releases.minor(release), releases.minor(oldest)
     if present > wanted:

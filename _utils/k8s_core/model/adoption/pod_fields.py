@@ -1,4 +1,8 @@
-"""Account for each field of a static pod. One that no table here knows is named, without its value, which may be secret."""
+"""
+This module decides what becomes of each field in a former installer's static pod.
+
+A field that is in none of the tables below is reported by its name only, because its value may be secret.
+"""
 
 import fnmatch
 import math
@@ -13,7 +17,7 @@ from k8s_core.model.config.schema import listed
 from k8s_core.model.formats import systemd
 from k8s_core.model.paths import holds
 
-# A pattern covers a field with all below it, or with `=` one value of it. `container` is that of the component.
+# A pattern matches a field and everything below it, or with `=` only one value. `container` is the component's container.
 HARMLESS = (
     # They only describe the pod.
     *("apiVersion", "kind", "status", "container.name", "container.ports", "container.terminationMessage*"),
@@ -22,7 +26,7 @@ HARMLESS = (
     *("metadata.annotations.kubeadm.kubernetes.io/*", "metadata.annotations.kubernetes.io/config.*"),
     # Flags, variables and the release are read from the process.
     *("container.command", "container.args", "container.env", "container.image", "container.imagePullPolicy"),
-    # A unit is not scheduled or evicted, and sees the host.
+    # A unit is not scheduled or preempted, and shares the host's network.
     *(f"spec.{key}" for key in ("priority", "priorityClassName", "preemptionPolicy", "tolerations", "nodeName", "schedulerName")),
     *("spec.hostNetwork", "spec.enableServiceLinks", "spec.automountServiceAccountToken", "spec.imagePullSecrets"),
     *("spec.dnsPolicy=Default", "spec.dnsPolicy=ClusterFirst", "container.resources.requests"),
@@ -38,7 +42,7 @@ HARMLESS = (
     *("volumes.*.name", "volumes.*.hostPath", *(f"mounts.*.{key}" for key in ("name", "mountPath", "readOnly", "subPath"))),
 )
 OWN_RESOLVER = ("ClusterFirstWithHostNet", "None")
-# Go reads these without a flag.
+# Go's standard library reads these files, although no flag names them.
 SYSTEM_FILES = (
     *("/etc/ssl/certs", "/etc/ssl/cert.pem", "/etc/pki/tls", "/etc/pki/ca-trust", "/etc/ca-certificates"),
     *("/usr/share/ca-certificates", "/usr/local/share/ca-certificates"),
@@ -50,7 +54,11 @@ FACTORS = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**1
 
 
 def account(predecessor: Predecessor, texts: Mapping[str, str]) -> Ledger:
-    """Judge the manifest that runs. ``texts`` has the files that the components read, by path."""
+    """
+    Sort the fields of the running manifest into those that are carried over, offered to the operator, or only reported.
+
+    ``texts`` holds the files that the components read, by path.
+    """
     ledger = Ledger()
     for path, source in [*predecessor["sources"].items()][-1:]:
         pod = inspection.document(source["text"])
@@ -68,11 +76,12 @@ def account(predecessor: Predecessor, texts: Mapping[str, str]) -> Ledger:
 
 
 def _unknown(fields: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
+    """Yield the dotted name of each field that is not HARMLESS."""
     for key, value in fields.items():
         name = f"{prefix}{key}"
         if value is None or _is_harmless(name):
             continue
-        if isinstance(value, dict) and (value or not name.startswith("volumes.")):  # `emptyDir: {}` says something
+        if isinstance(value, dict) and (value or not name.startswith("volumes.")):  # `emptyDir: {}` is empty, but counts
             yield from _unknown(value, f"{name}.")
         elif not all(_is_harmless(f"{name}={part}") for part in (value if isinstance(value, list) else [value])):
             yield name
@@ -85,7 +94,11 @@ def _is_harmless(name: str) -> bool:
 def _mounts(
     ledger: Ledger, predecessor: Predecessor, texts: Mapping[str, str], spec: Mapping[str, Any], container: Mapping[str, Any]
 ) -> None:
-    """Judge the mounts. The paths in flags and in their files are translated, so those need none."""
+    """
+    Record the pod's mounts that the unit needs, or may need.
+
+    A path in a flag, or in a file that a flag names, is translated to the host's path, and so needs no mount.
+    """
     values = [part for value in predecessor["flags"].values() for part in listed(value)]
     used = [*texts, *(path for value in values for path in inspection.PATH.findall(value))]
     sockets = [path for text in texts.values() for path in re.findall(r"""(?:unix://|udsName: *["']?)(/[^\s"',}]+)""", text)]
@@ -121,7 +134,7 @@ def _resolver(ledger: Ledger, predecessor: Predecessor, spec: dict[str, Any]) ->
 
 
 def _limits(ledger: Ledger, limits: dict[str, Any]) -> None:
-    """Translate the limits that systemd has, too, and take them out of ``limits``."""
+    """Translate the memory and CPU limits into systemd directives, and remove them from ``limits``."""
     for resource, option in (("memory", "MemoryMax"), ("cpu", "CPUQuota")):
         match = re.fullmatch(r"(\d*\.?\d+)([A-Za-z]*)", str(limits.get(resource)))
         if match and match[2] in FACTORS:
@@ -132,7 +145,7 @@ def _limits(ledger: Ledger, limits: dict[str, Any]) -> None:
 
 
 def _hosts_and_preparations(ledger: Ledger, spec: dict[str, Any]) -> None:
-    """Name the fields for which there is advice, and take them out of ``spec``."""
+    """Add advice on ``hostAliases`` and ``initContainers`` to the notes, and remove both fields from ``spec``."""
     if aliases := spec.pop("hostAliases", None):
         lines = ", ".join(f"`{alias.get('ip')} {' '.join(alias.get('hostnames') or [])}`" for alias in aliases)
         ledger.notes.append(f"its hostAliases end with the pod. Add {lines} to /etc/hosts of every controller.")

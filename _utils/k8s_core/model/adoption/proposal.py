@@ -1,4 +1,4 @@
-"""One pillar for the predecessors on all controllers, with the keys and files that it needs on the master."""
+"""This module merges the inspections of all controllers into one pillar, with the keys and files that the master needs."""
 
 import collections
 import json
@@ -22,11 +22,11 @@ from k8s_core.model.config.types import NodeConfig
 from k8s_core.model.config.values import CLUSTER_NAME
 from k8s_core.model.pki import pem
 
-SERVICE_CIDR = "10.0.0.0/24"  # without the flag
-# Many certificates also have the name with only "cluster" after it, which is no cluster's domain.
+SERVICE_CIDR = "10.0.0.0/24"  # the default of --service-cluster-ip-range
+# Captures the cluster's domain. Many certificates also have kubernetes.default.svc.cluster, but "cluster" is not the domain.
 SERVICE_NAME = re.compile(r"(?:DNS:(?!.*svc\.cluster$)|https://)kubernetes\.default\.svc\.([^/:]+)(?::\d+)?")
 KEYS = {name: key for key, name in CONTROL_PLANE.items()}
-# With differences in these, the controllers are not of one cluster, or one pillar cannot describe them.
+# If the controllers differ in these keys, they belong to different clusters, or one pillar cannot describe them.
 MUST_AGREE = {
     *(("release",), ("cluster", "service_cidr"), ("cluster", "pod_cidr"), ("encryption",), ("apiserver", "port")),
     *(("etcd", key) for key in ("release", "data_dir", "client_port", "peer_port")),
@@ -43,20 +43,25 @@ SERVING_CERTIFICATES = (
 
 @dataclass(repr=False)
 class Proposal:
-    """With ``errors``, the rest is incomplete."""
+    """Holds the generated pillar, its keys and the notes for the operator. With ``errors``, the other fields are incomplete."""
 
     pillar: dict[str, Any] = field(default_factory=dict)
-    material: dict[str, Material] = field(default_factory=dict)  # by node
+    material: dict[str, Material] = field(default_factory=dict)  # by controller
     external: str = ""  # why etcd cannot be adopted
     differences: dict[tuple[str, ...], str] = field(default_factory=dict)  # between the controllers, by path in the pillar
     notes: list[str] = field(default_factory=list)  # on what is not carried over, the most specific first
     offers: list[Offer] = field(default_factory=list)
-    carried: list[str] = field(default_factory=list)  # of manifests and units, beside flags, files and variables
+    carried: list[str] = field(default_factory=list)  # kept settings other than flags, files and variables
     errors: list[str] = field(default_factory=list)
 
 
 def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], places: Entries | None = None) -> Proposal:
-    """``places`` has each ``conf_dir`` that the operator declares, as brought files may name files of their generation."""
+    """
+    Generate the pillar that adopts the inspected controllers.
+
+    ``places`` holds each ``conf_dir`` that the operator declares, because a copied file may refer to other files of its
+    generation by their absolute paths.
+    """
     proposal, files = Proposal(), {node: Files(inspection) for node, inspection in inspections.items()}
     errors = {node: [*_unfit(files[node])] for node in files}
     for node in (node for node in files if not errors[node]):
@@ -104,7 +109,12 @@ def _kept(ledger: Ledger, entries: Entries) -> Iterator[str]:
 
 
 def _completed(entries: Entries, inspections: Mapping[str, Inspection], proposal: Proposal, defaults: dict[str, Any]) -> Entries:
-    """Add what follows from the whole pillar. What commands would note of it is said once, here: the cluster runs that way."""
+    """
+    Return the entries with those added that depend on the whole pillar: DNS, timeouts and ``accepted_notes``.
+
+    The notes that commands would print about this pillar are shown once and then accepted, because the cluster already runs that
+    way.
+    """
     first = next(iter(entries["controllers",].items()))
     config = configuration(defaults, nested(entries), *first)
     dns = kubelets.dns(inspections.values(), placeholders.values(config, None)["dns_ip"], config["cluster"]["domain"])
@@ -138,7 +148,7 @@ def address(files: Files) -> str:
 
 
 def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], node: str, own_address: str) -> NodeConfig:
-    """Return what a pillar means on a controller, without asking it. Raises ConfigError."""
+    """Resolve a pillar into a controller's configuration, without contacting the controller. Raises ConfigError."""
     pins = pillar.get("binaries", {}).get("checksums", {}).values()
     arch = next((arch for pin in pins if isinstance(pin, dict) for arch in pin), "amd64")
     return resolve.resolve(
@@ -147,7 +157,11 @@ def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], node: str
 
 
 def grouped(texts: Mapping[str, list[str]], everywhere: bool = True) -> list[str]:
-    """Return each text once, after its nodes. Without ``everywhere``, a text of all nodes names none."""
+    """
+    Return each text once, prefixed with the controllers that it applies to.
+
+    If ``everywhere`` is false, a text that applies to all controllers gets no prefix.
+    """
     return [
         f"{', '.join(nodes)}: {text}" if everywhere or len(nodes) < len(texts) else text
         for nodes, text in dict.fromkeys(messages.by_nodes(texts))
@@ -155,6 +169,7 @@ def grouped(texts: Mapping[str, list[str]], everywhere: bool = True) -> list[str
 
 
 def nested(entries: Entries) -> dict[str, Any]:
+    """Turn entries, which are keyed by their paths, into a nested pillar."""
     pillar: dict[str, Any] = {}
     for (*parents, key), value in entries.items():
         section = pillar
@@ -165,6 +180,7 @@ def nested(entries: Entries) -> dict[str, Any]:
 
 
 def _unfit(files: Files) -> Iterator[str]:
+    """Yield the reasons why a controller cannot be adopted."""
     inspection = files.inspection
     yield from inspection["errors"]
     absent = [name for name in (API, *API_CLIENTS) if name not in inspection["components"]]
@@ -186,6 +202,7 @@ def _unfit(files: Files) -> Iterator[str]:
 
 
 def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> str:
+    """Return why etcd cannot be adopted and has to stay external; "" if it can be adopted."""
     if without := [node for node in files if "etcd" not in files[node].inspection["components"]]:
         return "it runs elsewhere." if len(without) == len(files) else f"{', '.join(without)} has no member."
     for node, own in files.items():
@@ -205,7 +222,7 @@ def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> s
 
 
 def _member_updates(files: Mapping[str, Files], addresses: Mapping[str, str]) -> Iterator[str]:
-    """Yield the command for each member that is registered with another URL than it advertises, as after a manual restore."""
+    """Yield advice for each member whose registered peer URL is not the URL that it advertises, as after a manual restore."""
     for node, own in files.items():
         member, url = own.inspection["components"]["etcd"].get("member"), own.flag("etcd", "initial-advertise-peer-urls")
         if member and member[1] != [url] and "," not in url and net.host(url) == addresses[node]:
@@ -230,7 +247,7 @@ def _etcd(files: Mapping[str, Files], proposal: Proposal) -> Entries:
 
 
 def _authorities(proposal: Proposal) -> Entries:
-    """Without its key, the certificates of a CA are brought."""
+    """Declare each CA whose key no controller has as not managed. Its certificates then count as the operator's own."""
     present, entries = {name for texts in proposal.material.values() for name in texts}, Entries()
     for name in keys.AUTHORITIES:
         if f"{name}-ca.crt" in present and f"{name}-ca.key" not in present and (name != "etcd" or not proposal.external):
@@ -248,7 +265,7 @@ def _authorities(proposal: Proposal) -> Entries:
 
 
 def _key_type(files: Mapping[str, Files]) -> Entries:
-    """With EC keys, a server whose cipher suites are all for RSA would serve no client of TLS 1.2."""
+    """Declare RSA keys if a server allows only RSA cipher suites. With an EC key, that server could serve no TLS 1.2 client."""
     suites = [own.flag(name, "tls-" * (name != "etcd") + "cipher-suites") for own in files.values() for name in KEYS]
     needs_rsa = any("_RSA_" in names and "_ECDSA_" not in names for names in map(flags.as_text, suites))
     return {("pki", "algorithm"): "rsa", ("pki", "key_size_bits"): 2048} if needs_rsa else {}
@@ -290,12 +307,16 @@ def _declare(
 
 
 def _shared(files: Mapping[str, Files]) -> set[str]:
-    """Return the directories that have other people's files on any controller, because all controllers get the same pillar."""
+    """Return the directories that also hold unrelated files. One controller is enough, because all get the same pillar."""
     return {directory for own in files.values() for directory in own.inspection["shared"]}
 
 
 def _constant(files: Mapping[str, Files]) -> dict[str, set[str]]:
-    """Return the flags that all controllers have with one value, by component. Tokens keep their issuer if a single one moves."""
+    """
+    Return the flags that have the same value on all controllers, by component.
+
+    With a single controller, only the issuer and the audiences count, so that tokens stay valid if its address changes.
+    """
     first, *others = files.values()
     return {
         name: {
@@ -316,7 +337,7 @@ def _expiring(files: Files, material: Material, config: NodeConfig) -> Iterator[
 
 
 def _dependents(files: Files) -> Iterator[str]:
-    """Yield a note for what works with the predecessors, and needs the operator to work with the formula."""
+    """Yield a note for each thing that works with the former installer's components, and that the operator has to adapt."""
     for provider in (provider for rule in keys.encryption(files)[0] for provider in rule["providers"] if "kms" in provider):
         yield (
             f"{API} gets an account of its own, which needs write access to {provider['kms'].get('endpoint')}. It cannot reach "
@@ -331,6 +352,7 @@ def _dependents(files: Files) -> Iterator[str]:
 
 
 def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yield the path and value of each cluster-wide setting, as one controller has it."""
     issuers, name = guarantees.split(files.flag(API, "service-account-issuer")), files.flag(MANAGER, "cluster-name")
     names = [*issuers, *sorted(pem.valid_for(material["apiserver.crt"]), key=len, reverse=True)]
     section = {
@@ -350,6 +372,7 @@ def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple
 
 
 def _trust(files: Files, material: Material, defaults: Mapping[str, Any]) -> Entries:
+    """Return the entries that keep further CAs trusted, and that disable the signer if the cluster signs no CSRs."""
     entries: Entries = {}
     for reference, (name, _, file, _) in keys.BUNDLES.items():
         if reference in material:
@@ -360,7 +383,11 @@ def _trust(files: Files, material: Material, defaults: Mapping[str, Any]) -> Ent
 
 
 def _certificates(node: str, files: Files, material: Material, config: NodeConfig) -> Entries:
-    """New certificates keep the names that clients verify, and the users that kubelets and etcd know."""
+    """
+    Return the entries with which new certificates keep the names that clients verify and the users that servers know.
+
+    Those servers are the kubelets, etcd and aggregated APIs.
+    """
     entries, rows, words = Entries(), config["pki"]["certificates"], placeholders.values(config, node)
     is_made = {name: config["pki"]["authorities"][row["authority"]]["managed"] for name, row in rows.items()}
     members = [*config["controllers"], *config["controllers"].values()]
@@ -385,7 +412,11 @@ def _certificates(node: str, files: Files, material: Material, config: NodeConfi
 
 
 def _agree(declarations: Mapping[str, Entries], proposal: Proposal, defaults: Mapping[str, Any]) -> Entries:
-    """Merge the controllers' values. The majority wins, and in a tie the first. For audit logs, the longest retention wins."""
+    """
+    Merge the entries of all controllers into one pillar, and record where they differ.
+
+    The majority's value wins, and in a tie the first controller's. For audit logs, the longest retention wins.
+    """
     entries: Entries = {}
     for path in dict.fromkeys(path for own in declarations.values() for path in own):
         values = {node: own.get(path, UNSET) for node, own in declarations.items()}
@@ -415,7 +446,7 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal, defaults: Ma
 
 
 def _shown(value: object, majority: object) -> str:
-    """A document is described by the keys in which it differs from that of the majority."""
+    """Format a controller's value for a message. A document is described by the keys in which it differs from the majority's."""
     if value is UNSET or value is None:
         return "the default" if value is UNSET else "not set"
     if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""The section of the pillar with which a component keeps the flags, files and variables of its predecessor."""
+"""This module derives the pillar section with which a component keeps the flags, files and variables of its former installer."""
 
 import math
 import posixpath
@@ -22,7 +22,7 @@ from k8s_core.model.paths import holds
 
 # Flags whose files replace a default one. The formula makes all its other files itself.
 DOCUMENTS = {"audit-policy-file": "audit-policy.yaml", "authentication-config": "authentication.yaml"}
-# Defaults that would change what clients or workloads may do, so they are left out unless the predecessor has the flag.
+# These defaults would change what clients or workloads may do, so they are left out unless the former installer set the flag.
 OPTIONAL = {
     API: (
         *("allow-privileged", "authentication-config", "authorization-mode", "enable-admission-plugins"),
@@ -34,7 +34,7 @@ OPTIONAL = {
 # The API server deletes rotated audit logs beyond these limits. Without the flags, no supported release keeps less than this.
 RETENTION = {"audit-log-maxage": 366, "audit-log-maxbackup": 100, "audit-log-maxsize": 100}
 DISCOVERY = ("discovery", "discovery-fallback", "discovery-proxy", "discovery-srv")
-# Flags that the formula sets or leaves out, whatever the predecessor has.
+# Flags that the formula sets or leaves out, whatever the former installer set.
 REPLACED = {
     API: ("etcd-servers", "cert-dir"),
     MANAGER: ("cert-dir", "master"),
@@ -52,15 +52,18 @@ PUBLIC = re.compile(
 )
 SECRET_KEY = re.compile(r"^[\s-]*\w*(?:token|password|secret|credential|keyData)\w*:", re.M | re.I)
 NOT_OURS = ("/etc/kubernetes", "/var/log/audit")  # the second is auditd's
-DEPTH = 3  # of files that name files
+DEPTH = 3  # how many levels of references between files are followed
 
 
 @dataclass(repr=False)
 class Section:
     """
-    ``default`` is the component as the formula would run it on this node, and ``defaults`` its section of ``defaults.yaml``.
-    ``texts`` has the predecessor's files by path, and ``large`` those that were not sent. The ``constant`` flags are the same
-    on all controllers, even if they have the address of one. The ``shared`` directories have files of others.
+    Builds one component's section of the pillar from what the former installer runs on one controller.
+
+    ``default`` is the component as the formula would run it there, and ``defaults`` is its section of ``defaults.yaml``.
+    ``texts`` holds the former installer's files by path, and ``large`` names the files that were too large to send. The
+    ``constant`` flags have the same value on all controllers, even if that value contains a controller's address. The ``shared``
+    directories also hold unrelated files.
     """
 
     predecessor: Predecessor
@@ -73,10 +76,10 @@ class Section:
     entries: Entries = field(default_factory=dict)
     brought: dict[str, str] = field(default_factory=dict)  # files that may have secrets, by their names on the master
     notes: list[str] = field(default_factory=list)
-    _names: dict[str, str] = field(default_factory=dict)  # in the generation, by path
+    _names: dict[str, str] = field(default_factory=dict)  # each file's name in the generation, by its former path
 
     def carry(self) -> None:
-        """Raises FormulaError."""
+        """Fill ``entries``, ``brought`` and ``notes``. Raises FormulaError."""
         name, old = self.default["name"], {flag: plain(value) for flag, value in self.predecessor["flags"].items()}
         if name == "etcd":
             old = outdated.etcd_flags(old)
@@ -113,6 +116,7 @@ class Section:
             self.entries["files", DOCUMENTS[flag]] = None
 
     def _flag(self, flag: str, value: str | list[str]) -> None:
+        """Declare the files that a flag names, and the flag itself unless it has the formula's default value."""
         if self.default["name"] == SCHEDULER and (flag in CONNECTION or flag == "leader-elect" and flags.is_on(value)):
             return
         if flag in ("audit-log-path", "wal-dir") and str(value).startswith("/") and not self._directory(flag, str(value)):
@@ -127,7 +131,7 @@ class Section:
         stem = flag.removesuffix("-file")
         names = {path: self._file(path, DOCUMENTS.get(flag) or stem + posixpath.splitext(path)[1]) for path in paths}
         parts = [inspection.PATH.sub(lambda match: names.get(match[0], match[0]), part) for part in listed(value)]
-        if flag == "listen-client-urls":  # the formula asks the first one
+        if flag == "listen-client-urls":  # the formula connects to the first URL
             parts = [",".join(sorted(parts[0].split(","), key=lambda url: self.default["address"] not in url))]
         declared = placeholders.fill(parts, {"live": f"{self.default['home']}/live"})
         if declared != listed(self.default["settings"].get(flag)):
@@ -137,7 +141,11 @@ class Section:
             self.notes.append(f"{MANAGER}: the key of --{flag} stays on the controllers, also when the adoption is finished.")
 
     def _directory(self, flag: str, path: str) -> bool:
-        """Let the component write to a path, and return whether it may: its account gets the directory."""
+        """
+        Declare the directory of a path that the component writes to.
+
+        Return False if the directory is shared, because the component's account would become its owner.
+        """
         directory = path if flag.endswith("-dir") else posixpath.dirname(path)
         others = [self.default["log_dir"], *self.texts, *self.predecessor["sources"], *NOT_OURS, *self.shared]
         if consistency.SHARED.fullmatch(directory) or any(holds(directory, other) for other in others):
@@ -149,7 +157,7 @@ class Section:
         return True
 
     def _file(self, path: str, wanted: str, depth: int = 0) -> str:
-        """Declare a file and those that it names. Returns its path in the generation."""
+        """Declare a file and the files that it refers to, and return its path in the generation."""
         if path not in self._names:
             self._names[path] = name = self._free_name(wanted)
             original = inspection.document(self.texts[path])
@@ -166,6 +174,7 @@ class Section:
         return f"{{live}}/{self._names[path]}"
 
     def _bring(self, name: str, text: str) -> None:
+        """Declare a file whose content is kept on the master instead of in the generated pillar."""
         reference = f"adopted-{self.default['key'].replace('_', '-')}-{name}"
         self.entries["files", name, "pki"], self.brought[reference] = [reference], text
 
@@ -182,7 +191,11 @@ class Section:
         return next(candidate for candidate in (name, *(f"{n}-{name}" for n in range(2, 1000))) if candidate not in taken)
 
     def _scheduler(self) -> None:
-        """With a configuration file, the scheduler ignores the flags of its connection."""
+        """
+        Declare the scheduler's configuration file.
+
+        Connection flags such as --kube-api-qps move into that file, because a scheduler with a configuration file ignores them.
+        """
         old = self.predecessor["flags"]
         if "config" not in old:
             options = {key: _scalar(old[flag]) for flag, key in CONNECTION.items() if flag in old}
@@ -219,7 +232,7 @@ class Section:
 
 
 def plain(value: Any) -> Any:
-    """Return the value of a flag with a boolean as the formula spells it. Ansible writes True and False."""
+    """Return a flag's value with booleans in lower case, as the formula spells them. Ansible writes True and False."""
     return value.lower() if value in ("True", "False") else value
 
 
@@ -229,7 +242,7 @@ def retention(flag: str, value: object) -> float:
 
 
 def overlay(default: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what the pillar needs to make ``wanted`` of a default document."""
+    """Return the pillar overrides that turn the document ``default`` into ``wanted``."""
     changes: dict[str, Any] = {key: None for key in default if wanted.get(key) is None}
     for key, value in wanted.items():
         if isinstance(value, dict) and isinstance(default.get(key), dict):
@@ -242,7 +255,7 @@ def overlay(default: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, 
 
 
 def _literal(value: Any) -> Any:
-    """Keep the words in braces that the formula would take for its placeholders."""
+    """Escape the words in braces that the formula would mistake for its placeholders."""
     if isinstance(value, dict):
         return {key: _literal(part) for key, part in value.items()}
     if isinstance(value, list):

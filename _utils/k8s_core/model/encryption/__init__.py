@@ -1,1 +1,1 @@
-"""The configuration of encryption at rest."""
+"""This package models the configuration of encryption at rest."""

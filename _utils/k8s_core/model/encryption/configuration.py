@@ -1,4 +1,4 @@
-"""Configurations of encryption at rest: which can read what another one wrote, and the steps from one to another."""
+"""This module compares configurations of encryption at rest, and plans the steps from one configuration to another."""
 
 import json
 import re
@@ -13,28 +13,32 @@ from k8s_core.model.config.sections import EncryptionRule
 
 PLAIN = ["identity", ""]
 RESOURCE = re.compile(r"[a-z0-9*.-]{1,253}")
-Pair = list[str]  # a kind of provider, and the name of a key (of a provider without keys: its options)
-Pairs = dict[str, list[Pair]]  # by resource; the first one writes
-Identity = tuple[str, str, str]  # kind, name and version of what encrypts
-Entry = EncryptionRule  # of the ``resources`` of an EncryptionConfiguration
+Pair = list[str]  # a provider's kind and a key's name; for a provider without keys, its kind and its options as JSON
+Pairs = dict[str, list[Pair]]  # by resource; the first pair encrypts new writes
+Identity = tuple[str, str, str]  # the kind, name and API version of a key or KMS
+Entry = EncryptionRule  # one entry in the ``resources`` of an EncryptionConfiguration
 
 
 def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str] = ()) -> dict[str, Any]:
     """
-    Return the ``steps`` from the live configurations to the declared one, each with ``step`` and ``encryption``, and ``fault``.
+    Plan the rotation from the live configurations to the declared one, and return its ``steps`` and its ``fault``.
 
-    ``lives`` has the ``providers`` of ``k8s_encryption.live`` by minion, and ``elsewhere`` that field of all controllers.
+    ``lives`` holds the ``providers`` from ``k8s_encryption.live``, by minion. ``elsewhere`` names the resources that any
+    controller stores in a separate etcd.
 
-    ``add`` makes the new keys readable everywhere, ``promote`` writes with them, ``rewrite`` stores all objects again (it has no
-    configuration), and ``drop`` removes the old keys. An interrupted rotation resumes. ``fault`` is "" or why the keys cannot be
-    rotated: with a wildcard, or a resource in an etcd of its own, nothing can prove that the old keys are out of use.
+    Each step has a name (``step``) and a configuration (``encryption``). ``add`` makes the new keys readable everywhere,
+    ``promote`` writes with them, ``rewrite`` stores all objects again and has no configuration, and ``drop`` removes the old
+    keys. The plan for an interrupted rotation resumes it.
+
+    ``fault`` is "", or says why the keys cannot be rotated: with a wildcard, or a resource in a separate etcd, nothing can prove
+    that the old keys are out of use.
     """
     desired = flat(declared)
     steps: list[dict[str, Any]] = []
     resources = list(dict.fromkeys([*desired, *(resource for config in lives.values() for resource in config)]))
     target = {resource: read_with(desired, resource) for resource in resources}
     present = [{resource: read_with(config, resource) for resource in resources} for config in lives.values()]
-    forms: dict[Identity, Pair] = {}  # a KMS that is reached otherwise is the same, as it is declared
+    forms: dict[Identity, Pair] = {}  # a KMS with another endpoint is still the same KMS, and takes its declared form
     for config in (target, *present):
         config |= {
             resource: [forms.setdefault(provider_identity(pair), pair) for pair in pairs] for resource, pairs in config.items()
@@ -63,7 +67,11 @@ def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str
 
 
 def newly_writing(declared: list[Entry], lives: dict[str, Pairs]) -> tuple[set[str], set[str]]:
-    """Return the names of keys that are to encrypt and that no controller has yet, and of those that are live; see ``plan``."""
+    """
+    Return two sets of key names: the keys that are declared to encrypt but that no controller has yet, and the live keys.
+
+    The arguments are as for ``plan``.
+    """
     live = {name for config in lives.values() for pairs in config.values() for kind, name in pairs if PROVIDERS.get(kind)}
     return {pairs[0][1] for pairs in flat(declared).values() if PROVIDERS.get(pairs[0][0])} - live, live
 
@@ -72,7 +80,7 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
     """
     Return an error for each controller whose response to ``k8s_encryption.live`` is implausible: it may be an attacker's.
 
-    ``names`` are those of the keys that the master has, or had.
+    ``names`` holds the names of the keys that the master has, or once had.
     """
 
     def is_pair(pair: Any) -> bool:
@@ -101,14 +109,14 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
 
 
 def named(entries: list[Entry]) -> dict[str, list[str]]:
-    """Return {resource: what it is encrypted with} of a configuration's resources: kind and name, the first one writes."""
+    """Return the kind and name of each key, by resource. The first key encrypts new writes."""
     return {
         resource: [" ".join(provider_identity(pair)[:2]).strip() for pair in pairs] for resource, pairs in flat(entries).items()
     }
 
 
 def differing(declared: list[Entry], responses: dict[str, Any]) -> list[str]:
-    """Return an error if controllers have another ``encryption`` in their pillar than the master, which rotates by its own."""
+    """Return an error if ``encryption`` in a controller's pillar differs from the master's, which a rotation follows."""
     desired = named(declared)
     nodes = [node for node, response in responses.items() if response.get("declared", desired) != desired]
     return [
@@ -127,9 +135,9 @@ def _is_options(value: str) -> bool:
 
 def parse(text: str, where: str) -> list[Entry]:
     """
-    Return the ``resources`` of an EncryptionConfiguration in YAML. They hold keys.
+    Parse an EncryptionConfiguration in YAML, and return its ``resources``, which contain secret keys.
 
-    Raises FormulaError with the line and ``where``, a file or pillar key. It quotes nothing.
+    Raises FormulaError with the line number and ``where``, a file or pillar key. The error never quotes the text.
     """
     try:
         entries: list[Entry] = yaml.safe_load(text)["resources"]
@@ -145,11 +153,11 @@ def parse(text: str, where: str) -> list[Entry]:
         raise FormulaError(
             f"{where} is not an EncryptionConfiguration{f' (line {mark.line + 1})' if mark else ''}. Correct it where it is "
             "declared; its text is not shown, as it holds keys."
-        ) from None  # a parser's own words quote the text
+        ) from None  # the parser's error would quote the text
 
 
 def flat(entries: list[Entry]) -> Pairs:
-    """Return {resource: list of pairs (kind, key or options)} of a configuration's resources."""
+    """Flatten the entries of a configuration into a list of pairs for each resource."""
     by_resource: Pairs = {}
     for entry in entries:
         pairs: list[Pair] = []
@@ -187,6 +195,7 @@ def document(entries: list[Entry], secret: Callable[[str], str]) -> dict[str, An
 
 
 def not_asked(apart: list[str]) -> str:
+    """Return the error for resources in a separate etcd, which the formula cannot check for old keys."""
     return (
         f"kubernetes_controller:encryption: {', '.join(apart)} is kept in an etcd of its own "
         "(kubernetes_controller:apiserver:settings:etcd-servers-overrides), and the formula cannot check what is there under an "
@@ -195,7 +204,7 @@ def not_asked(apart: list[str]) -> str:
 
 
 def joins(declared: Pairs, live: Pairs) -> bool:
-    """Tell whether a configuration only adds keys to the live one, behind what writes: so it reads more."""
+    """Tell whether the declared configuration only adds keys for reading, and keeps the key that encrypts new writes."""
     both = [
         [list(map(provider_identity, read_with(config, resource))) for config in (declared, live)]
         for resource in {*declared, *live}
@@ -209,7 +218,7 @@ def unread(written: Collection[Identity], pairs: list[Pair]) -> list[str]:
 
 
 def provider_identity(pair: Pair) -> Identity:
-    """Return what of a pair decides who can read what it wrote: kind, name and version; of a KMS not where it is reached."""
+    """Return the parts of a pair that decide who can decrypt its data: kind, name and version, but not the endpoint of a KMS."""
     kind, value = pair
     options = json.loads(value) if value.startswith("{") else {"name": value}
     return kind, options.get("name", ""), options.get("apiVersion", "v1")
@@ -221,17 +230,18 @@ def is_among(patterns: Iterable[str], resource: str) -> bool:
 
 def covers(pattern: str, resource: str) -> bool:
     """
-    Tell whether an entry with ``pattern`` applies to a resource, unless an earlier entry does.
+    Tell whether an entry with ``pattern`` applies to a resource, provided that no earlier entry does.
 
-    Both are like ``secrets``, ``deployments.apps``, ``*.apps`` (that group), ``*.`` (the core group) or ``*.*``. A wildcard is
-    covered by what covers all of it. See https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/.
+    Both arguments look like ``secrets``, ``deployments.apps``, ``*.apps`` (that group), ``*.`` (the core group) or ``*.*``. If
+    ``resource`` is itself a wildcard, the pattern has to cover all of it. See
+    https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/.
     """
     group = resource.partition(".")[2]
     return pattern in (resource, "*.*") or pattern.startswith("*.") and pattern[2:] == group and not resource.startswith("*")
 
 
 def _nested(flat: Pairs) -> list[Entry]:
-    """Return a configuration's resources for {resource: pairs}; resources that have the same share an entry."""
+    """Turn pairs by resource back into the entries of a configuration. Resources with the same providers share an entry."""
     entries: list[Entry] = []
     for resource, pairs in flat.items():
         providers: list[dict[str, Any]] = []
@@ -251,7 +261,7 @@ def _nested(flat: Pairs) -> list[Entry]:
 
 
 def read_with(flat: Pairs, resource: str) -> list[Pair]:
-    """Return the pairs of the first entry that covers a resource; without one, it is plain."""
+    """Return the pairs of the first entry that covers a resource. A resource without an entry is stored unencrypted."""
     return next((pairs for pattern, pairs in flat.items() if covers(pattern, resource)), [PLAIN])
 
 
@@ -264,7 +274,7 @@ def _unprovable(wildcards: list[str], changed: list[str]) -> str:
 
 
 def _plain_last(lists: list[list[Pair]]) -> list[list[Pair]]:
-    """Put those behind the others that write plain text: a controller that says it of itself does not decide for all."""
+    """Sort the configurations that write unencrypted data last, so that one controller's report cannot turn encryption off."""
     return sorted(lists, key=lambda pairs: pairs[:1] == [PLAIN])
 
 

@@ -1,1 +1,1 @@
-"""Members of etcd, and the changes that lead to the declared ones."""
+"""This package models the members of etcd, and the changes that lead to the declared members."""

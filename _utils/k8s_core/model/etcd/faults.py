@@ -1,7 +1,7 @@
 """
-What the members of etcd should be: decisions on what ``survey`` found. Plain functions without I/O.
+This module finds the faults of etcd's members and of their data in a ``Survey``.
 
-A controller is a member if a member has its peer address: etcd gives an added member no name before it starts.
+Members are matched to controllers by their peer address, because a newly added member has no name until it starts.
 """
 
 import collections
@@ -19,7 +19,7 @@ DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.m
 
 
 def unwell(controllers: dict[str, str], cluster: Survey) -> dict[str, str | None]:
-    """Return an error for each member that is not healthy now, with its minion. This may be transient, as after a restart."""
+    """Map an error for each unhealthy member to the member's minion. The errors may be transient, as after a restart."""
     if cluster["members"] is None:
         reasons = "; ".join(f"{url}: {response['reason']}" for url, response in cluster["asked"].items() if response["reason"])
         return {f"etcd: no member returns the list of members ({reasons or 'no response'}).": None}
@@ -45,7 +45,7 @@ def without_hash(responses: Answers) -> list[str]:
 
 
 def strangers(controllers: dict[str, str], members: list[Member], known: transition.Known) -> list[str]:
-    """Return a sentence for each member that neither the pillar declares nor the cluster had as a controller."""
+    """Return a message for each member that belongs neither to a declared controller nor to a former controller."""
     return [
         f"etcd: member {member['id']} ({member['name'] or 'no name'}, {', '.join(member['peer_urls'])}) is not in "
         "kubernetes_controller:controllers and never was, but it counts for the quorum. If nobody needs it, run on a controller: "
@@ -57,9 +57,10 @@ def strangers(controllers: dict[str, str], members: list[Member], known: transit
 
 def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | None:
     """
-    Return why this node's member must not start with its data, if another member has written them.
+    Return an error if this controller's data directory was written by another member, so that etcd must not start with it.
 
-    ``data`` is the ID of the member that wrote them, and ``members`` what etcd lists. Either is None if it is not known.
+    ``data`` is the ID of the member that wrote the data, and ``members`` is etcd's member list. Either is None if it is not
+    known.
     """
     if not data or not members:
         return None
@@ -95,7 +96,8 @@ def data_faults(survey: Survey) -> list[str]:
     if len(hashes) > 1:
         listed = "; ".join(f"{', '.join(urls)}: {value}" for value, urls in hashes.items())
         return [f"etcd: the members hold different data at the same revision (hashkv, {listed}). {DIFFER}"]
-    if len(looks) > 1 and (pairs := _parted(looks[-1]) & _parted(looks[-2])):  # one look may fall between log and data
+    # A single sample may fall between the update of the log index and that of the data, so two must agree.
+    if len(looks) > 1 and (pairs := _parted(looks[-1]) & _parted(looks[-2])):
         places = dict.fromkeys(url for pair in sorted(pairs) for url in pair)
         listed = "; ".join(f"{url}: revision {looks[-1][url]['revision']}" for url in places)
         return [f"etcd: the members applied the same log and hold different data ({listed}). {DIFFER}"]
@@ -103,7 +105,7 @@ def data_faults(survey: Survey) -> list[str]:
 
 
 def is_open(responses: Answers, looks: list[Look]) -> bool:
-    """Tell whether it takes one more look to decide if the members hold the same data."""
+    """Tell whether another sample is needed to decide if the members hold the same data."""
     hashes = {response["hash"] for response in responses.values() if response.get("hash")}
     if len(hashes) > 1 or _are_several(responses):
         return False
@@ -114,7 +116,12 @@ def is_open(responses: Answers, looks: list[Look]) -> bool:
 
 
 def moved_data(etcd: Component, before: Settings, has_data: bool, once: str) -> list[str]:
-    """Return why etcd's declared data directory must not be used. ``before`` has the good generation's flags, if it had data."""
+    """
+    Return the errors that forbid a change of etcd's data directory or WAL directory.
+
+    ``before`` holds the flags of the good generation, if that had data. ``has_data`` tells whether the new directory has data,
+    and ``once`` is the sentence on how to override the check.
+    """
     errors = []
     for flag in ("data-dir", "wal-dir") if before else ():
         old, new = before.get(flag, "none"), etcd["settings"].get(flag, "none")
@@ -133,11 +140,12 @@ def moved_data(etcd: Component, before: Settings, has_data: bool, once: str) -> 
 
 
 def _are_several(responses: Answers) -> bool:
+    """Tell whether the responses come from more than one etcd cluster."""
     return len({response["cluster"] for response in responses.values() if response.get("cluster")}) > 1
 
 
 def _parted(look: Look) -> set[tuple[str, str]]:
-    """Return the pairs of URLs whose members have applied the same log, the first of them with more data."""
+    """Return the pairs of URLs whose members have the same applied index but different revisions, the higher revision first."""
     pairs = set()
     for url, first in look.items():
         for other_url, other in look.items():
@@ -148,7 +156,7 @@ def _parted(look: Look) -> set[tuple[str, str]]:
 
 
 def _not_compared(responses: Answers) -> list[str]:
-    """Return a list with a sentence if healthy members could not be compared: one lacks what another has compacted away."""
+    """Return an error if healthy members could not be compared, because one has compacted beyond the revision of another."""
     listed: dict[bool, list[str]] = {True: [], False: []}
     for url, response in responses.items():
         if response.get("healthy") and "compacted" in response:
@@ -194,7 +202,7 @@ def describe(members: list[Member]) -> str:
 
 
 def others_have_quorum(etcd: Component, cluster: Survey) -> bool:
-    """Tell whether the other members alone are a quorum, and agree on their data. An alarm about this one does not count."""
+    """Tell whether the other members alone form a quorum and agree on their data. An alarm about the local member is ignored."""
     voters = [member for member in cluster["members"] or [] if not member["learner"]]
     others = [member for member in voters if etcd["address"] not in transition.addresses(member)]
     responses = [transition.heard_of(member, cluster["asked"]) or {} for member in others]

@@ -1,4 +1,4 @@
-"""How a member without data may start: by joining the others, by bootstrapping the cluster, or not at all."""
+"""This module decides how a member without data may start: by joining the others, by bootstrapping, or not at all."""
 
 import posixpath
 from collections.abc import Collection
@@ -11,7 +11,8 @@ from k8s_core.model.etcd.transition import Change
 from k8s_core.model.etcd.types import Answer, FirstStart, Me, State, Survey
 
 FOUNDING_S = 900  # members without data may bootstrap a cluster for this long after the master allowed it
-STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
+# A member in these states may belong to an existing cluster, even if none returns a member list.
+STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)
 RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
 HEAL = (
     "Repair the other members first: `salt 'controller-*' k8s_health.status` says what is wrong. If so many have lost their data "
@@ -27,16 +28,16 @@ UNCONFIRMED = (
 
 
 class LocalData(TypedDict):
-    """The data of etcd on a node where the formula has not started a member."""
+    """Describes the etcd data on a controller where the formula has never started a member."""
 
-    there: bool  # in the declared directory
+    there: bool  # the declared directory has data
     foreign: str | None  # another directory with data, of an etcd that the formula did not start
-    runs: bool  # that etcd
-    beside: list[str]  # directories with data that nothing names
+    runs: bool  # the etcd that owns ``foreign`` is running
+    beside: list[str]  # further directories with etcd data, which no configuration names
 
 
 def unclaimed(declared: str, data: LocalData, adopt: bool) -> str | None:
-    """Return an error if data that this formula did not create forbid a bootstrap."""
+    """Return an error if etcd data that this formula did not create forbids a bootstrap."""
     if data["foreign"] and (data["runs"] or not data["there"]):
         places = [data["foreign"]]
     elif data["there"]:
@@ -58,8 +59,9 @@ def decide(
     """
     Decide how a member without data may start. ``cluster`` is None if no member could be queried.
 
-    Without a master there is no mark. Only then does it count that the operator has ``confirmed`` that no cluster exists
-    (``rollout:bootstrap``). If the result has changes ``before``, make the first one and call this again.
+    Without a master there is no cluster mark. Only in that case is ``confirmed`` used: the operator's confirmation that no
+    cluster exists (``rollout:bootstrap``). If the result lists changes in ``before``, the caller makes the first change and calls
+    this function again.
     """
     if cluster is not None and cluster["members"] is not None:
         return _join(me, cluster)
@@ -85,7 +87,7 @@ def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
 
 
 def forbidden(me: Me, mark: Mark, now: float) -> str | None:
-    """Return why the master does not allow this node to bootstrap a cluster now, as a clause that follows a comma."""
+    """Return why the master does not allow this controller to bootstrap a cluster now, as a clause that follows a comma."""
     initial = mark.get("controllers", [])
     if mark.get("state") != bootstrap.FOUNDING:
         return (
@@ -136,7 +138,7 @@ def _others(me: Me) -> dict[str, str]:
 
 
 def _join(me: Me, cluster: Survey) -> FirstStart:
-    """Decide what has to change before this node's member can join a cluster that responds, and as which member it starts."""
+    """Decide what has to change before this controller can join a running cluster, and as which member it starts."""
     members, no_data = cluster["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
     if "members" not in me["ignore"] and transition.are_others(members, me["controllers"], me["known"]):
         error = f"{no_data}, and the members that respond ({faults.describe(members)}) belong to no declared controller:"
@@ -170,7 +172,7 @@ def _join(me: Me, cluster: Survey) -> FirstStart:
 
 
 def _cleared(step: Change) -> Change | None:
-    """Return the step for another controller's member that must come before one joins, or None."""
+    """Return the change that another controller's member needs before a new member can join, or None."""
     if step.how == "add" and step.member:
         return step._replace(how="remove")
     return step if step.how in ("remove", "vote") else None

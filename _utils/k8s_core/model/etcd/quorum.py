@@ -1,6 +1,6 @@
-"""etcd's quorum."""
+"""This module computes etcd's quorum."""
 
 
 def quorum(voters: int) -> int:
-    """Return how many of so many voting members must agree."""
+    """Return how many members must agree in a cluster with this number of voting members."""
     return voters // 2 + 1

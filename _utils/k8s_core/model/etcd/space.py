@@ -1,4 +1,4 @@
-"""How much of its quota etcd uses, and what leads out of the alarm NOSPACE."""
+"""This module tells how much of its quota etcd uses, and how to clear the alarm NOSPACE."""
 
 import re
 from collections.abc import Mapping
@@ -9,25 +9,26 @@ from k8s_core.errors import suppress
 MIB = 1 << 20
 # etcd's error when it is full: all members are healthy, and accept no writes.
 NO_SPACE = re.compile(r"alarm:NOSPACE|Active Alarm\(s\): (NOSPACE ?)+$")
-DEFAULT = 2 << 30  # the quota of a member without one: https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota
+DEFAULT = 2 << 30  # etcd's default quota: https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota
 SPARE = 2 * MIB  # more than one request of the default size takes (--max-request-bytes, 1.5 MiB)
-NEARLY = 0.8  # of the quota: from here on the operator reads of it
+NEARLY = 0.8  # the operator is warned from this fraction of the quota on
 QUOTA = "quota-backend-bytes"
 KEY = f"kubernetes_controller:etcd:settings:{QUOTA}"
 ADVICE = (
     "`salt-run k8s_rollout.defragment` frees unused space. If that is not enough, delete objects that you do not need, or "
     f"raise {KEY} and run `salt-run k8s_rollout.deploy`."
 )
-# What is to be done: nothing; the alarm can go; it can go when all members have the declared quota; there is no space.
+# none: there is no alarm. disarm: the alarm can be cleared now. wait: it can be cleared once all members have the declared quota.
+# full: there is not enough space.
 Remedy = Literal["none", "disarm", "wait", "full"]
 
 
 class Usage(NamedTuple):
-    """The database size of one member."""
+    """Holds the database size and the quota of one member."""
 
     size: int  # bytes of its file
-    used: int  # of them in use; the rest comes back by defragmentation
-    quota: int  # bytes that the file may have; 0 for any number
+    used: int  # bytes in use; a defragmentation frees the rest
+    quota: int  # the largest size that the file may have; 0 for no limit
     full: bool  # the alarm is raised: no member accepts writes until somebody disarms it
 
     def fits(self, quota: int | None = None) -> bool:
@@ -52,14 +53,14 @@ def of(status: Mapping[str, Any]) -> Usage:
 
 
 def limit(quota: Any) -> int:
-    """Return in bytes what a value of the flag means: 0 if nothing bounds the data."""
+    """Return the quota in bytes for a value of --quota-backend-bytes; 0 for no limit."""
     with suppress(ValueError):
         return max(int(quota or 0) or DEFAULT, 0)
-    return DEFAULT  # the binary reports what is no number
+    return DEFAULT  # etcd itself reports a value that is not a number
 
 
 def remedy(usages: list[Usage], declared: int | None) -> Remedy:
-    """Return the next step out of an alarm. ``declared`` is the pillar's quota (see ``limit``); None for an external etcd."""
+    """Return how to clear the alarm NOSPACE. ``declared`` is the pillar's quota (see ``limit``); None for an external etcd."""
     if not any(usage.full for usage in usages):
         return "none"
     if all(usage.fits() for usage in usages):

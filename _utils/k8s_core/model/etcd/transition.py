@@ -1,7 +1,7 @@
 """
-The way from the members that etcd has to those that the pillar declares, one change after another. Plain functions without I/O.
+This module plans the changes, one at a time, that lead from etcd's present members to the declared members.
 
-A member that neither the pillar nor the mark of the cluster knows is a stranger, and nothing is done to it.
+A member that is neither in the pillar nor in the cluster mark is called a stranger, and is left alone.
 """
 
 from collections.abc import Collection, Mapping
@@ -11,7 +11,7 @@ from k8s_core.model import net
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.types import Answer, Answers, Member, State, Survey
 
-GONE = (State.REFUSES, State.SILENT)  # nobody listens there; whoever listens may be a member that is slow
+GONE = (State.REFUSES, State.SILENT)  # nothing listens on the port. Anything that does listen may be a slow member.
 Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion
 How = Literal["remove", "move", "vote", "add", "release"]
 COPY = (
@@ -22,15 +22,15 @@ COPY = (
 
 class Change(NamedTuple):
     """
-    A change of membership. ``str`` gives its message, such as ``controller-4 has to join (it is declared)``.
+    Describes a change of membership. ``str`` gives its message, such as ``controller-4 has to join (it is declared)``.
 
-    ``remove`` is for a member that does not respond, and ``release`` for one that does and is no longer needed. ``move`` tells
-    the others its new address.
+    ``remove`` removes a member that does not respond, and ``release`` removes a member that responds but is no longer needed.
+    ``move`` updates a member's peer address, and ``vote`` makes a learner a voting member.
     """
 
     how: How
     minion: str
-    member: str  # its id; "" for one that is not there yet
+    member: str  # the member's ID; "" if it has not been added yet
     reason: str
 
     def __str__(self) -> str:
@@ -46,8 +46,9 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
     """
     Return the changes that lead from the members to the declared ``controllers`` (addresses by minion), in order.
 
-    The members of ``lost`` minions have lost their data for good, and are replaced. Members that are gone leave first, as etcd
-    accepts no new one beside them. Those that respond are needed until the end, and leave last, the leader after the others.
+    The members of the ``lost`` minions have lost their data for good, and are replaced. Members that do not respond are removed
+    first, because etcd accepts no new member while it lists them. Undeclared members that respond are needed until the end, so
+    they are removed last, and the leader last of all.
     """
     gone: list[Change] = []
     present: list[Change] = []
@@ -88,8 +89,8 @@ def hindrance(change: Change, survey: Survey) -> str | None:
     """
     Return why a change must not be made now, as a clause that follows a colon, or None.
 
-    Nothing changes without a quorum. While a voting member does not respond, only such a member is removed or moved: one more, or
-    one less of those that respond, would cost the quorum as soon as another one fails.
+    No change is allowed without a quorum. While a voting member is unhealthy, only an unhealthy member may be removed or moved.
+    After adding a member or removing a healthy one, the next failure would cost the quorum.
     """
     voters = [voter for voter in survey["members"] or [] if not voter["learner"]]
     unwell = {voter["id"]: _unwell(voter, survey["asked"]) for voter in voters}
@@ -139,7 +140,7 @@ def _unwell(member: Member, responses: Answers) -> str:
 
 def interruption_risks(cluster: Survey, mine: Collection[str]) -> list[str]:
     """
-    Return an error if etcd would lose its quorum without this node's member. ``mine`` has its ID, if there is one.
+    Return an error if etcd would lose its quorum without this controller's member. ``mine`` holds that member's ID, if any.
 
     If all voters are healthy, one of them may restart; with one or two voters this interrupts etcd in any case. Otherwise a
     quorum must be left without this member.

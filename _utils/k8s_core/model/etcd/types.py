@@ -1,4 +1,4 @@
-"""What is known of the members of etcd, as types."""
+"""This module defines the types that describe the members of etcd."""
 
 import enum
 from collections.abc import Collection, Mapping, Sequence
@@ -8,20 +8,20 @@ from k8s_core.model.config.sections import Override
 
 
 class State(str, enum.Enum):
-    """How a member reacts to a request. The value is for the operator."""
+    """Says how a member reacts to a request. The values are shown to the operator."""
 
     ANSWERS = "answers"
     REFUSES = "refuses"  # the machine responds, and the port is closed
     SILENT = "is silent"  # the machine does not respond
     WAITS = "waits for the others"  # it listens and is not ready, as during a bootstrap
-    STRANGER = "does not know this node"  # one of them does not trust the other's certificate
+    STRANGER = "does not know this node"  # the member or the client does not trust the other's certificate
     MUTE = "does not answer"  # although it trusts the certificate
 
     __str__ = str.__str__
 
 
 class Answer(TypedDict, total=False):
-    """The status of a member. One that does not respond has only ``state`` and ``reason``."""
+    """Holds the status of a member. A member that does not respond has only ``state`` and ``reason``."""
 
     state: State
     reason: str  # why there is no response, or why it is not healthy
@@ -34,22 +34,24 @@ class Answer(TypedDict, total=False):
     revision: int  # of the data
     applied: int  # index in the log
     hash: str | None
-    compacted: bool  # beyond what another member has
+    compacted: bool  # it has compacted beyond the revision of another member
     apart: bool  # it lists other members than most controllers do
 
 
 class Position(TypedDict):
+    """Holds the revision and the applied index of a member at one moment."""
+
     member: str
     revision: int
     applied: int
 
 
 Answers = dict[str, Answer]  # by URL
-Look = dict[str, Position]  # of the voting members, by URL
+Look = dict[str, Position]  # one sample of the positions of all voting members, by URL
 
 
 class Member(TypedDict):
-    """A member as etcd lists it."""
+    """Describes a member as etcd lists it."""
 
     id: str  # hex
     name: str
@@ -60,18 +62,20 @@ class Member(TypedDict):
 
 
 class Asked(TypedDict):
+    """Holds the required fields of a ``Survey``."""
+
     members: list[Member] | None  # None if no member could be asked
     asked: Answers  # of each declared controller, and of each member
 
 
 class Survey(Asked, total=False):
-    """What ``survey`` found."""
+    """Holds etcd's member list, and the response of each member."""
 
-    looks: list[Look]  # one after another, while the data were compared
+    looks: list[Look]  # the successive samples that were taken to compare the members' data
 
 
 class Me(TypedDict):
-    """What decides how this node's member may start."""
+    """Holds the facts about this controller that decide how its member may start."""
 
     id: str  # of the minion
     address: str
@@ -81,16 +85,21 @@ class Me(TypedDict):
     data_dir: str | None
     peers: list[str]  # its peer URLs
     known: Mapping[str, Collection[str]]  # see ``transition.Known``
-    blank: bool  # no member was ever good here
+    blank: bool  # no generation of etcd has ever passed its gate here
     replace: list[str]  # minions whose data the operator declared lost
     ignore: list[Override]
 
 
 class FirstStart(NamedTuple):
-    """How a member without data may start: a refusal, or its state and members, and the changes that must come ``before``."""
+    """
+    Says how a member without data may start.
+
+    It holds either a refusal, or the values for --initial-cluster-state and --initial-cluster, or the changes of membership that
+    must come ``before`` the start.
+    """
 
     refusal: str | None = None
     state: Literal["new", "existing"] | None = None
     initial_cluster: str = ""
     before: Sequence[Any] = ()  # of ``transition.Change``
-    transient: bool = False  # the refusal may pass by itself
+    transient: bool = False  # the cause of the refusal may go away by itself

@@ -1,1 +1,1 @@
-"""One writer for each format that another program reads. Each quotes by the rules of its format."""
+"""This package has a writer for each file format that another program reads. Each writer quotes by the rules of its format."""

@@ -1,8 +1,9 @@
 """
-YAML for Kubernetes, which reads it with sigs.k8s.io/yaml.
+This module writes YAML for Kubernetes, which reads it with sigs.k8s.io/yaml.
 
-PyYAML quotes the strings that it would itself read as something else. Go takes more for numbers and booleans: see ``resolve`` in
-go.yaml.in/yaml/v2. Exactly those are quoted, too, as any other change of a file would restart its component.
+PyYAML quotes the strings that it would itself read as another type. Go reads further strings as numbers or booleans: see
+``resolve`` in go.yaml.in/yaml/v2. Exactly those strings are quoted too, and no others, because any change of a file restarts its
+component.
 """
 
 import math
@@ -15,11 +16,11 @@ INTEGER = re.compile(r"[-+]?0([xX][0-9a-fA-F]+|[oO][0-7]+|[bB][01]+)")
 SIGNED_BINARY = re.compile(r"0b([-+][01]+)")
 DECIMAL = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 FRACTION = re.compile(r"\.[0-9]+(_[0-9]+)*([eE][-+]?[0-9]+(_[0-9]+)*)?")
-MAX_KEY = 1024  # characters of a key that has no question mark before it
+MAX_KEY = 1024  # the longest key that YAML allows without the explicit `?` indicator
 
 
 def dump(document: object, sort_keys: bool = True, compact: bool = False) -> str:
-    """Return a document of plain dictionaries, lists and scalars. ``compact`` writes the innermost ones in flow style."""
+    """Serialize plain dictionaries, lists and scalars as YAML. ``compact`` writes the innermost collections in flow style."""
     return yaml.dump(document, Dumper=_Dumper, sort_keys=sort_keys, default_flow_style=None if compact else False)
 
 

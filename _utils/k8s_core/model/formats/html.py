@@ -1,12 +1,12 @@
-"""HTML, in which all text is escaped unless it is an element itself."""
+"""This module writes HTML. All content is escaped unless it is an element itself."""
 
 import html
 
-LONGEST = 4000  # characters of one text
+LONGEST = 4000  # a text is truncated after this many characters
 
 
 class Html(str):
-    """Text that is HTML already."""
+    """Marks a text that is HTML already, and must not be escaped again."""
 
 
 def element(name: str, *content: object, **attributes: object) -> Html:
@@ -17,7 +17,7 @@ def element(name: str, *content: object, **attributes: object) -> Html:
 
 
 def _escaped(value: object) -> str:
-    """Return text without elements, attributes or invisible characters, which could change the direction of text."""
+    """Return a value as escaped text. Invisible characters are replaced, because they could change the direction of the text."""
     text = str(value)
     text = text if len(text) <= LONGEST else f"{text[:LONGEST]} …"
     return html.escape("".join(char if char in "\n\t" or char.isprintable() else "?" for char in text))

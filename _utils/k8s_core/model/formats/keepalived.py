@@ -1,4 +1,8 @@
-"""keepalived's configuration, which has quotes but no escapes. HAProxy's needs no writer: it gets only addresses and ports."""
+"""
+This module quotes words for keepalived's configuration, which has quotes but no escapes.
+
+HAProxy's configuration needs no writer, because it gets only addresses and ports.
+"""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Prometheus' text format: https://prometheus.io/docs/instrumenting/exposition_formats/."""
+"""This module writes Prometheus' text format: https://prometheus.io/docs/instrumenting/exposition_formats/."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,4 +1,4 @@
-"""rclone's configuration file, which has one line for each value and no escapes (github.com/Unknwon/goconfig)."""
+"""This module writes rclone's configuration, which has one line for each value and no escapes (github.com/Unknwon/goconfig)."""
 
 import json
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ def config(remotes: Mapping[str, Mapping[str, Any] | None]) -> str:
     for name, options in remotes.items():
         lines.append(f"[{name}]")
         values = {**(options or {})}
-        if values.get("type") == "s3":  # or rclone tries to create the bucket, which a key that is limited to it may not
+        if values.get("type") == "s3":  # otherwise rclone tries to create the bucket, which a key for only that bucket may not do
             values.setdefault("no_check_bucket", True)
         lines += [f"{option} = {_value(value)}" for option, value in values.items() if value is not None]
     return "".join(f"{line}\n" for line in lines)

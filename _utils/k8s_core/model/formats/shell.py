@@ -1,4 +1,4 @@
-"""Scripts for a POSIX shell. A single word is quoted by ``shlex.quote``."""
+"""This module writes commands for a POSIX shell. To quote a single word, use ``shlex.quote``."""
 
 import shlex
 from collections.abc import Iterable

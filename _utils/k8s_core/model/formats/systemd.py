@@ -1,16 +1,16 @@
-"""Unit files, as systemd.syntax(7) describes them."""
+"""This module writes and parses the syntax of unit files, as systemd.syntax(7) describes it."""
 
 import re
 from collections.abc import Iterable, Mapping
 
 ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r"})
-# An open quote takes the rest of the text, so that no part of a value passes for a name.
+# An unclosed quote extends to the end of the text, so that no part of a value is mistaken for a variable's name.
 WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|\\.|[^\s"'\\])+""", re.S)
 FILE_ENTRY = re.compile(r"""[#;][^\n]*|([^\s=][^\n=]*)(=(?:[ \t]*(?:"(?:\\.|[^"\\])*"?|'[^']*'?))*(?:\\.|[^\n\\])*)?""", re.S)
 
 
 def unit(comment: str, sections: Mapping[str, Iterable[tuple[str, object]]]) -> str:
-    """Return a unit file. The value of each option is in systemd's syntax already: the functions below make that of text."""
+    """Return a unit file. The value of each option must be quoted for systemd already, with the functions below."""
     blocks = [f"[{name}]\n" + "".join(f"{option}={value}\n" for option, value in options) for name, options in sections.items()]
     return f"# {comment}\n" + "\n".join(blocks)
 

@@ -1,4 +1,4 @@
-"""TOML for containerd. Salt's package has no writer for it, and before Python 3.11 no reader."""
+"""This module reads and writes containerd's TOML. Salt's package has no TOML writer, and before Python 3.11 no reader."""
 
 import json
 import re
@@ -14,7 +14,7 @@ LINE = re.compile(rf"^[ \t]*(?:\[+ *({PART}(?: *\. *{PART})*) *\]+[ \t]*(?:#.*)?
 
 
 def load(text: str) -> dict[str, Any] | None:
-    """Parse a text; None if this Python cannot. Raises ValueError."""
+    """Parse TOML. Return None if this Python has no TOML parser. Raises ValueError."""
     if sys.version_info >= (3, 11):
         return tomllib.loads(text)
     return None
@@ -47,7 +47,7 @@ def _table(table: Mapping[str, Any], path: tuple[str, ...]) -> Iterator[str]:
 
 
 def _value(value: Any) -> str:
-    """JSON's scalars are TOML's, but for surrogate pairs and the character DEL."""
+    """Format a value as TOML. Scalars are written as in JSON, except for surrogate pairs and the character DEL."""
     if isinstance(value, Mapping):
         return "{" + ", ".join(f"{_value(key)} = {_value(item)}" for key, item in value.items() if item is not None) + "}"
     if isinstance(value, list):

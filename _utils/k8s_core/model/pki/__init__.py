@@ -1,1 +1,1 @@
-"""Certificates and keys as text."""
+"""This package handles certificates and keys as text."""

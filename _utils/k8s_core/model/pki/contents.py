@@ -1,7 +1,7 @@
 """
-Select from a PEM file what belongs in it, in a form that Go's ``encoding/pem`` reads completely.
+This module selects the blocks that belong in a PEM file, in a form that Go's ``encoding/pem`` reads completely.
 
-A file that needs no repair is returned byte for byte, since any other text would restart the components that use it.
+A file that needs no repair is returned byte for byte, because any change would restart the components that use it.
 """
 
 import base64
@@ -20,17 +20,17 @@ from k8s_core.model.config.certificates import AUTHORITY, CERTIFICATE, PRIVATE_K
 from k8s_core.model.encoding import BOM, plain
 from k8s_core.model.pki import pem
 
-# Not behind other text on its line: that is a comment.
+# A BEGIN marker that follows other text on its line is part of a comment, and does not match.
 BEGIN = r"(?:^|(?<=-----))[ \t]*-----BEGIN "
 BLOCK = re.compile(BEGIN + r"([A-Z0-9 ]+)-----((?:(?!-----).)*)-----END \1-----", re.M | re.S)
 WELL_FORMED = re.compile(r"^-----BEGIN ([A-Z0-9 ]+)-----[ \t]*\r?\n(?:(?!-----).)*\n-----END \1-----[ \t]*\r?$", re.M | re.S)
-KEY_MATERIAL = re.compile(r"PRIVATE KEY|Private-Key")  # the second is of `openssl pkey -text`
+KEY_MATERIAL = re.compile(r"PRIVATE KEY|Private-Key")  # `openssl pkey -text` prints the second form
 JOINT = re.compile(r"^(-----END [A-Z0-9 ]+-----)(?=-----BEGIN )", re.M)
-SECRET_BYTES = (16, 24, 32)  # of AES; secretbox takes the last
+SECRET_BYTES = (16, 24, 32)  # the key sizes of AES; secretbox takes only 32
 
 
 class Block(NamedTuple):
-    """One PEM block."""
+    """Holds one PEM block."""
 
     label: str
     text: str
@@ -71,7 +71,9 @@ def public_part(name: str, text: str) -> str:
 @functools.lru_cache(maxsize=64)  # each controller gets the same file, and loading an RSA key is slow
 def select(text: str, kinds: tuple[str, ...]) -> str:
     """
-    Return what belongs in a file used as ``kinds`` (``config.certificates.kinds``). Without any, it is only ``repaired``.
+    Return the blocks that belong in a file used as ``kinds`` (see ``config.certificates.kinds``).
+
+    If ``kinds`` is empty, the text is only ``repaired``.
 
     Raises FormulaError, which never quotes the text, if something is missing or damaged.
     """
@@ -93,8 +95,10 @@ def select(text: str, kinds: tuple[str, ...]) -> str:
 
 def repaired(text: str) -> str:
     """
-    Return a file of unknown use without what Go would misread: a byte order mark, CR alone as the line break, and PEM blocks
-    that share a line. Its YAML reader takes the first two, and all its readers take CRLF, so these stay.
+    Fix what Go would misread in a file of unknown use: a byte order mark, CR as the line break, and PEM blocks on one line.
+
+    A YAML mapping stays unchanged, because Go's YAML parser accepts the first two. CRLF stays too, because all of Go's parsers
+    accept it.
     """
     result = text.replace(f"{BOM}-----BEGIN ", "-----BEGIN ") if "-----BEGIN " in text else text.removeprefix(BOM)
     if "\r" in result.rstrip() and "\n" not in result.rstrip():
@@ -178,6 +182,9 @@ def _missing(what: str, parsed: list[Block]) -> FormulaError:
 
 
 def _render(text: str, parsed: list[Block], selected: list[Block]) -> str:
+    """
+    Return the text unchanged if Go reads exactly the selected blocks from it and it hides no key, or else only those blocks.
+    """
     readable = [match[1] for match in WELL_FORMED.finditer(text) if BOM not in match[0]] == [block.label for block in parsed]
     stray_key = has_private_key(BLOCK.sub("", plain(text))) and not any(block.is_private for block in selected)
     return text if selected == parsed and readable and not stray_key else "".join(block.text for block in selected)

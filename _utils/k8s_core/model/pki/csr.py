@@ -1,4 +1,4 @@
-"""A CertificateSigningRequest, as a controller reports it to the master."""
+"""This module describes CertificateSigningRequests, and the signer names that the formula serves."""
 
 from typing import TypedDict
 
@@ -11,7 +11,7 @@ USAGE: dict[str, Usage] = {CLIENT: "clientAuth", KUBELET: "clientAuth", SERVING:
 
 
 class Request(TypedDict):
-    """A request, as a controller tells it."""
+    """Describes a CertificateSigningRequest, as a controller reports it to the master."""
 
     name: str
     signer: str

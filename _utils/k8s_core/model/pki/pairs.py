@@ -1,4 +1,4 @@
-"""The key pairs that can be rotated (CAs, and the service-account key): their names and files, and which a controller uses."""
+"""This module names the key pairs that can be rotated, which are the CAs and the service-account key, and their files."""
 
 from typing import TypedDict
 
@@ -9,7 +9,7 @@ Paths = dict[str, str]  # {role: path} of the files of a pair and of its rotatio
 
 
 class InUse(TypedDict):
-    """The keys of one controller's live generations."""
+    """Holds the fingerprints of the keys in one controller's live generations."""
 
     encryption: dict[str, str]  # {name of the key: fingerprint}
     trusted: dict[str, list[str]]  # {a CA's NAME-ca.crt, or service-account.pub: fingerprints of public keys}
@@ -22,6 +22,7 @@ def managed(pki: Pki) -> list[str]:
 
 
 def paths_of(directory: str, name: str) -> Paths:
+    """Return the paths of a key pair's files, and of the files that its rotation adds, by role."""
     if name == SERVICE_ACCOUNT:
         base, half = f"{directory}/shared/{name}", "pub"
     else:

@@ -1,4 +1,4 @@
-"""Read and check certificates and keys (PEM text) with the ``cryptography`` that Salt brings."""
+"""This module reads and checks certificates and keys in PEM, with the ``cryptography`` package that comes with Salt."""
 
 import datetime
 import hashlib
@@ -16,12 +16,12 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import net
 
 BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----(?:(?!-----).)*-----END [A-Z ]+-----", re.S)
-# At the beginning of a line: inside a YAML or JSON document a PEM block is a value, quoted or indented.
+# Matches only at the beginning of a line. In a YAML or JSON document, a PEM block is quoted or indented.
 FIRST = re.compile(r"^-----BEGIN (?:X509 )?CERTIFICATE-----", re.M)
-UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm)  # of a curve that cryptography does not know, too
+UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm)  # the last is for a curve that cryptography does not know
 # cryptography parses names and extensions only when they are asked for.
 MALFORMED = (ValueError, TypeError, KeyError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
-STAND_IN = "# stands for one that is yet to be made; names: "  # the first line of such a text
+STAND_IN = "# stands for one that is yet to be made; names: "  # begins the first line of a ``stand_in``
 USAGES = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
@@ -39,7 +39,7 @@ def is_file(text: str) -> bool:
 
 def stand_in(text: str, sans: list[str]) -> str:
     """
-    Mark ``text`` as standing for a certificate, key or kubeconfig that a test run cannot create.
+    Mark ``text`` as a placeholder for a certificate, key or kubeconfig that a test run cannot create.
 
     ``sans`` (``DNS:NAME``, ``IP:ADDRESS``) are what the certificate will be valid for; [] for the same as now.
     """
@@ -67,7 +67,7 @@ def valid_for(text: str) -> list[str]:
 
 
 def purpose(text: str) -> str:
-    """Return what the first certificate shares with its next renewal: subject, names and usage. "" without one, and for a CA."""
+    """Return the subject, names and usages of the first certificate, which a renewal keeps; "" for a CA, or no certificate."""
     leaf = next(iter(_parse_or_empty(text)), None)
     if not leaf or getattr(extension(leaf, x509.BasicConstraints), "ca", False):
         return ""
@@ -84,7 +84,7 @@ def problems(
     now: datetime.datetime | None = None,
 ) -> list[str]:
     """
-    Return what is wrong with a certificate, which intermediates may follow.
+    Return what is wrong with a certificate. Its PEM text may continue with intermediate CAs.
 
     If they are given, ``key`` must belong to it, a CA in ``authority`` must have signed it, it must allow the extended key
     ``usage`` (RFC 5280, 4.2.1.12), and be valid for all ``sans`` that are not empty.
@@ -138,8 +138,9 @@ def lacks(certificate: str, names: list[str]) -> list[str]:
 
 def vouches(authority: str, certificate: str) -> bool:
     """
-    Tell whether one of the CAs in ``authority`` signed a certificate or an intermediate behind it, whatever their dates; True if
-    one of the two PEM texts has no certificate.
+    Tell whether a CA in ``authority`` has signed a certificate or one of its intermediates, whatever their dates.
+
+    The result is also True if either PEM text has no certificate.
     """
     trusted, chain = _parse_or_empty(authority), _parse_or_empty(certificate)
     return not trusted or not chain or any(signed(link, issuer) for link in chain for issuer in trusted)
@@ -147,10 +148,10 @@ def vouches(authority: str, certificate: str) -> bool:
 
 def lost_authorities(old: str, new: str) -> list[str]:
     """
-    Describe the CAs that ``old`` trusts and ``new`` does not. Nothing is compared unless each is certificates or "".
+    Describe the CAs that ``old`` trusts and ``new`` does not. Return [] if a text is neither empty nor certificates.
 
-    An expired CA does not count, and one that was renewed with its key is the same. Nor does the one that a rotation drops at its
-    end: another CA of its name stays, which ``old`` has, too.
+    Three kinds of CA do not count as lost: an expired CA, a CA that was renewed with the same key, and the CA that a rotation
+    drops at its end. The last is recognized by another CA with the same subject that is in both texts.
     """
     now = datetime.datetime.now(datetime.timezone.utc)
     try:
@@ -164,7 +165,7 @@ def lost_authorities(old: str, new: str) -> list[str]:
 
 
 def unrooted(text: str) -> list[str]:
-    """Return the subjects of the CAs whose issuer is not among them."""
+    """Return the subjects of the CAs in a bundle whose issuer is not in that bundle."""
     known = _parse_or_empty(text)
     return [ca.subject.rfc4514_string() for ca in known if not any(signed(ca, other) for other in known)]
 
@@ -220,14 +221,16 @@ def authorities(text: str) -> list[str]:
 
 
 def fitting(text: str, key: str) -> str:
-    """Return the certificate in ``text`` that belongs to ``key``; all of them if none does."""
+    """Return the certificate in ``text`` that belongs to ``key``, or the whole text if no certificate does."""
     known, wanted = BLOCK.findall(text), public_keys(key)[:1]
     return next((f"{block}\n" for block in known if wanted and public_keys(block) == wanted), text)
 
 
 def signed_by(certificate: str, texts: list[str]) -> str | None:
     """
-    Return which CA in ``texts`` signed a certificate or its intermediates, as ``authorities`` does. Other content is skipped.
+    Return the fingerprint (see ``authorities``) of the CA in ``texts`` that signed a certificate or its intermediates.
+
+    Texts without certificates are skipped.
     """
     known, chain = [ca for text in texts for ca in _parse_or_empty(text)], _parse_or_empty(certificate)
     for link in chain:
@@ -244,6 +247,7 @@ def has_ended(certificate: bytes | None) -> bool:
 
 
 def certificates(text: str) -> list[x509.Certificate]:
+    """Parse all certificates in a PEM text. Raises FormulaError if there is none, or one cannot be read."""
     try:
         chain = x509.load_pem_x509_certificates(text.encode())
         for certificate in chain:
@@ -304,7 +308,7 @@ def _authority_problems(chain: list[x509.Certificate], authority: str, now: date
     current, others = chain[0], chain[1:]
     for _ in range(len(chain)):
         signers = [candidate for candidate in trusted if signed(current, candidate)]
-        signer = max(signers, key=lambda ca: ca.not_valid_after_utc, default=None)  # of a renewed CA both may be there
+        signer = max(signers, key=lambda ca: ca.not_valid_after_utc, default=None)  # a renewed CA may be there twice
         if signer and now > signer.not_valid_after_utc:
             return [f"the CA that signed it expired on {signer.not_valid_after_utc:%Y-%m-%d}"]
         if signer:
@@ -318,6 +322,7 @@ def _authority_problems(chain: list[x509.Certificate], authority: str, now: date
 
 
 def signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Tell whether ``issuer`` has directly issued a certificate."""
     try:
         certificate.verify_directly_issued_by(issuer)
     except (InvalidSignature, *UNREADABLE) as exc:
@@ -339,7 +344,7 @@ def _promised(text: str) -> list[str]:
 
 
 def _covers(names: list[str], san: str) -> bool:
-    """Tell whether ``names``, as of ``valid_for``, have a name or address."""
+    """Tell whether ``names``, a result of ``valid_for``, cover a DNS name or an IP address."""
     if address := net.parse_ip(san):
         return f"IP:{address}" in names
     wildcard = "*." + san.partition(".")[2]
