@@ -104,7 +104,8 @@ NAMING = (known_name, exact_name, *LISTS)
 
 def integer(least: int, most: int, unit: str = "") -> Parser:
     """Return a parser for integers in a range. With a ``unit``, the parser accepts the same suffixes as the pillar."""
-    return replace(kinds.number(unit, least, most), expected=f"a whole number{f' of {unit}' * bool(unit)} from {least} to {most}")
+    number = f"a whole number of {unit}" if unit else "a whole number"
+    return replace(kinds.number(unit, least, most), expected=f"{number} from {least} to {most}")
 
 
 def until(value: object) -> str:

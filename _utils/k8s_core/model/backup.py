@@ -222,7 +222,7 @@ def join(directory: str, file: str) -> str:
 
     The directory may be an rclone remote, where a slash after the colon changes the meaning.
     """
-    return directory + "/" * (not directory.endswith((":", "/"))) + file
+    return directory + file if directory.endswith((":", "/")) else f"{directory}/{file}"
 
 
 def expired(listing: Listing, keep: int, newest: str) -> list[str]:
@@ -242,7 +242,8 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     complete = stored[newest]["complete"]
     peers = _one_per_period([name for name, copy in stored.items() if copy["quorum"] and copy["complete"] == complete], notes)
     kept = {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
-    kept |= set() if complete else {name for name, copy in stored.items() if copy["complete"]}
+    if not complete:
+        kept |= {name for name, copy in stored.items() if copy["complete"]}
     old = {name for name in names - kept if peers[keep - 1 :] and made(name) < made(peers[-keep])}
     files = [file for file in listing["sizes"] if file.partition(".")[0] in old and is_ours(file)]
     # The notes are deleted last, because a backup that is left without its note would never expire.
@@ -294,7 +295,8 @@ def compress(block: bytes) -> bytes:
     """
     step = max(SAMPLE, len(block) // SAMPLES)
     sample = b"".join(block[start : start + SAMPLE] for start in range(0, len(block), step))
-    compressor = zlib.compressobj(level=int(len(zlib.compress(sample, 1)) < 0.8 * len(sample)), wbits=31)
+    shrinks = len(zlib.compress(sample, 1)) < 0.8 * len(sample)
+    compressor = zlib.compressobj(level=1 if shrinks else 0, wbits=31)
     return compressor.compress(block) + compressor.flush()
 
 

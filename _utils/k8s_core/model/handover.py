@@ -202,11 +202,13 @@ def report(target: Target, machine: Machine) -> str:
     replaced, unlisted, own = [], [], dict[str, Any]()
     for path, value, new in differences(target, machine):
         if node_files.is_private(path[0]) or path[0] in ("providerID", "--provider-id", "podCIDR", "--pod-cidr"):
-            unlisted += [path[0]] if new is None else []
+            if new is None:
+                unlisted.append(path[0])
             continue
         if path == ("--node-labels",):
             labels = dict(label.partition("=")[::2] for label in flags.as_text(value).split(",") if label)
-            own |= {} if labels.keys() <= target.node.marks["labels"].keys() else {"labels": labels}
+            if labels.keys() - target.node.marks["labels"].keys():
+                own["labels"] = labels
             continue
         table = settings
         for key in ["flags"] if path[0].startswith("--") else ["files", "kubelet.yaml", *path[:-1]]:
@@ -218,7 +220,8 @@ def report(target: Target, machine: Machine) -> str:
     pillar = ({"pools": {pool: settings}} if pool else {"worker": settings}) if settings else {}
     if addresses := lost_addresses(target, machine):
         own["address"] = [*target.node.addresses, *addresses]
-    pillar |= entry(target, **own) if own else {}
+    if own:
+        pillar |= entry(target, **own)
     sentences = [f"Without it, {', '.join(replaced)}."] if replaced else []
     if settings and sum(pool in ("", _pool(target, minion)) for minion in workers.declared(target.config)) > 1:
         scope = f"all nodes of the pool {pool}" if pool else "all nodes"

@@ -190,5 +190,6 @@ def _encodings(text: str) -> Iterator[str]:
     yield json.dumps(text)[1:-1]
     for offset in range(3):
         encoded = base64.b64encode(bytes(offset) + text.encode(errors="replace")).decode().rstrip("=")
-        if len(core := encoded[4 * bool(offset) : -2]) >= SHORTEST:
+        start = 4 if offset else 0
+        if len(core := encoded[start:-2]) >= SHORTEST:
             yield core

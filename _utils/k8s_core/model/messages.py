@@ -39,7 +39,8 @@ def by_nodes(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], 
         for text in own:
             parts = re.split(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", text)
             nodes = tuple(other for other in texts if text in texts[other] or other.join(parts) in texts[other])
-            groups += [(nodes, text)] * (node == nodes[0])
+            if node == nodes[0]:
+                groups.append((nodes, text))
     return groups
 
 

@@ -44,14 +44,17 @@ def _toml_line(line: str) -> str:
         return line.strip() if TOML_TABLE.fullmatch(line) else ""
     key, value = pair[1], pair[2].partition(" #")[0]
     is_plain = re.fullmatch(r"true|false|-?\d+", value) or (PUBLIC_TOML_KEY.fullmatch(key) and not re.search(r"\{|://.*@", value))
-    return f"{key} = {value if is_plain and not re.search(f'{masking.SENSITIVE}|auth|user', key, re.I) else HIDDEN}"
+    if is_plain and not re.search(f"{masking.SENSITIVE}|auth|user", key, re.I):
+        return f"{key} = {value}"
+    return f"{key} = {HIDDEN}"
 
 
 def difference(name: str, live: str | None, declared: str | None) -> str:
     """Describe the change of a file. ``live`` has passed through ``public`` already. None stands for a missing file."""
     if live is None or declared is None:
         return "added" if live is None else "removed"
-    context = int(name in ("kubelet.yaml", nodes.RUNTIME_CONFIG))  # in other files, context lines would differ between nodes
+    # In the other files, context lines would differ from node to node.
+    context = 1 if name in ("kubelet.yaml", nodes.RUNTIME_CONFIG) else 0
     lines = difflib.unified_diff(
         live.splitlines(), public(name, declared).splitlines(), "live", "declared", lineterm="", n=context
     )

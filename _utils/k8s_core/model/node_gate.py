@@ -218,7 +218,9 @@ def _replacement_error(daemon_set: str, before: Baseline, after: Observation) ->
     errors = [pod["error"] for pod in after["pods"].values() if pod["workload"] == daemon_set]
     if not (former and present) or former["generation"] != present["generation"] or not all(errors):
         return ""
-    return errors[0] if errors else "its DaemonSet has not replaced it" if present["desired"] >= former["desired"] else ""
+    if errors:
+        return errors[0]
+    return "its DaemonSet has not replaced it" if present["desired"] >= former["desired"] else ""
 
 
 def _is_steady(before: Workload, after: Workload) -> bool:

@@ -245,7 +245,8 @@ def can_drain(node: NodeObject) -> bool:
 
 
 def taint_text(taint: Mapping[str, Any]) -> str:
-    return f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}"
+    value = "=" + taint["value"] if taint.get("value") else ""
+    return f"{taint['key']}{value}:{taint['effect']}"
 
 
 def taint_object(text: str) -> dict[str, str]:

@@ -84,7 +84,9 @@ class Operation:
 
     def next(self, now: float) -> str:
         """Return the command that continues the operation. Once the confirmation has expired, that is the preview command."""
-        return self.command + " confirm=True" * (self.kind in CONFIRMED and not self.paused and is_fresh(self.updated, now))
+        if self.kind in CONFIRMED and not self.paused and is_fresh(self.updated, now):
+            return f"{self.command} confirm=True"
+        return self.command
 
 
 CONFIRMED = (Kind.EVICTION, Kind.KEY_REPLACEMENT, Kind.REPAIR, Kind.REBOOT, Kind.ADOPTION)  # these need confirm=True

@@ -50,7 +50,7 @@ def differing(new: dict[str, Credential], old: dict[str, Credential]) -> dict[st
     for name, credential in old.items():
         if credential.kind == "encryption" and name not in new:
             resource = credential.resource
-            if _written(new, name, credential) == PLAIN != credential.fingerprint:
+            if _written(new, name, credential) == PLAIN and credential.fingerprint != PLAIN:
                 changed[name] = Credential("encryption", PLAIN, f"{resource} without encryption", resource)
     return changed
 

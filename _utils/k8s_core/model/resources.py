@@ -36,7 +36,8 @@ class Resource:
 
     def path(self, version: str, namespace: str = "") -> str:
         scope = f"/namespaces/{urllib.parse.quote(namespace, safe='')}" if namespace else ""
-        return f"/{'apis' if self.group else 'api'}/{self.api_version(version)}{scope}/{self.plural}"
+        root = "apis" if self.group else "api"
+        return f"/{root}/{self.api_version(version)}{scope}/{self.plural}"
 
 
 def discovered(api_version: str, entry: Mapping[str, Any]) -> Resource:

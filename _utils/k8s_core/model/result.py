@@ -37,7 +37,9 @@ class Result:
     @property
     def salt_result(self) -> bool | None:
         """Return the outcome as the ``result`` of a Salt state: None if a test run would change something, or cannot tell."""
-        return self.outcome is Outcome.OK or (None if self.passed else False)
+        if self.outcome is Outcome.OK:
+            return True
+        return None if self.passed else False
 
     @property
     def affected_nodes(self) -> list[str]:

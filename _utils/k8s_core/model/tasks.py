@@ -78,14 +78,15 @@ def overdue_finding(name: str, state: Task, now: float) -> Finding | None:
     if not is_overdue(state, now):
         return None
     last = f"The last one succeeded at {moment(state['succeeded'])}" if state["succeeded"] else "None has succeeded yet"
-    timer = f" Check `systemctl status kubernetes-{name}.timer` on the master." * (name in (RENEWAL, DRILL))
+    timer = f" Check `systemctl status kubernetes-{name}.timer` on the master." if name in (RENEWAL, DRILL) else ""
     return Finding(CAUSES[name][0], f"The {name} is overdue (schedule: {state['schedule']}). {last}.{timer}")
 
 
 def failure_finding(name: str, state: Task, now: float, node: str = "") -> Finding | None:
     """Return a finding if the last run of a task has failed. ``node`` is the controller that ran the task."""
     reason = failure(state, now)
-    return Finding(CAUSES[name][1], f"The last {name}{f' on {node}' * bool(node)} {reason}", node) if reason else None
+    where = f" on {node}" if node else ""
+    return Finding(CAUSES[name][1], f"The last {name}{where} {reason}", node) if reason else None
 
 
 def findings(name: str, state: Task, now: float) -> Iterator[Finding]:

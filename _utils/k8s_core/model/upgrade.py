@@ -90,5 +90,8 @@ def _kubelet_skew(target: str, usages: Mapping[str, Usage]) -> list[str]:
 def kubelet_skew(release: str, api_release: str) -> str:
     """Return how a kubelet breaks the version skew policy, in words that follow "is"; "" if it does not."""
     age = minor(api_release) - minor(release)
-    relation = "newer than" if age < 0 else f"over {KUBELET_SKEW} minor releases older than" if age > KUBELET_SKEW else ""
-    return relation and f"{relation} the API servers of {api_release}"
+    if age < 0:
+        return f"newer than the API servers of {api_release}"
+    if age > KUBELET_SKEW:
+        return f"over {KUBELET_SKEW} minor releases older than the API servers of {api_release}"
+    return ""

@@ -139,7 +139,8 @@ def _workload(kind: str, item: Object) -> Workload:
             *others,
         ]
     strategy = spec.get("updateStrategy", {})
-    is_held = 0 < strategy.get("rollingUpdate", {}).get("partition", 0) >= spec.get("replicas", 0)
+    partition = strategy.get("rollingUpdate", {}).get("partition", 0)
+    is_held = partition > 0 and partition >= spec.get("replicas", 0)
     updated, total = (
         ("updatedNumberScheduled", "currentNumberScheduled") if kind == "DaemonSet" else ("updatedReplicas", "replicas")
     )

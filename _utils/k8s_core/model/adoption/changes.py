@@ -98,4 +98,6 @@ def _change(flag: str, before: object, after: object, is_file: bool) -> str:
     if not after:
         return f"-{flag}"
     value = "" if is_file or len(flags.as_text(after)) > MAX_VALUE else f"={flags.as_text(after)}"
-    return f"{flag}{value} (now {flags.as_text(before)})" if before and not is_file else f"{'' if before else '+'}{flag}{value}"
+    if not before:
+        return f"+{flag}{value}"
+    return flag if is_file else f"{flag}{value} (now {flags.as_text(before)})"

@@ -53,7 +53,8 @@ class Verdict:
         """Return why the leftover is due for renewal; "" if it is not."""
         if self.defect or self.days_left(now) >= within_days or not self.can_last_longer:
             return self.defect
-        return f"{'expired' if self.days_left(now) < 0 else 'expires'} on {self.until}"
+        verb = "expired" if self.days_left(now) < 0 else "expires"
+        return f"{verb} on {self.until}"
 
 
 def judge(node: str, files: Iterable[Leftover], authorities: Authorities) -> list[Verdict]:

@@ -33,7 +33,8 @@ def etcd_flags(flags: Settings) -> Settings:
         if name in RENAMED:
             current.setdefault(name, flags[flag])
         elif name in GATES and f"{GATES[name]}=" not in gates:
-            current["feature-gates"] = f"{gates},{GATES[name]}={'true' if flag_kinds.is_on(flags[flag]) else 'false'}".lstrip(",")
+            enabled = "true" if flag_kinds.is_on(flags[flag]) else "false"
+            current["feature-gates"] = f"{gates},{GATES[name]}={enabled}".lstrip(",")
     return current
 
 
@@ -48,7 +49,8 @@ def advice(key: str, predecessor: Predecessor) -> str:
         return ""
     if not release:
         return "its members do not use TLS with each other."  # only such an etcd is not asked for its release
-    reason = f"{'Kubernetes' if key == 'release' else 'etcd'} {release} runs, and the formula supports {oldest} to {newest}."
+    product = "Kubernetes" if key == "release" else "etcd"
+    reason = f"{product} {release} runs, and the formula supports {oldest} to {newest}."
     present, wanted = releases.minor(release), releases.minor(oldest)
     if present > wanted:
         return f"{reason} Update the formula first."

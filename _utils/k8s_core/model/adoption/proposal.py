@@ -266,7 +266,9 @@ def _authorities(proposal: Proposal) -> Entries:
 
 def _key_type(files: Mapping[str, Files]) -> Entries:
     """Declare RSA keys if a server allows only RSA cipher suites. With an EC key, that server could serve no TLS 1.2 client."""
-    suites = [own.flag(name, "tls-" * (name != "etcd") + "cipher-suites") for own in files.values() for name in KEYS]
+    suites = [
+        own.flag(name, "cipher-suites" if name == "etcd" else "tls-cipher-suites") for own in files.values() for name in KEYS
+    ]
     needs_rsa = any("_RSA_" in names and "_ECDSA_" not in names for names in map(flags.as_text, suites))
     return {("pki", "algorithm"): "rsa", ("pki", "key_size_bits"): 2048} if needs_rsa else {}
 
@@ -279,7 +281,8 @@ def _declare(
     constant, notes = _constant(cluster_files), ledger.notes
     cluster = {path: value for path, value in _cluster(files, material, not proposal.external) if value != _at(defaults, path)}
     entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
-    entries |= {} if proposal.external else {("etcd", "release"): files.inspection["components"]["etcd"]["release"]}
+    if not proposal.external:
+        entries["etcd", "release"] = files.inspection["components"]["etcd"]["release"]
     base = {path: value for path, value in entries.items() if value is not None}  # a null would hide that a flag is replaced
     config = configuration(defaults, nested(base), node, own_address)
     replaced = directives.unit_names({name: files.inspection["components"][name] for name in config["components"]})
@@ -395,12 +398,11 @@ def _certificates(node: str, files: Files, material: Material, config: NodeConfi
         if is_made[name]:
             names = [san.partition(":")[2] for san in pem.valid_for(material[f"{name}.crt"])]
             extra = {*names} - {*placeholders.fill(rows[name]["sans"], words), *known}
-            entries |= {("pki", "certificates", name, "extra_sans"): sorted(extra)} if extra else {}
-    clients = [
-        "apiserver-kubelet-client",
-        "front-proxy-client",
-        *["etcd-peer"] * bool(files.flag("etcd", "peer-cert-allowed-cn")),
-    ]
+            if extra:
+                entries["pki", "certificates", name, "extra_sans"] = sorted(extra)
+    clients = ["apiserver-kubelet-client", "front-proxy-client"]
+    if files.flag("etcd", "peer-cert-allowed-cn"):
+        clients.append("etcd-peer")
     for name in (name for name in clients if f"{name}.crt" in material):
         subject = keys.subject(material[f"{name}.crt"])
         changes = {key: value for key, value in subject.items() if value != rows[name].get(key)}

@@ -165,7 +165,8 @@ class Section:
             text = go_yaml.dump(content)
             if PUBLIC.fullmatch(str(content.get("kind"))) and not SECRET_KEY.search(text) and not masking.has_private_key(text):
                 default = self.defaults["files"].get(name, {}).get("yaml", {})
-                self.entries |= {("files", name, "yaml"): changes} if (changes := overlay(default, content)) else {}
+                if changes := overlay(default, content):
+                    self.entries["files", name, "yaml"] = changes
             else:
                 text = self.texts[path] if content == original else text.replace("{live}", f"{self.default['home']}/live")
                 self._bring(name, text)
@@ -246,7 +247,8 @@ def overlay(default: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, 
     changes: dict[str, Any] = {key: None for key in default if wanted.get(key) is None}
     for key, value in wanted.items():
         if isinstance(value, dict) and isinstance(default.get(key), dict):
-            changes |= {key: nested} if (nested := overlay(default[key], value)) else {}
+            if nested := overlay(default[key], value):
+                changes[key] = nested
         elif isinstance(value, dict):  # without its nulls, which would remove nothing
             changes[key] = overlay({}, value)
         elif value is not None and value != default.get(key):

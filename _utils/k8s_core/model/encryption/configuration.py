@@ -119,10 +119,12 @@ def differing(declared: list[Entry], responses: dict[str, Any]) -> list[str]:
     """Return an error if ``encryption`` in a controller's pillar differs from the master's, which a rotation follows."""
     desired = named(declared)
     nodes = [node for node, response in responses.items() if response.get("declared", desired) != desired]
+    if not nodes:
+        return []
     return [
         f"{', '.join(nodes)}: kubernetes_controller:encryption differs from that in the pillar of the master's own id. Give both "
         "the same pillar."
-    ] * bool(nodes)
+    ]
 
 
 def _is_options(value: str) -> bool:
@@ -150,8 +152,9 @@ def parse(text: str, where: str) -> list[Entry]:
         return entries
     except (yaml.YAMLError, AttributeError, KeyError, RecursionError, TypeError, ValueError) as exc:
         mark = getattr(exc, "problem_mark", None)
+        line = f" (line {mark.line + 1})" if mark else ""
         raise FormulaError(
-            f"{where} is not an EncryptionConfiguration{f' (line {mark.line + 1})' if mark else ''}. Correct it where it is "
+            f"{where} is not an EncryptionConfiguration{line}. Correct it where it is "
             "declared; its text is not shown, as it holds keys."
         ) from None  # the parser's error would quote the text
 

@@ -157,15 +157,17 @@ def _parted(look: Look) -> set[tuple[str, str]]:
 
 def _not_compared(responses: Answers) -> list[str]:
     """Return an error if healthy members could not be compared, because one has compacted beyond the revision of another."""
-    listed: dict[bool, list[str]] = {True: [], False: []}
+    compacted: list[str] = []
+    behind: list[str] = []
     for url, response in responses.items():
         if response.get("healthy") and "compacted" in response:
-            listed[response["compacted"]].append(f"{url} (revision {response['revision']})")
-    if not listed[True] or not listed[False] or _are_several(responses):
+            group = compacted if response["compacted"] else behind
+            group.append(f"{url} (revision {response['revision']})")
+    if not compacted or not behind or _are_several(responses):
         return []
     return [
-        f"etcd: the data of the members could not be compared: {', '.join(listed[True])} compacted beyond what "
-        f"{', '.join(listed[False])} has. A member that was away catches up by itself. If this stays, they may hold different "
+        f"etcd: the data of the members could not be compared: {', '.join(compacted)} compacted beyond what "
+        f"{', '.join(behind)} has. A member that was away catches up by itself. If this stays, they may hold different "
         f"data. {DIFFER}"
     ]
 

@@ -107,7 +107,7 @@ def whose(member: Member, controllers: Mapping[str, str], known: Known) -> str |
     """Return the minion of a member: a declared controller, or one that the cluster had. None for a stranger."""
     hosts = addresses(member)
     declared = (minion for minion, address in controllers.items() if address in hosts)
-    return next(declared, None) or next((minion for minion, of in known.items() if {*of} & {*hosts, member["id"]}), None)
+    return next(declared, None) or next((minion for minion, traces in known.items() if {*traces} & {*hosts, member["id"]}), None)
 
 
 def are_others(members: Collection[Member], controllers: Mapping[str, str], known: Known) -> bool:

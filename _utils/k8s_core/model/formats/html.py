@@ -11,7 +11,8 @@ class Html(str):
 
 def element(name: str, *content: object, **attributes: object) -> Html:
     """Return an element. Content that is None is left out, and the attribute ``kind`` is written as ``class``."""
-    named = "".join(f' {"class" if key == "kind" else key}="{_escaped(value)}"' for key, value in attributes.items())
+    pairs = [("class" if key == "kind" else key, value) for key, value in attributes.items()]
+    named = "".join(f' {key}="{_escaped(value)}"' for key, value in pairs)
     inner = "".join(part if isinstance(part, Html) else _escaped(part) for part in content if part is not None)
     return Html(f"<{name}{named}>{inner}</{name}>")
 

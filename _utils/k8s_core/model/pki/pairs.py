@@ -18,7 +18,7 @@ class InUse(TypedDict):
 def managed(pki: Pki) -> list[str]:
     """Return the names of what can be rotated: the CAs that the master made, and ``service-account`` if it made that key."""
     names = [name for name, authority in pki["authorities"].items() if authority["managed"] and authority.get("enabled", True)]
-    return names + [SERVICE_ACCOUNT] * bool(pki["service_account"]["managed"])
+    return [*names, SERVICE_ACCOUNT] if pki["service_account"]["managed"] else names
 
 
 def paths_of(directory: str, name: str) -> Paths:
