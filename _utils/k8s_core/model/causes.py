@@ -141,7 +141,7 @@ TABLE = {
         True,
         (ETCD, SAME_DATA),
     ),
-    Cause.MEMBER_DIVERGED: Advice("etcd has other data than the majority.", RUN + "repair", BROKEN, True, (*OUTAGE, SAME_DATA)),
+    Cause.MEMBER_DIVERGED: Advice("etcd's data differs from the majority's.", RUN + "repair", BROKEN, True, (*OUTAGE, SAME_DATA)),
     Cause.MEMBER_CUT_OFF: Advice(
         "etcd is cut off from its peers, so some requests to every API server time out. The other members have a quorum "
         "without it. Stop it until the network is fixed. Its data need no repair.",
@@ -150,7 +150,7 @@ TABLE = {
         breaks=OUTAGE,
     ),
     Cause.PEERS_UNREACHABLE: Advice(
-        "etcd is out of service, and this node cannot connect to its peers, which have a quorum. Fix the network. Then "
+        "etcd is out of service, and this controller cannot connect to its peers, which have a quorum. Fix the network. Then "
         f"`{RUN}deploy` starts it.",
         "salt {node} network.connect {words}",
         CUT_OFF,

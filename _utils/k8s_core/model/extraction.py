@@ -17,22 +17,22 @@ Read = Callable[[Resource, str, str], Iterable[Object]]  # from the backup, by n
 Live = Callable[[Resource, str], Object | None]  # an object of the cluster, by [NAMESPACE/]NAME: {} if absent, None if unknown
 
 # The notes for the operator. Each is printed with the names that it concerns.
-AMBIGUOUS = "The kind also names these, which were not taken"
+AMBIGUOUS = "The kind also matches these resources, which were not extracted"
 UNMATCHED = "The backup has nothing for"
 CONTENT = "To get the content of a namespace too, use namespace= instead of name="
 TERMINATING = "Still being deleted in the cluster, so wait until they are gone"
-UNKNOWN = "The cluster did not answer, so these are included although it may have newer ones"
+UNKNOWN = "The cluster did not respond, so these are included although it may have newer ones"
 TWICE = "The first apply may report `no matches for kind`, so the command applies again once these are served"
 DEFINED = "These CustomResourceDefinitions are left out, as the cluster has them"
 EMPTY_VOLUME = "These claims get new, EMPTY volumes, as theirs were deleted"
-UNBOUND = "The cluster did not answer. If these claims stay Pending, extract them again once it does"
+UNBOUND = "The cluster did not respond. If these claims stay Pending, extract them again once it does"
 TAKEN = "These claims will stay Pending, as their volumes have been given to other claims"
 REPLACED = "These claims are left out, as the cluster has them with other volumes. Delete them there, and extract them again"
 UNSERVED = "Stored in a version that is not served, so convert them before you apply them"
 NEW_TOKEN = "The cluster issues new tokens for"  # noqa: S105 (a sentence)
 HELM = "kubectl will own fields of these Helm releases. If `helm upgrade` reports conflicts, add --force-conflicts"
 APPLIED = "kubectl will own fields of these managers, so their next server-side apply may need --force-conflicts"
-ORPHANED = "If these are created again, they have no owner until a controller adopts them"
+ORPHANED = "If these are created again, they have no owner until their Kubernetes controller claims them"
 MANAGED = "sealedsecrets.bitnami.com/managed"
 SEALED = f"If these Secrets are created again, Sealed Secrets does not update them until you annotate them with {MANAGED}=true"
 IN_FULL = (HELM, SEALED)  # the operator has to act on each name, and the file does not tell which

@@ -72,7 +72,7 @@ def refusals(credentials: dict[str, Credential], records: dict[str, dict[str, li
         where, advice = WHERE.get(kind, "pki"), ADVICE.get(kind, ADVICE["ca"])
         errors.append(
             f"kubernetes_controller:{where}: {' and '.join(names)} is not known to {', '.join(minions)} yet, which could not "
-            f"decrypt or trust what this node writes. {advice}. {messages.override('overlap')}"
+            f"decrypt or trust what this controller writes. {advice}. {messages.override('overlap')}"
         )
     return errors
 

@@ -104,7 +104,7 @@ def _ignored_files(opts: Options) -> Iterator[str]:
 def _master(opts: Options) -> Iterator[str]:
     yield from _blacklist("exclude_ext_pillar", opts.get("exclude_ext_pillar"), ("file_tree",))
     if (size := opts.get("max_event_size", DEFAULT_EVENT_SIZE)) < DEFAULT_EVENT_SIZE:
-        yield f"max_event_size is {size}, so Salt may cut off the answers of controllers. Set it to {DEFAULT_EVENT_SIZE} or more."
+        yield f"max_event_size is {size}, so Salt may truncate controllers' responses. Set it to {DEFAULT_EVENT_SIZE} or more."
 
 
 def _modules(opts: Options) -> Iterator[str]:

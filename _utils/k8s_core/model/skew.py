@@ -76,8 +76,8 @@ def left_open(declared: dict[str, str], undeclared: Collection[str], others: dic
         return []
     minion, release = next(iter(different.items()))
     return [
-        f"kubernetes_controller:release: is not declared, so this node would get {declared[API]}, the formula's default, while "
-        f"{minion} has {release}. Declare {release}, or the release that all are to have."
+        f"kubernetes_controller:release: is not declared, so this controller would get {declared[API]}, the formula's default, "
+        f"while {minion} has {release}. Declare {release}, or the release that all are to have."
     ]
 
 
@@ -122,7 +122,7 @@ def _skew(declared: dict[str, str], live: dict[str, str | None], others: dict[st
     for name in API_CLIENTS:
         if name in declared and api and minor(declared[name]) > minor(api):
             errors.append(
-                f"kubernetes_controller:release: {name} {declared[name]} would be newer than this node's {API} {api}. "
+                f"kubernetes_controller:release: {name} {declared[name]} would be newer than this controller's {API} {api}. "
                 f"{messages.override('skew')}"
             )
     return errors

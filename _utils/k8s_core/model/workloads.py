@@ -288,7 +288,7 @@ def disruption(before: Workload, workloads: Mapping[Subject, Workload]) -> str:
     if after.replicas != before.replicas:
         return f"the controller manager scales it from {before.replicas} to {after.replicas}"
     if before.pods and before.replaces_pods and after.revisions - before.revisions:
-        return "the controller manager takes its template for a new revision, and restarts its pods"
+        return "the controller manager treats its template as a new revision, and restarts its pods"
     is_steady = (before.is_updated or not before.replaces_pods) and before.replicas in (None, len(before.pods))
     if is_steady and (deleted := before.pods.keys() - after.pods.keys()):
         return f"the controller manager deletes its pod {min(before.pods[uid][0] for uid in deleted)}"

@@ -24,7 +24,9 @@ MAX_VALUE = 60  # a longer value is left out of the list of changes
 REASONS = {
     ("audit-log-path",): "The audit log needs a directory of its own. Earlier logs stay where they are.",
     ("audit-",): "The formula keeps an audit log.",
-    ("cluster-signing-",): "When the adoption is finished, a CA of its own signs requests, so the cluster's CA key can leave.",
+    ("cluster-signing-",): (
+        "When the adoption is finished, a separate CA signs CSRs, so no controller needs the cluster CA's key."
+    ),
     ("encryption-provider-config",): "The formula manages encryption at rest, with the same providers as now.",
     ("etcd-servers",): "An API server that knows all members outlasts a restart of one.",
     ("goaway-chance", "shutdown-"): "A load balancer can then spread clients, and a restart fails no request.",
@@ -41,7 +43,7 @@ REASONS = {
         "master",
     ): "It uses the API server of its own controller.",
     ("advertise-address", "secure-port", "service-cluster-ip-range", "cluster-", "terminated-pod-gc-threshold"): (
-        "The formula states what was implied."
+        "The formula sets this explicitly."
     ),
 }
 OF_COMPONENT: dict[str, dict[tuple[str, ...], str]] = {

@@ -135,7 +135,7 @@ def encryption(files: Files) -> tuple[list[dict[str, Any]], Material]:
     def declared(options: dict[str, Any]) -> dict[str, Any]:
         for key in options.get("keys") or []:
             if not re.fullmatch(values.FILE_NAME, key["name"]):
-                raise FormulaError(f"{path}: the name of the key {key['name']!r} cannot be that of a file. Rotate that key.")
+                raise FormulaError(f"{path}: the name of the key {key['name']!r} is not a valid file name. Rotate that key.")
             if secrets.setdefault(key["name"], key["secret"]) != key["secret"]:
                 raise FormulaError(
                     f"{path}: two keys are named {key['name']}. Do not rename one: stored objects refer to it. Rewrite the "
@@ -164,7 +164,7 @@ def disagreements(materials: Mapping[str, Material], secrets: Iterable[str]) -> 
         if len(groups) > 1:
             yield (
                 f"The controllers do not agree on {name}: {' / '.join(map(', '.join, groups.values()))} each have their own. "
-                "If they are of one cluster, make it the same with their installer first."
+                "If they belong to one cluster, first give all of them the same file with the former installer."
             )
 
 

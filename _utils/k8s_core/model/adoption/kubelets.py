@@ -70,7 +70,7 @@ def dns(inspections: Iterable[Inspection], default_ip: str, domain: str) -> Ledg
         if addresses := tuple(str(address) for address in map(net.parse_ip, kubelet["dns"]) if address):
             groups[addresses, kubelet["domain"].rstrip(".") or domain].append(name)
     if not groups:
-        ledger.notes.append(f"No kubelet has told its DNS server. Unless pods use {default_ip}, set cluster:dns_ip.")
+        ledger.notes.append(f"No kubelet has reported its DNS server. Unless pods use {default_ip}, set cluster:dns_ip.")
         return ledger
     (addresses, own_domain), *others = sorted(groups, key=lambda group: -len(groups[group]))
     entries: Entries = {("cluster", "dns_ip"): addresses[0]} if addresses[0] != default_ip else {}

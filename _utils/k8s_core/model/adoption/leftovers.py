@@ -85,7 +85,7 @@ def _judge(node: str, file: Leftover, authorities: Authorities) -> Verdict | Non
     if not name or contents.is_authority(leaf) or not usages(leaf):
         return None
     if issuer != authorities[name][0]:
-        defect = "is of a former CA"
+        defect = "was issued by a former CA"
     elif not file["has_key"]:
         defect = "does not fit its key"
     purposes = [f"{name} CA", *usages(leaf), *(str(san.value) for san in alternative_names(leaf))]

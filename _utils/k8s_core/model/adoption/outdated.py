@@ -57,7 +57,7 @@ def advice(key: str, predecessor: Predecessor) -> str:
     major, last = divmod(wanted, 1000)
     stops = ", then ".join(f"{major}.{minor}" for minor in range(max(last - (wanted - present) + 1, 0), last + 1))
     steps = _kubernetes_steps(predecessor) if key == "release" else _etcd_steps(predecessor)
-    return f"{reason} Take a snapshot of etcd, and upgrade with the old installer to {stops}. {steps} Then run this again."
+    return f"{reason} Take a snapshot of etcd, and upgrade with the former installer to {stops}. {steps} Then run this again."
 
 
 def _kubernetes_steps(api: Predecessor) -> str:

@@ -148,7 +148,7 @@ def _hosts_and_preparations(ledger: Ledger, spec: dict[str, Any]) -> None:
     """Add advice on ``hostAliases`` and ``initContainers`` to the notes, and remove both fields from ``spec``."""
     if aliases := spec.pop("hostAliases", None):
         lines = ", ".join(f"`{alias.get('ip')} {' '.join(alias.get('hostnames') or [])}`" for alias in aliases)
-        ledger.notes.append(f"its hostAliases end with the pod. Add {lines} to /etc/hosts of every controller.")
+        ledger.notes.append(f"its unit does not get the pod's hostAliases. Add {lines} to /etc/hosts of every controller.")
     for container in spec.pop("initContainers", None) or []:
         is_sidecar = container.get("restartPolicy") == "Always"
         advice = "Give it a static pod of its own." if is_sidecar else "If it is needed, make it an ExecStartPre of the unit."

@@ -150,7 +150,7 @@ class Section:
         others = [self.default["log_dir"], *self.texts, *self.predecessor["sources"], *NOT_OURS, *self.shared]
         if consistency.SHARED.fullmatch(directory) or any(holds(directory, other) for other in others):
             if flag == "wal-dir":
-                raise FormulaError(f"etcd's --wal-dir {path} is no directory of its own.")
+                raise FormulaError(f"etcd's --wal-dir {path} is shared with other files, and has to be a directory of its own.")
             return False
         if not any(holds(own, directory) for own in self.default["directories"]):
             self.entries["directories", directory] = "0700" if flag == "wal-dir" else "0750"

@@ -101,7 +101,7 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
     return [
         f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
         "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook.md, The master is "
-        "older than the cluster) and name it there, behind the others; if not, somebody may have taken over a controller "
+        "older than the cluster) and list it last in that pillar key; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."
         for node, response in responses.items()
         if not is_valid(response)
@@ -271,8 +271,8 @@ def read_with(flat: Pairs, resource: str) -> list[Pair]:
 def _unprovable(wildcards: list[str], changed: list[str]) -> str:
     return (
         f"kubernetes_controller:encryption: the keys of {', '.join(changed)} would change, and {', '.join(wildcards)} is live or "
-        "declared. For a wildcard nobody can check whether etcd still holds something under an old key. Name each resource, or "
-        "rotate the keys by hand (docs/encryption.md)."
+        "declared. With a wildcard, the formula cannot check whether etcd still holds something under an old key. Name each "
+        "resource, or rotate the keys by hand (docs/encryption.md)."
     )
 
 

@@ -70,14 +70,15 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
         return None
     error = f"etcd: the data in {me['data_dir']} belong to member {data}, "
     if not own and transition.are_others(members, me["controllers"], me["known"]):
-        return f"{error}and the members that respond ({describe(members)}) to no declared controller: {transition.COPY}"
+        return f"{error}and the members that respond ({describe(members)}) belong to no declared controller: {transition.COPY}"
     if not own:
-        advice = f"move them away, and this node joins as a new member. {REPAIR}"
+        advice = f"move them away, and this controller joins as a new member. {REPAIR}"
         return f"{error}which etcd does not list (it has {describe(members)}): {advice}"
     listed, advice = own[0], "move them away, and it joins"
     if listed["started"]:
         advice = f"its own data are elsewhere: bring them back, or replace the member ({PAGE})"
-    return f"{error}not to this node's ({listed['id']}, which etcd lists at {', '.join(listed['peer_urls'])}): {advice}."
+    urls = ", ".join(listed["peer_urls"])
+    return f"{error}not to this controller's member ({listed['id']}, which etcd lists at {urls}): {advice}."
 
 
 def data_faults(survey: Survey) -> list[str]:
@@ -129,7 +130,7 @@ def moved_data(etcd: Component, before: Settings, has_data: bool, once: str) -> 
         if old != new and not has_data:
             errors.append(
                 f"{key}: {new} (live: {old}): there is no data of a member at the new place, so this member would lose its data. "
-                "Move them there first, node by node, while etcd is stopped on that node."
+                "Move them there first, one controller at a time, while etcd is stopped on that controller."
             )
         elif old != new and "identity" not in etcd["ignore"]:
             errors.append(

@@ -102,7 +102,7 @@ def forbidden(me: Me, mark: Mark, now: float) -> str | None:
     if abs(now - mark.get("at", 0)) > FOUNDING_S:
         return (
             f"and its clock is more than {FOUNDING_S // 60} minutes off the time at which the master allowed the bootstrap "
-            f"({mark.get('since', '?')}), so the cluster may exist by now. If the clocks of master and node differ, "
+            f"({mark.get('since', '?')}), so the cluster may exist by now. If the clocks of master and controller differ, "
             f"correct them. On the master, run {MAKE_PKI}, which asks all controllers. Then run this again."
         )
     return None
@@ -118,7 +118,7 @@ def _may_exist(me: Me, initial: Collection[str], cluster: Survey | None) -> str 
     if strange:
         return (
             f"and something on {', '.join(strange)} listens on etcd's port but does not respond to this "
-            f"node{_silence(strange, cluster)}. It may be an existing cluster, so none is bootstrapped. If it is this one, "
+            f"controller{_silence(strange, cluster)}. It may be an existing cluster, so none is bootstrapped. If it is this one, "
             "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/adopt.md). "
             "Otherwise stop it, and move its data away."
         )

@@ -15,8 +15,9 @@ GONE = (State.REFUSES, State.SILENT)  # nothing listens on the port. Anything th
 Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion
 How = Literal["remove", "move", "vote", "add", "release"]
 COPY = (
-    "this may be a copy of a cluster that runs on. To make it a cluster of its own: `salt-run k8s_rollout.restore FILE`. To "
-    "replace all controllers of one cluster, leave one of them declared until the others have joined."
+    "this may be a copy of a cluster that is still running. To make it a cluster of its own: "
+    "`salt-run k8s_rollout.restore FILE`. To replace all controllers of one cluster, leave one of them declared until the "
+    "others have joined."
 )
 
 
