@@ -1,4 +1,4 @@
-"""Which objects of a backup an extraction takes: those that are selected, and what they need and the cluster lacks."""
+"""This module chooses the objects to extract from a backup: the selected ones, and their dependencies that the cluster lacks."""
 
 import collections
 import itertools
@@ -12,34 +12,34 @@ from k8s_core.model.resources import Object, Resource
 NAMESPACES, VOLUMES, CLAIMS = "namespaces", "persistentvolumes", "persistentvolumeclaims"
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 EVENTS = "events.events.k8s.io"  # the same objects as the core group's
-NAMED = 5  # objects in a note
+NAMED = 5  # the most objects that a note names
 Read = Callable[[Resource, str, str], Iterable[Object]]  # from the backup, by namespace and name; "" for any
 Live = Callable[[Resource, str], Object | None]  # an object of the cluster, by [NAMESPACE/]NAME: {} if absent, None if unknown
 
-# Each is followed by the names that it concerns.
-AMBIGUOUS = "The kind also names these, which were not taken"
+# The notes for the operator. Each is printed with the names that it concerns.
+AMBIGUOUS = "The kind also matches these resources, which were not extracted"
 UNMATCHED = "The backup has nothing for"
 CONTENT = "To get the content of a namespace too, use namespace= instead of name="
 TERMINATING = "Still being deleted in the cluster, so wait until they are gone"
-UNKNOWN = "The cluster did not answer, so these are included although it may have newer ones"
+UNKNOWN = "The cluster did not respond, so these are included although it may have newer ones"
 TWICE = "The first apply may report `no matches for kind`, so the command applies again once these are served"
 DEFINED = "These CustomResourceDefinitions are left out, as the cluster has them"
 EMPTY_VOLUME = "These claims get new, EMPTY volumes, as theirs were deleted"
-UNBOUND = "The cluster did not answer. If these claims stay Pending, extract them again once it does"
+UNBOUND = "The cluster did not respond. If these claims stay Pending, extract them again once it does"
 TAKEN = "These claims will stay Pending, as their volumes have been given to other claims"
 REPLACED = "These claims are left out, as the cluster has them with other volumes. Delete them there, and extract them again"
 UNSERVED = "Stored in a version that is not served, so convert them before you apply them"
 NEW_TOKEN = "The cluster issues new tokens for"  # noqa: S105 (a sentence)
 HELM = "kubectl will own fields of these Helm releases. If `helm upgrade` reports conflicts, add --force-conflicts"
 APPLIED = "kubectl will own fields of these managers, so their next server-side apply may need --force-conflicts"
-ORPHANED = "If these are created again, they have no owner until a controller adopts them"
+ORPHANED = "If these are created again, they have no owner until their Kubernetes controller claims them"
 MANAGED = "sealedsecrets.bitnami.com/managed"
 SEALED = f"If these Secrets are created again, Sealed Secrets does not update them until you annotate them with {MANAGED}=true"
 IN_FULL = (HELM, SEALED)  # the operator has to act on each name, and the file does not tell which
 
 
 class Extraction:
-    """``manifests`` does the work, and fills ``omitted`` and ``notes``."""
+    """Turns the selected objects of a backup into manifests. Iterating over ``manifests()`` fills ``omitted`` and ``notes``."""
 
     def __init__(self, selection: Selection, served: Sequence[Resource], read: Read, live: Live) -> None:
         self._selection, self._served, self._read, self._live = selection, served, read, live
@@ -70,7 +70,11 @@ class Extraction:
         return [claim for volume, claim in self._claims.items() if volume in self._freed]
 
     def manifests(self) -> Iterator[Object]:
-        """Raises FormulaError for a kind that the backup does not have."""
+        """
+        Yield the manifests of the selected objects and of their dependencies.
+
+        Raises FormulaError for a kind that the backup does not have.
+        """
         matched: set[str] = set()
         for resource, is_explicit in self._resources().items():
             for stored in self._matches(resource):
@@ -93,7 +97,7 @@ class Extraction:
         return [*(f"namespace={name}" for name in selection.namespaces), *(f"name={name}" for name in selection.names)]
 
     def _resources(self) -> dict[Resource, bool]:
-        """Return what to read, Services before their Endpoints, and whether each was asked for by its own name."""
+        """Map the resources to read, Services before Endpoints, to whether the operator has named each of them explicitly."""
         selection, chosen = self._selection, dict[Resource, bool]()
         for word in selection.kinds:
             if candidates := resources.named(word, self._served):
@@ -110,13 +114,14 @@ class Extraction:
         return dict(sorted(chosen.items(), key=lambda entry: manifests.rank(entry[0].kind)))
 
     def _matches(self, resource: Resource) -> Iterator[Object]:
-        """As for kubectl, a namespace does not restrict cluster-scoped kinds."""
+        """Yield the selected objects of a resource. As with kubectl, a namespace does not restrict cluster-scoped kinds."""
         namespaces = self._selection.namespaces if resource.namespaced else ()
         names = self._selection.names or (self._selection.namespaces if resource.name == NAMESPACES else ())
         for namespace, name in itertools.product(namespaces or [""], names or [""]):
             yield from self._read(resource, namespace, name)
 
     def _take(self, resource: Resource, stored: Object) -> Iterator[Object]:
+        """Yield an object's manifest, after that of its volume if needed, and record its dependencies and notes."""
         manifest, metadata = manifests.clean(resource, stored), stored["metadata"]
         label = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
         if resource.namespaced:
@@ -192,7 +197,11 @@ class Extraction:
         return any(owner is not None and _is_deleted(owner) for owner in owners)
 
     def _take_if_missing(self, resource: Resource, name: str) -> Iterator[Object]:
-        """One that the cluster has is not taken unasked: an old definition would replace a newer one in all namespaces."""
+        """
+        Yield the manifest of a Namespace or CustomResourceDefinition that other objects need, unless the cluster has it.
+
+        Otherwise an old definition from the backup would replace a newer one, for all namespaces.
+        """
         live, is_taken = self._live(resource, name), (resource.name, name) in self._taken
         is_missing = live is None or _is_deleted(live)
         if live and is_missing:

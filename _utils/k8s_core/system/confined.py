@@ -122,11 +122,12 @@ def _popen(command: list[str], before: Callable[[], None]) -> subprocess.Popen[b
 
 
 def _unasked(command: list[str], reason: str) -> FormulaError:
-    return FormulaError(f"{_asked(command)} did not finish: {reason} (is the node busy, or out of memory?). Run this again.")
+    return FormulaError(f"{_asked(command)} did not finish: {reason} (is the machine busy, or out of memory?). Run this again.")
 
 
 def _asked(command: list[str]) -> str:
-    return f"{command[0]} {command[-1] if command[-1] in ('--help', '--version') else 'with its flags'}"
+    arguments = command[-1] if command[-1] in ("--help", "--version") else "with its flags"
+    return f"{command[0]} {arguments}"
 
 
 def _step_back(account: Account | None = None) -> None:
@@ -208,4 +209,4 @@ def _without_network() -> None:
             probe.bind((NOWHERE, 0))
         except OSError:
             return
-    raise OSError("an address that is nobody's can be bound")
+    raise OSError("an unassigned address can be bound")

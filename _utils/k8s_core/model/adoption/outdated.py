@@ -1,4 +1,4 @@
-"""The way from old releases, and from etcd's former flags, to those that the formula supports."""
+"""This module advises how to upgrade a release that is too old to adopt, and translates etcd's experimental flags."""
 
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.config import flags as flag_kinds
@@ -22,36 +22,42 @@ RENAMED = (
     *("peer-skip-client-san-verification", "snapshot-catchup-entries", "warning-apply-duration"),
     *("warning-unary-request-duration", "watch-progress-notify-interval"),
 )
-OF_V2 = ("enable-v2", "experimental-enable-v2v3", "proxy")  # beginnings of the flags that etcd 3.6 rejects
+OF_V2 = ("enable-v2", "experimental-enable-v2v3", "proxy")  # prefixes of the flags that etcd 3.6 rejects
 
 
 def etcd_flags(flags: Settings) -> Settings:
-    """Replace the experimental flags by their successors, unless those are set. One without a successor is left out."""
+    """Replace etcd's experimental flags by their successors, unless those are set. A flag without a successor is dropped."""
     current = {flag: value for flag, value in flags.items() if not flag.startswith(EXPERIMENTAL)}
     for flag in sorted(flags.keys() - current.keys()):
         name, gates = flag.removeprefix(EXPERIMENTAL), current.get("feature-gates", "")
         if name in RENAMED:
             current.setdefault(name, flags[flag])
         elif name in GATES and f"{GATES[name]}=" not in gates:
-            current["feature-gates"] = f"{gates},{GATES[name]}={'true' if flag_kinds.is_on(flags[flag]) else 'false'}".lstrip(",")
+            enabled = "true" if flag_kinds.is_on(flags[flag]) else "false"
+            current["feature-gates"] = f"{gates},{GATES[name]}={enabled}".lstrip(",")
     return current
 
 
 def advice(key: str, predecessor: Predecessor) -> str:
-    """Return why a release is not supported, with the steps to one that is; else "". ``key`` is its key in the pillar."""
+    """
+    Return why the running release is not supported, and the steps to a supported release; "" if it is supported.
+
+    ``key`` is the pillar key of the release: ``release`` or ``etcd:release``.
+    """
     release, (oldest, newest) = predecessor["release"], releases.SUPPORTED[key]
     if not releases.unsupported(key, release):
         return ""
     if not release:
-        return "its members do not use TLS with each other."  # only such an etcd is not asked
-    reason = f"{'Kubernetes' if key == 'release' else 'etcd'} {release} runs, and the formula supports {oldest} to {newest}."
+        return "its members do not use TLS with each other."  # only such an etcd is not asked for its release
+    product = "Kubernetes" if key == "release" else "etcd"
+    reason = f"{product} {release} runs, and the formula supports {oldest} to {newest}."
     present, wanted = releases.minor(release), releases.minor(oldest)
     if present > wanted:
         return f"{reason} Update the formula first."
     major, last = divmod(wanted, 1000)
     stops = ", then ".join(f"{major}.{minor}" for minor in range(max(last - (wanted - present) + 1, 0), last + 1))
     steps = _kubernetes_steps(predecessor) if key == "release" else _etcd_steps(predecessor)
-    return f"{reason} Take a snapshot of etcd, and upgrade with the old installer to {stops}. {steps} Then run this again."
+    return f"{reason} Take a snapshot of etcd, and upgrade with the former installer to {stops}. {steps} Then run this again."
 
 
 def _kubernetes_steps(api: Predecessor) -> str:

@@ -115,7 +115,8 @@ def locate(api: Component, key: str, resources: Iterable[str]) -> tuple[str, str
 def object_path(collection: str, place: str) -> str:
     root, _, plural = collection.rpartition("/")
     namespace, _, name = (urllib.parse.quote(part, safe="") for part in place.rpartition("/"))
-    return f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{name}"
+    scope = f"namespaces/{namespace}/" if namespace else ""
+    return f"{root}/{scope}{plural}/{name}"
 
 
 def values(
@@ -123,8 +124,9 @@ def values(
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the place (namespace/name, or name) and the stored bytes of each object at a revision; "" is any namespace."""
     root = schema.prefix(disk.flags(api["home"]))
+    scope = f"{namespace}/".encode() if namespace else b""
     for prefix in [f"{root}/{resource.group}/{resource.plural}/".encode()] if resource.custom else _prefixes(api, resource.name):
-        for key, value in _stored(api, prefix + f"{namespace}/".encode() * bool(namespace), access, revision):
+        for key, value in _stored(api, prefix + scope, access, revision):
             yield key[len(prefix) :].decode(errors="replace"), value
 
 
@@ -150,7 +152,7 @@ def rewrite(api: Component) -> dict[str, int]:
         for resource, pairs in configuration.flat(configured(api)).items():
             if places := _strangers(api, resource, pairs, begin):
                 if not (collection := inventory.collection(resource, client.call)):
-                    raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
+                    raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds objects of it.")
                 for place in places:
                     put_back(client, collection, place)
                 done[resource] = len(places)
@@ -159,7 +161,7 @@ def rewrite(api: Component) -> dict[str, int]:
 
 def _api(components: Components) -> Component:
     if "kube-apiserver" not in components:
-        raise FormulaError("this node runs no kube-apiserver")
+        raise FormulaError("this controller runs no kube-apiserver")
     return components["kube-apiserver"]
 
 
@@ -220,7 +222,7 @@ def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], s
     key that it has ``since`` then.
     """
     if "*" in resource:
-        error = f"kubernetes_controller:encryption: {resource}: what etcd holds of it is not known; name each resource."
+        error = f"kubernetes_controller:encryption: {resource}: objects cannot be listed by a wildcard; name each resource."
         raise FormulaError(error)
     if configuration.is_among(_elsewhere(api), resource):
         raise FormulaError(configuration.not_asked([resource]))

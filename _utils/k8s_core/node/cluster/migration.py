@@ -112,7 +112,7 @@ def _await_migrations(client: Client, path: str) -> dict[str, dict[str, str]]:
             ended, since = count, time.monotonic()
         idle_s = time.monotonic() - since
         if idle_s > START_S and not any(migration.get("status") for migration in migrations):
-            raise FormulaError(f"its controller in kube-controller-manager did not respond within {START_S} s.")
+            raise FormulaError(f"the migration controller in kube-controller-manager did not respond within {START_S} s.")
         running = any("Running" in types for types in conditions.values())
         if idle_s > STALL_S or (not pending and (not running or idle_s > CLEANUP_S)):
             return conditions
@@ -156,7 +156,9 @@ def _rewrite(client: Client, path: str) -> list[str]:
         except FormulaError as exc:
             failures.setdefault(_without_name(exc, place), []).append(place)
     errors = [f"{resource} {messages.some(names, NAMED)} cannot be rewritten: {error}" for error, names in failures.items()]
-    return errors + [f"{resource}: {skipped} more were not tried."] * bool(skipped)
+    if skipped:
+        errors.append(f"{resource}: {skipped} more were not tried.")
+    return errors
 
 
 def _without_name(error: FormulaError, place: str) -> str:

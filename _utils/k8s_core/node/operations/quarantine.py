@@ -37,8 +37,8 @@ def move_aside(components: Components, key: str, test: bool, force: bool) -> str
     if not finding:
         raise FormulaError(f"key: the API server can read {key}. {UNTOUCHED}")
     if finding.cause is not Cause.UNREADABLE_OBJECT and not (finding.uncertain and force):
-        override = " If you are sure that it can never be read again, add force=True." * finding.uncertain
-        raise FormulaError(f"key: {key} may be sound. {finding.explain(api['minion'])}.{override} {UNTOUCHED}")
+        override = " If you are sure that it can never be read again, add force=True." if finding.uncertain else ""
+        raise FormulaError(f"key: {key} may be intact. {finding.explain(api['minion'])}.{override} {UNTOUCHED}")
     path = _path(api, entry.value)
     if test:
         return f"{key} would be saved to {path}, and deleted in etcd."
@@ -58,19 +58,22 @@ def put_back(components: Components, path: str, test: bool, replace: bool) -> st
         raise FormulaError(f"etcd has a newer {key}. To save that one and overwrite it, add replace=True. {UNTOUCHED}")
     newer = _path(api, present.value) if present else ""
     if test:
-        return f"{key} would be restored." + f" The newer object would be saved to {newer}." * bool(present)
+        if present:
+            return f"{key} would be restored. The newer object would be saved to {newer}."
+        return f"{key} would be restored."
     if present:
         _save(api, newer, key, present.value)
     _change(api, key, present.revision if present else 0, f"put {_literal(key.encode())} {_literal(value)}")
     sentences = [f"{key} is back in etcd."]
-    sentences += [f"The newer object was saved. To return to it: `{_undo(api, newer)} replace=True`."] * bool(present)
+    if present:
+        sentences.append(f"The newer object was saved. To return to it: `{_undo(api, newer)} replace=True`.")
     findings = checks.attempt(key, lambda: storage.judge(api, key, value))
     return " ".join([*sentences, findings[0].explain(api["minion"]) if findings else "The API server can read it."])
 
 
 def _api(components: Components) -> Component:
     if schema.API not in components:
-        raise FormulaError("This node runs no kube-apiserver.")
+        raise FormulaError("This controller runs no kube-apiserver.")
     return components[schema.API]
 
 
@@ -107,8 +110,8 @@ def _load(api: Component, path: str) -> tuple[str, bytes]:
     names = sorted(glob.glob("*.json", root_dir=_directory(api)), reverse=True)
     saved = [f"{name} ({files.load(os.path.join(_directory(api), name)).get('key')})" for name in names]
     raise FormulaError(
-        f"file: {path} is not an object of this cluster that k8s_etcd.quarantine has saved. {_directory(api)} on this node has "
-        f"{messages.some(saved, 20) or 'none'}. {UNTOUCHED}"
+        f"file: {path} is not an object of this cluster that k8s_etcd.quarantine has saved. {_directory(api)} on this controller "
+        f"has {messages.some(saved, 20) or 'none'}. {UNTOUCHED}"
     )
 
 

@@ -30,11 +30,11 @@ from k8s_core.system import observations, processes
 
 BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
 CORRECT = (
-    "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
-    "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
+    "Correct the pillar: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more time, "
+    "raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
 GATEWAY_TIMEOUT = 504
-BUSY = "A node without a free processor core can cause this. Check its load, and run this again."
+BUSY = "A controller without a free processor core can cause this. Check its load, and run this again."
 # No kubelet reports to the sandbox. That must not make the controller manager taint their Nodes, or evict their pods.
 SILENT_KUBELETS: Settings = {"node-monitor-grace-period": "24h", "node-startup-grace-period": "24h"}
 # A leader has no rival in the sandbox. With the default deadline of 10 s, it would exit whenever the node is busy.
@@ -236,7 +236,8 @@ def explain(error: Exception) -> str:
         return str(error)
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
-        return f"{error.component}: {message} {BUSY if _timed_out(error) else CORRECT}"
+        advice = BUSY if _timed_out(error) else CORRECT
+        return f"{error.component}: {message} {advice}"
     return f"{message} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else message
 
 
@@ -317,8 +318,8 @@ def _default_memory_mib(data: str | None) -> int:
 def _out_of_memory(units: list[str], memory_max_mib: int) -> str:
     return (
         f"{', '.join(units)} ran out of memory and was killed: the rehearsal may use {memory_max_mib} MiB "
-        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this node has that much. "
-        "Free memory here, or raise the limit. The generation itself was not tested"
+        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this controller has that "
+        "much. Free memory here, or raise the limit. The generation itself was not tested"
     )
 
 
@@ -375,7 +376,8 @@ def _run(
         read_all = "; the new release read the stored objects" + (" that could be checked" if unread else "")
     others = [name for name in generations if name not in names]
     companions = f", beside the live {', '.join(others)}" if others else ""
-    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{companions}{read_all}", warnings
+    tested_on = "a copy of the data" if data else "empty data"
+    return f"{', '.join(names)} passed on {tested_on}{companions}{read_all}", warnings
 
 
 def _check_apiserver(component: Component, api: Component, revision: int, has_data: bool, is_backup: bool) -> None:
