@@ -1,1 +1,1 @@
-"""The inventory of all machines with a kubelet, and the roll that changes them."""
+"""This package holds the inventory of all machines with a kubelet, and the roll that changes them batch by batch."""

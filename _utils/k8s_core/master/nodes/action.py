@@ -1,4 +1,4 @@
-"""What the roll needs to know of a disturbance: the nodes that are due, and what is done to them."""
+"""This module defines what a roll is given: a task for each node that is due, and the action that is done to these nodes."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,10 +12,12 @@ from k8s_core.model.result import Result
 
 @dataclass(frozen=True)
 class Task:
+    """Holds one node of a roll, and how the roll has to treat that node."""
+
     node: Node
     drains: bool = False
-    is_in_service: bool = True  # False: it is new or cut off, so there is nothing to compare with
-    is_optional: bool = False  # its failure is only a warning, because it did not work before
+    is_in_service: bool = True  # False: the node is new or cut off, so the gate has no baseline to compare with
+    is_optional: bool = False  # a failure is only a warning, because the node did not work before
 
     @property
     def name(self) -> str:
@@ -26,11 +28,16 @@ Batch = Sequence[Task]
 
 
 def outcome(error: str = "") -> Update:
+    """Return the outcome for a node that was not rolled back: it serves, or it has failed with ``error``."""
     return {"result": "not serving" if error else "new serving", "error": error, "seconds": 0}
 
 
 class Action:
-    """One kind of disturbance. The roll calls these methods in their order here, for one batch after another."""
+    """
+    Describes one kind of disruptive change to nodes, such as an update or a reboot.
+
+    The roll calls these methods in the order of their definition, for one batch after another.
+    """
 
     name: ClassVar[str]  # a noun; trials are stored under it
     affects_pods: ClassVar[bool] = True  # False: nothing restarts, so the gate needs no test pod
@@ -39,11 +46,15 @@ class Action:
     is_sequential: ClassVar[bool] = False  # one node at a time, in the order of the tasks
 
     def change(self, node: Node) -> str:
-        """Identify what a node gets. While one has not passed the gate with this change, no other node gets it."""
+        """
+        Return an identifier of the change that a node gets.
+
+        While one node has got this change and has not passed the gate, no other node gets the same change.
+        """
         return self.name
 
     def errors(self, run: Run, task: Task) -> Iterable[str]:
-        """Return what speaks against disturbing a node."""
+        """Return the preflight errors that forbid this action on a node."""
         return ()
 
     def skip(self, run: Run, batch: Batch) -> list[Step]:
@@ -55,6 +66,7 @@ class Action:
         return ()
 
     def draining(self, run: Run, batch: Batch) -> list[Node]:
+        """Return the nodes of the batch that have to be drained."""
         return [task.node for task in batch if task.drains]
 
     def disturb(self, run: Run, batch: Batch) -> Iterable[Step]:
@@ -70,6 +82,7 @@ class Action:
         return {task.name: outcome() for task in batch}
 
     def timeout_s(self, run: Run) -> float:
+        """Return how long the gate waits for a node to work as before."""
         return run.config["worker"]["ready_timeout_s"]
 
     def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:

@@ -1,4 +1,4 @@
-"""How the declared nodes differ from their declaration: pure functions."""
+"""This module finds how the declared nodes differ from their declaration. Its functions are pure."""
 
 from typing import NamedTuple
 
@@ -9,10 +9,12 @@ from k8s_core.model.nodes import Machine
 
 
 class Change(NamedTuple):
+    """Describes a start or restart of a kubelet that is due."""
+
     node: Node
     target: Target
-    reasons: list[str]  # the names of files, or words
-    release: str = ""  # that runs now
+    reasons: list[str]  # the names of the files that differ, or phrases such as "new node"
+    release: str = ""  # the release that runs now
     is_new: bool = False
     drains: bool = False
 
@@ -22,6 +24,7 @@ class Change(NamedTuple):
 
     @property
     def process(self) -> str:
+        """Describe what happens to the kubelet and why, as in "restart (release, after a drain)"."""
         reasons = [*self.reasons, "after a drain"] if self.drains else self.reasons
         return f"{'start' if self.is_new else 'restart'} ({', '.join(reasons)})"
 
@@ -38,6 +41,7 @@ def due(inventory: Inventory) -> list[Change]:
 
 
 def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Change:
+    """Compare a surveyed machine with its target. The result has no reasons if nothing is due."""
     if machine["foreign"] and node.api:
         drains = (machine["runtime"]["managed"] and target.question["adopts_runtime"]) or handover.needs_drain(target, machine)
         return Change(
@@ -49,7 +53,7 @@ def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Ch
     releases = machine["releases"] or [*filter(None, [node.api and node.api["release"]])]
     wanted, present = target.fingerprints(machine), machine["files"]
     differing = [name for name in sorted({*wanted, *present}) if wanted.get(name) != present.get(name)]
-    if {*releases} - {target.release}:  # it is in these files
+    if {*releases} - {target.release}:  # the manifest and the units name the release, so they are not listed too
         differing = ["release", *(name for name in differing if name != nodes.MANIFEST and not name.endswith(".service"))]
     elif len(differing) > 1:
         differing = [name for name in differing if name != nodes.MANIFEST]
@@ -62,6 +66,7 @@ def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Ch
 
 
 def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
+    """Return the reasons to restart a kubelet whose files are already as declared."""
     if units := machine["stopped"] or [unit for unit in machine["problems"] if unit == nodes.KUBELET]:
         return [f"{unit} does not run as installed" for unit in units]
     if machine["unfinished"]:

@@ -1,4 +1,8 @@
-"""Replace the nodes' copies of the CNI plugins after an update of their package. Nothing restarts, but each new pod runs them."""
+"""
+This module replaces the nodes' copies of the CNI plugins after an update of their package.
+
+Nothing restarts, but each new pod runs the new plugins.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -12,6 +16,8 @@ from k8s_core.model.result import Outcome, Result
 
 
 class PluginUpdate(Action):
+    """Replaces the CNI plugins of a node, and rolls them back if the node fails the gate."""
+
     name = "update of CNI plugins"
     can_roll_back = True
 
@@ -43,7 +49,12 @@ class PluginUpdate(Action):
 
 
 def steps(run: Run) -> Iterator[Step]:
-    """Yield the update for the nodes that work, and so can show a loss. A scheduled run only ends an interrupted one."""
+    """
+    Yield the steps that update the CNI plugins.
+
+    Only working nodes are updated, because only there can the gate notice a failure. A scheduled run begins no update, and only
+    finishes an interrupted one.
+    """
     is_watched = not run.request.scheduled
     tasks = [
         Task(node)

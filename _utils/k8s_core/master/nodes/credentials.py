@@ -1,4 +1,8 @@
-"""Bring nodes what connects them to the cluster: certificate, CAs and the API's URL. Their other files stay as they are."""
+"""
+This module updates what connects a node to the cluster: its certificate, the CAs and the URL of the API.
+
+The node's other files stay as they are.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -24,9 +28,9 @@ RESCUES = (Workflow.RESTORE, Workflow.EVICT)
 
 @dataclass
 class Renewal(Action):
-    """A new certificate from the same CA. The kubelet reloads it."""
+    """Gives nodes a new certificate from the same CA. The kubelet reloads the certificate without a restart."""
 
-    servers: Mapping[str, str] = field(default_factory=dict)  # at which nodes are to register again
+    servers: Mapping[str, str] = field(default_factory=dict)  # by node, the URL at which it has to register again
     name = "renewal"
     affects_pods = False
 
@@ -55,14 +59,13 @@ class Renewal(Action):
         if not names:
             return Result("See the warning.")
         urls = some(sorted({self.servers[name] for name in names if name in self.servers}))
-        message = (
-            f"{some(names)} {'would get' if run.test else 'got'} {f'a new connection to {urls}' if urls else 'new credentials'}."
-        )
+        delivered = f"a new connection to {urls}" if urls else "new credentials"
+        message = f"{some(names)} {'would get' if run.test else 'got'} {delivered}."
         return Result(message, run.changed, dict.fromkeys(names, "credentials"))
 
 
 class Restart(Renewal):
-    """Other CAs or another server, for which kubelet and kube-proxy restart. There is no way back to a former CA."""
+    """Gives nodes other CAs or another server, and restarts kubelet and kube-proxy. A change of CAs cannot be rolled back."""
 
     name = "change of credentials"
     affects_pods = True
@@ -75,7 +78,7 @@ class Restart(Renewal):
 
 
 class Reconnection(Restart):
-    """The same for nodes that are cut off."""
+    """Gives new credentials to nodes that are cut off from the API, and admits those that had to register again."""
 
     name = "reconnection"
 
@@ -96,13 +99,19 @@ def installed(run: Run) -> list[Node]:
 
 
 class Due(NamedTuple):
+    """Holds one roll for each way in which nodes get new credentials."""
+
     renewals: Roll
     reconnections: Roll
     restarts: Roll
 
 
 def due(run: Run, is_deploy: bool) -> Due:
-    """Sort the nodes by what they need. A deploy registers missing Nodes by an update instead."""
+    """
+    Group the nodes by whether they need a renewal, a reconnection or a restart.
+
+    In a deploy, a declared node whose Node is missing is left out, because its update registers it again.
+    """
     request, is_listed = run.request, not run.nodes.listing_error
     is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
     is_by_hand = is_deploy and not request.scheduled
@@ -118,7 +127,8 @@ def due(run: Run, is_deploy: bool) -> Due:
             servers[node.name] = inventory.server(run, node) if moves else node.machine["server"]
         is_suspect = Restart.name in node.trials
         if node.name not in servers and names.isdisjoint(nodes.AUTHORITIES):
-            renewals += [Task(node, is_in_service=node.reports, is_optional=not node.reports)] if names else []
+            if names:
+                renewals.append(Task(node, is_in_service=node.reports, is_optional=not node.reports))
         elif is_stolen or node.name in servers or (is_listed and not node.reports and not is_suspect):
             reconnections.append(Task(node, is_in_service=False, is_optional=True))
         else:
@@ -133,7 +143,11 @@ def due(run: Run, is_deploy: bool) -> Due:
 
 
 def _has_lost_server(run: Run, node: Node, machine: Machine) -> bool:
-    """Tell whether a node's server is gone, and the usual one responds. A manual node may have been given another on purpose."""
+    """
+    Tell whether a node's API server is gone while the usual server responds.
+
+    A manual node that was given another server does not count, because the operator may have chosen that server on purpose.
+    """
     if not machine["is_server_gone"] or machine["server_error"]:
         return False
     return node.kind is not Kind.MANUAL or shares.server(run.config["pki"], node.name) == inventory.server(run, node)
@@ -154,7 +168,7 @@ class CheckCredentials(Step):
 
     title: str = "Check that the nodes can get new credentials"
     drops: bool = True  # this run is to drop the former CA
-    is_final: bool = False  # that is the next step
+    is_final: bool = False  # dropping the former CA is the next step
     part = "nodes"
 
     def execute(self, run: Run) -> Result:

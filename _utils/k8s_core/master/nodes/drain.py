@@ -1,4 +1,4 @@
-"""Steps that take the pods off nodes, and let pods return."""
+"""This module has the steps that drain nodes and uncordon them."""
 
 import itertools
 import time
@@ -17,9 +17,9 @@ from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.nodes import NodeObject
 from k8s_core.model.result import Outcome, Result
 
-REPEAT_S = 10  # until a wait is explained again, before the reporter says less
+REPEAT_S = 10  # how often a wait is explained; soon enough to come before the reporter's less specific message
 RECOVERY_S, POLL_S = 30, 1
-WITNESSES = 3  # peers whose Nodes are read again before a drain
+WITNESSES = 3  # the number of peers whose Nodes are read again before a drain
 
 
 def obstacles(run: Run, members: Sequence[Node]) -> dict[str, str]:
@@ -43,7 +43,7 @@ def spares(run: Run, node: Node, excluded: Collection[str]) -> Iterator[Node]:
 
 
 def refresh_spares(run: Run, node: Node, excluded: Collection[str]) -> None:
-    """Read the Nodes of some peers again, which may have failed since the survey. If none of them works, read all."""
+    """Read the Nodes of a few peers again, because they may have failed since the survey. If none works, read all peers."""
     for peers in (itertools.islice(spares(run, node, excluded), WITNESSES), run.nodes.peers(node, excluded)):
         names = [peer.name for peer in peers]
         objects = jobs.listed(run, names) if names else {}
@@ -54,7 +54,11 @@ def refresh_spares(run: Run, node: Node, excluded: Collection[str]) -> None:
 
 
 def last_worker_error(run: Run, node: Node, leaving: Collection[str], recovering: Collection[str] = ()) -> str:
-    """Return an error if a node is the only one of several that can run its pods. ``recovering`` nodes will work before that."""
+    """
+    Return an error if a node has peers, but none of them can take its pods; "" otherwise.
+
+    The nodes in ``recovering`` count as working, because they will work again before this node is drained.
+    """
     if not node.works or workers.CONTROL_PLANE_TAINT in node.dedication or "last-worker" in run.config["rollout"]["ignore"]:
         return ""
     peers = [] if any(spares(run, node, leaving)) else [*run.nodes.peers(node, leaving)]
@@ -76,12 +80,12 @@ def uncordon_leftovers(run: Run, but: Collection[str] = ()) -> Iterator[Step]:
 
 
 def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
-    """From now on, a run that fails or is stopped uncordons only these."""
+    """Keep all nodes cordoned if the run fails or is stopped from now on, except for the nodes in ``but``."""
     run.undo[:] = [*(step for step in run.undo if not isinstance(step, Uncordon)), *([uncordon(but)] if but else [])]
 
 
 def wait_until(run: Run, pending: Callable[[], list[str]], deadline: float, advice: Callable[[], str]) -> None:
-    """Wait until ``pending`` names nothing. Raises FormulaError with what it names at the ``deadline``."""
+    """Wait until ``pending`` returns no lines. At the ``deadline``, raise FormulaError with its lines and the ``advice``."""
     explained = time.monotonic()
     while lines := pending():
         run.stop_if_requested()
@@ -95,10 +99,14 @@ def wait_until(run: Run, pending: Callable[[], list[str]], deadline: float, advi
 
 @dataclass(frozen=True)
 class Drain(Step):
-    """Ends when the pods are gone and their volumes released. A node whose kubelet cannot terminate pods is left as it is."""
+    """
+    Drains nodes, and waits until their pods are gone and their volumes are released.
+
+    A node whose kubelet cannot terminate pods is left as it is.
+    """
 
     names: Sequence[str]
-    waiting: Sequence[str] = ()  # nodes that must not get the evicted pods, and are cordoned, too
+    waiting: Sequence[str] = ()  # nodes that must not get the drained pods, and are cordoned, too
     part, changes_nodes = "drain", True
 
     def execute(self, run: Run) -> Result:
@@ -106,7 +114,7 @@ class Drain(Step):
         if "drain" in ignore:
             return Result("Left out, as requested.")
         if run.test:
-            return Result("Its pods would be evicted.", Outcome.PLANNED)
+            return Result("Its pods would be moved off the node.", Outcome.PLANNED)
         deadline, objects = time.monotonic() + timeout_s, self._await_kubelets(run, timeout_s)
         keep_cordoned(run, but=[*objects, *self.waiting])
         if self.waiting:
@@ -116,10 +124,10 @@ class Drain(Step):
             wait_until(run, lambda: _volumes(run, mounting), deadline, lambda: _timeout(run, "Check the storage driver there"))
         if skipped := [name for name in self.names if name not in names]:
             return Result("See the warning.", warnings=[f"{', '.join(skipped)}: not drained, as its kubelet does not work."])
-        return Result("All pods are evicted.")
+        return Result("All pods were moved off the node.")
 
     def _evict(self, run: Run, names: list[str], deadline: float) -> list[str]:
-        """Evict the pods, and return the nodes whose kubelets have lasted until the end."""
+        """Move the pods off the nodes through the Eviction API. Return the nodes whose kubelets still report at the end."""
         uids: list[str] | None = None
         blockers: dict[str, list[rules.Blocker]] = {}
 
@@ -130,7 +138,8 @@ class Drain(Step):
             force = "unmanaged-pods" in run.config["rollout"]["ignore"]
             blockers = jobs.ask(run, "evict", names, force, uids) if names else {}
             uids = [pod["uid"] for pods in blockers.values() for pod in pods]
-            if any(pod["reason"] == rules.UNMANAGED for pods in blockers.values() for pod in pods):  # then no other is listed
+            # If there are unmanaged pods, no other pod is listed.
+            if any(pod["reason"] == rules.UNMANAGED for pods in blockers.values() for pod in pods):
                 raise FormulaError("\n".join([*rules.describe(blockers), _unmanaged_advice(run)]))
             return rules.describe(blockers)
 
@@ -138,7 +147,11 @@ class Drain(Step):
         return names
 
     def _await_kubelets(self, run: Run, timeout_s: float) -> dict[str, NodeObject]:
-        """Return the nodes that can be drained. One may be NotReady for a moment, as after the restart of its API server."""
+        """
+        Wait briefly for the kubelets, and return the Nodes that can be drained.
+
+        A Node may be NotReady for a moment, for example after a restart of its API server.
+        """
         give_up = run.give_up_after(min(RECOVERY_S, timeout_s))
         names = [name for name in self.names if not run.nodes[name].is_broken]
         while True:
@@ -165,7 +178,7 @@ def _volumes(run: Run, names: list[str]) -> list[str]:
 
 @dataclass(frozen=True)
 class Uncordon(Step):
-    """Uncordons what a drain has cordoned. A node that the operator has cordoned stays so."""
+    """Uncordons the nodes that a drain has cordoned. A node that the operator has cordoned stays cordoned."""
 
     names: Sequence[str]
     part = "drain"

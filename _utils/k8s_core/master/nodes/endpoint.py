@@ -1,4 +1,4 @@
-"""What nodes lose when a controller leaves, moves or is replaced."""
+"""This module finds the nodes that lose their API server when a controller leaves, moves or is replaced."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
@@ -18,14 +18,18 @@ GUIDE = 'docs/workers.md, "Point workers to another address"'
 
 
 def _host(run: Run, node: Node) -> str | None:
-    """Return where a node reaches the API. Its files on the master count only if it has never confirmed anything."""
-    with suppress(ValueError):  # a worker is not trusted
+    """
+    Return the host at which a node reaches the API.
+
+    The server that the node last confirmed takes precedence over the server in its files on the master.
+    """
+    with suppress(ValueError):  # the URL comes from a worker, and may be malformed
         return net.host(node.notes["server"] or shares.server(run.config["pki"], node.id))
     return None
 
 
 def vacated(run: Run) -> set[str]:
-    """Return the addresses that controllers had at the last survey, and that none is declared at."""
+    """Return the addresses that controllers had at the last survey, and at which no controller is declared now."""
     places = {address for key in bootstrap.PLACES for address in (run.cluster.state.get(key) or {}).values()}
     return places - {*run.config["controllers"].values()}
 
@@ -39,7 +43,11 @@ def must_move(run: Run, node: Node) -> bool:
 
 
 def move_manual_shares(run: Run) -> None:
-    """Replace a former controller's URL in the files of manual nodes, for those that a restore or an eviction does not reach."""
+    """
+    Replace a former controller's URL in the host directories of manual nodes.
+
+    This is for the manual nodes that a restore or an eviction does not reach.
+    """
     pki, addresses = run.config["pki"], vacated(run)
     for node in run.nodes.of(Kind.MANUAL):
         if net.host(shares.server(pki, node.name)) in addresses:
@@ -48,19 +56,23 @@ def move_manual_shares(run: Run) -> None:
 
 
 def note_dependents(run: Run) -> None:
-    """Add to each former controller the nodes that reach the API only there. Without an endpoint, foreign ones may."""
+    """
+    Record for each former controller which nodes reach the API only at its address.
+
+    If the cluster has no endpoint, any foreign node may depend on that controller, and is listed with "maybe".
+    """
     former, declared = run.cluster.former, {*run.config["controllers"].values()}
-    own = declared | {address for controller in former.values() for address in controller.addresses}
+    controller_addresses = declared | {address for controller in former.values() for address in controller.addresses}
     hosts = {node.name: _host(run, node) for node in run.nodes if node.has_files and node.id not in former}
     foreign = [] if run.config["endpoint"]["host"] else [node for node in run.nodes.of(Kind.FOREIGN) if node.reports]
-    unknown = [f"maybe {node.name}" for node in foreign if node.api and own.isdisjoint(node.api["addresses"])]
+    unknown = [f"maybe {node.name}" for node in foreign if node.api and controller_addresses.isdisjoint(node.api["addresses"])]
     for name, controller in former.items():
         known = [node for node, host in hosts.items() if host in controller.addresses]
         former[name] = replace(controller, workers=(*known, *unknown))
 
 
 def left_behind(run: Run, addresses: Collection[str]) -> Iterator[str]:
-    """Describe the nodes that still use one of these former addresses, or may."""
+    """Yield warnings about the nodes that still use, or may use, one of these addresses of former controllers."""
     if names := [
         node.name
         for node in run.nodes
@@ -79,18 +91,20 @@ def _is_at(node: Node, addresses: Collection[str]) -> bool:
 
 
 def controllers_without_kubelet(config: Config, members: Inventory, replaced: Collection[str] = ()) -> str:
-    """Return a warning if only some controllers have a kubelet; "" otherwise. The Node of a ``replaced`` one is left over."""
-    declared, addresses = (
-        workers.declared(config),
-        {address for node in members if node.api and node.reports for address in node.api["addresses"]},
-    )
-    having = [
+    """
+    Return a warning if only some controllers have a kubelet; "" otherwise.
+
+    The Node of a ``replaced`` controller does not count, because it is left over from the former machine.
+    """
+    declared = workers.declared(config)
+    addresses = {address for node in members if node.api and node.reports for address in node.api["addresses"]}
+    with_kubelet = [
         name
         for name, address in config["controllers"].items()
         if address in addresses or (name in members.nodes and members[name].reports)
     ]
-    lacking = [name for name in config["controllers"] if name not in declared and (name not in having or name in replaced)]
-    if not (having and lacking):
+    lacking = [name for name in config["controllers"] if name not in declared and (name not in with_kubelet or name in replaced)]
+    if not (with_kubelet and lacking):
         return ""
     return (
         f"{some(lacking)}: has no running kubelet, unlike other controllers. Its API server reaches no Service, so webhooks and "

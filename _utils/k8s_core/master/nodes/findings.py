@@ -1,4 +1,4 @@
-"""What the status says of the nodes in the inventory."""
+"""This module finds the problems of nodes that ``k8s_rollout.status`` reports."""
 
 import os
 from collections.abc import Collection, Iterator, Mapping
@@ -31,15 +31,15 @@ def overview(inventory: Inventory, servers: Collection[str]) -> dict[str, dict[s
 
 
 def of_nodes(run: Run, servers: Collection[str], sandboxes: Mapping[str, str], is_running: bool) -> list[tuple[str, Finding]]:
-    """Return the findings by node. While a run is under way, what it has yet to finish is no problem."""
+    """Return the findings, each with the ID of its node. While a run is under way, its unfinished work is not reported."""
     findings, registered = [], [node for node in run.nodes if node.api and node.api["release"]]
     for node in run.nodes:
-        own = [*_of_foreign(run, node)] if node.kind is Kind.FOREIGN else [*_of_own(run, node, servers, is_running)]
+        node_findings = [*_of_foreign(run, node)] if node.kind is Kind.FOREIGN else [*_of_own(run, node, servers, is_running)]
         if node.name in sandboxes and node.is_ready and not node.is_broken:
-            own.append(Finding(Cause.SANDBOX, sandboxes[node.name]))
+            node_findings.append(Finding(Cause.SANDBOX, sandboxes[node.name]))
         if not is_running and node.api and not node.error:
-            own += _of_trials(node)
-        findings += [(node.id, finding) for finding in own]  # the next commands name minions
+            node_findings += _of_trials(node)
+        findings += [(node.id, finding) for finding in node_findings]  # by minion ID, which the suggested commands need
     if not any(node.is_ready for node in registered):
         explained = {name for name, _ in findings}
         findings += [(node.name, Finding(Cause.NO_NODE_READY)) for node in registered if node.id not in explained]
@@ -59,19 +59,26 @@ def unsupported_runtime(inventory: Inventory) -> str:
 
 
 def _of_foreign(run: Run, node: Node) -> Iterator[Finding]:
-    """Foreign nodes may come and go, so only one that has missed a rotation is a problem by itself."""
+    """
+    Yield a finding if a foreign node has missed a CA rotation.
+
+    Foreign nodes may come and go, so nothing else about one of them is a problem by itself.
+    """
     if not node.reports and os.path.exists(foreign.path(run.config["pki"], node.name)) and not unreached.has_confirmed(run, node):
         yield Finding(Cause.NODE_CUT_OFF, f"As root: `{unreached.script_command(run, node)}`")
 
 
 def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) -> Iterator[Finding]:
+    """Yield the findings about a declared, leaving or manual node."""
     if not node.api:
         is_running_unregistered = node.kind is Kind.MANUAL and node.machine and node.machine["installed"] and not node.is_broken
-        yield from [Finding(Cause.NODE_MISSING)] if node.target or is_running_unregistered else []
+        if node.target or is_running_unregistered:
+            yield Finding(Cause.NODE_MISSING)
         return
     machine = node.machine
     is_outdated = not is_running and node.has_files and bool(node.notes["server"]) and bool(credentials.outdated(run, node))
-    is_outdated = is_outdated and (node.kind is not Kind.MANUAL or bool(machine))  # others are updated behind the master's back
+    # The master does not learn of updates to a manual node that it cannot survey.
+    is_outdated = is_outdated and (node.kind is not Kind.MANUAL or bool(machine))
     if node.error and node.reports and (node.kind is not Kind.MANUAL or node.notes["server"]):
         missed = " It has missed its new certificate or CAs." if is_outdated else ""
         yield Finding(Cause.NODE_SILENT, f"{node.error}{missed}")
@@ -123,5 +130,6 @@ def _of_trials(node: Node) -> Iterator[Finding]:
 
 
 def _skew(node: Node, servers: Collection[str]) -> str:
+    """Return how a node's kubelet violates the version skew policy for these API server releases; "" if it does not."""
     release = node.api["release"] if node.api else ""
     return next(filter(None, (upgrade.kubelet_skew(release, server) for server in servers if release)), "")

@@ -1,7 +1,8 @@
 """
-The gate of a node: observe it before a disturbance, and wait afterwards until it does the same again.
+This module is the gate of a node: it observes the node before a change, and afterwards waits until the node works as before.
 
-The baseline is stored as a trial until the node has passed. So a second run cannot take the damage for how it always was.
+The first observation is the baseline. It is stored in a record, the trial, until the node has passed the gate. So a second run
+cannot mistake the damage for the node's normal state.
 """
 
 import math
@@ -21,10 +22,10 @@ from k8s_core.model.node_gate import LOGS, NEW_POD, Baseline, Observation
 from k8s_core.model.nodes import KUBELET, Vitals
 from k8s_core.model.result import Result
 
-TEST_POD_S = 30  # the least time that a test pod gets to start, and all that it gets for a baseline
-MAX_WATCH_S = 60  # for which the first node is watched, so that the probes of its pods can fail
-OPERATOR_S = 60  # for an operator to create the replacement of an evicted pod
-CHUNK = 10  # nodes whose pods fit into one response
+TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
+MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
+OPERATOR_S = 60  # how long a Kubernetes operator gets to create the replacement of a drained pod
+CHUNK = 10  # the number of nodes whose pods fit into one response
 
 
 def is_ignored(run: Run) -> bool:
@@ -32,7 +33,7 @@ def is_ignored(run: Run) -> bool:
 
 
 def vitals(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
-    """Ask the machines. One that does not respond has an error for its kubelet, and no boot id."""
+    """Return the health report of each machine. If a machine does not respond, its report has a kubelet error and no boot ID."""
     run.transport.silent -= {node.minion for node in members}  # a patch may have restarted the minion
     return {
         name: cast(Vitals, response)
@@ -63,7 +64,7 @@ def observe(
 
 
 def open_trials(run: Run, action: str, changes: Mapping[str, str], with_pod: bool) -> list[tuple[str, str]]:
-    """Store the baselines of the nodes that are about to get ``changes``. Returns what will stay unchecked on each."""
+    """Store the baselines of the nodes that are about to get ``changes``. Return what the gate will not check on each node."""
     reports = vitals(run, [run.nodes[name] for name in changes])
     errors = {name: reports.pop(name)["checks"].get(KUBELET, "") for name in changes if not reports[name]["boot_id"]}
     if errors and with_pod:
@@ -93,6 +94,7 @@ def open_trials(run: Run, action: str, changes: Mapping[str, str], with_pod: boo
 
 
 def begin_trials(run: Run, action: str, members: Iterable[Node], drained: Collection[str] = ()) -> None:
+    """Record that the action now changes these nodes, so that a later run checks them if this run ends early."""
     for node in members:
         if trial := node.notes["trials"].get(action):
             trial |= {"has_begun": True, "is_drained": trial["is_drained"] or node.name in drained}
@@ -100,12 +102,14 @@ def begin_trials(run: Run, action: str, members: Iterable[Node], drained: Collec
 
 
 def close_trials(run: Run, action: str, members: Iterable[Node]) -> None:
+    """Delete the nodes' trials of this action."""
     for node in members:
         if node.notes["trials"].pop(action, None):
             inventory.save(run, node)
 
 
 def fail_trials(run: Run, action: str, errors: Mapping[str, str]) -> None:
+    """Record each node's error in its trial. An empty error clears an earlier one."""
     for name, error in errors.items():
         if trial := run.nodes[name].trials.get(action):
             trial["error"] = error
@@ -114,26 +118,33 @@ def fail_trials(run: Run, action: str, errors: Mapping[str, str]) -> None:
 
 @dataclass
 class Verdict:
-    losses: dict[str, str] = field(default_factory=dict)  # by check
-    killed: list[str] = field(default_factory=list)  # keys of pods, for which no wait can help
+    """Holds the gate's result for one node."""
+
+    losses: dict[str, str] = field(default_factory=dict)  # by check, what worked before and fails now
+    killed: list[str] = field(default_factory=list)  # the keys of the pods that the kubelet has killed; waiting cannot help them
     has_started_pod: bool = False
     skips: int = 0  # how often the test pod could not be tried
 
     @property
     def error(self) -> str:
-        """The first cause, and the pods that were lost."""
+        """Describe the first failed check, and the pods that were lost."""
         texts = [*[*self.losses.values()][:1], self.losses.get(node_gate.PODS, "")]
         return "; ".join(dict.fromkeys(text.rstrip(".") for text in texts if text))
 
 
 def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_stop: bool = True) -> dict[str, Verdict]:
-    """Wait until the nodes that are on trial work as before, and return a verdict on each."""
+    """Wait until the nodes that have a trial of this action work as before, and return the verdict on each node."""
     pending = [node for node in members if action in node.trials]
     verdicts, began = {node.name: Verdict() for node in pending}, time.monotonic()
     deadline, explained = began + (0 if is_ignored(run) else timeout_s), began
     while pending:
         _judge(run, action, pending, verdicts, deadline - time.monotonic())
-        pending = [node for node in pending for own in [verdicts[node.name]] if (own.losses or own.skips == 1) and not own.killed]
+        pending = [
+            node
+            for node in pending
+            for verdict in [verdicts[node.name]]
+            if (verdict.losses or verdict.skips == 1) and not verdict.killed
+        ]
         if time.monotonic() >= deadline:
             pending = [node for node in pending if not verdicts[node.name].losses]
         if pending:
@@ -151,7 +162,7 @@ def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_s
 
 
 def watch(run: Run, action: str, verdicts: dict[str, Verdict], began: float, timeout_s: float) -> None:
-    """Judge the nodes that have passed once more, when the probes of their pods have had the time to notice a failure."""
+    """Check the nodes that have passed a second time, after the probes of their pods have had time to notice a failure."""
     members = [run.nodes[name] for name, verdict in verdicts.items() if not verdict.losses]
     trials = [node.trials[action] for node in members]
     periods = [
@@ -167,6 +178,7 @@ def watch(run: Run, action: str, verdicts: dict[str, Verdict], began: float, tim
 
 
 def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str, Verdict], timeout_s: float) -> None:
+    """Observe the nodes once, compare each with its baseline, and update ``verdicts``."""
     baselines, reports = {node.name: node.trials[action]["baseline"] for node in members}, vitals(run, members)
     testing = [
         name
@@ -215,12 +227,12 @@ class AwaitWorkloads(Step):
     def execute(self, run: Run) -> Result:
         timeout_s = min(run.config["worker"]["drain_timeout_s"], math.inf if self.is_required else TEST_POD_S)
         trials = [node.notes["trials"].get(self.action) for node in self.members]
-        # The gate judges the pod of a DaemonSet on this node. Those on other nodes are not this node's concern.
+        # The gate checks a DaemonSet's pod on this node, and its pods on other nodes say nothing about this node.
         before = {
-            key: own
+            key: workload
             for trial in trials
             if trial
-            for key, own in trial["baseline"]["workloads"].items()
+            for key, workload in trial["baseline"]["workloads"].items()
             if "/DaemonSet/" not in key
         }
         if not before or is_ignored(run):
@@ -234,7 +246,7 @@ class AwaitWorkloads(Step):
             return [f"{names}: {line}." for line in lines]
 
         advice = (
-            f"The evicted pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node is "
+            f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node is "
             f"drained. Fix that, and run this again. {override(run, 'node-gate')}\n"
             "  Next: kubectl get pods --all-namespaces -o wide"
         )

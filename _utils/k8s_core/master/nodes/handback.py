@@ -1,8 +1,8 @@
 """
-End a takeover that has never reached its node.
+This module cancels the takeover of a kubelet if the node itself has not been changed yet.
 
-A node gets its files on the master before its turn, and the run may be refused or stop in between. Whoever takes it out of the
-pillar again wants to keep it as it is.
+The master writes a node's files before it changes the node, and the run may be refused or stopped in between. An operator who
+then removes the node from the pillar wants to keep the node as it is.
 """
 
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from k8s_core.system import pillar
 
 
 def due(run: Run) -> list[Node]:
-    """Return the undeclared nodes that still run their former kubelet, unless their removal is named or has begun."""
+    """Return the undeclared nodes that still run their former kubelet, unless their removal is requested or has begun."""
     return [
         node
         for node in run.nodes.of(Kind.LEAVING)

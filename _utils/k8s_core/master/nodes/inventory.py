@@ -1,4 +1,4 @@
-"""Build the inventory from the pillar and the master's files, and complete it with the API's Nodes and a survey."""
+"""This module builds the inventory from the pillar and the master's files, and adds the API's Nodes and a survey."""
 
 import functools
 import itertools
@@ -31,16 +31,21 @@ NO_KEY = "Its Salt key is not accepted (`salt-key -L`)."
 
 
 def has_nodes(config: Config) -> bool:
-    """Tell whether there is any node but foreign ones."""
+    """Tell whether the cluster has any declared, leaving or manual node."""
     return bool(workers.declared(config) or shares.names(config["pki"]) or shares.managed(config["pki"]))
 
 
 def release(run: Run) -> str:
+    """Return the release that kubelets are to run: ``worker:release``, or else the release of the API servers."""
     return run.config["worker"]["release"] or str(planning.target_releases(run.config, run.cluster)[API])
 
 
 def _issued_names(config: Config, issued: Iterable[str], managed: Iterable[str]) -> dict[str, str]:
-    """Return the name of the Node for each minion that has files on the master. Without a certificate, the pillar's counts."""
+    """
+    Return the name of the Node for each minion that has files on the master.
+
+    A declared worker that has no certificate yet is left out, so that the name in the pillar applies.
+    """
     pki = config["pki"]
     minions = {*issued, *(minion for minion in managed if minion not in config["workers"])}
     return {minion: shares.node_name(pki, minion) for minion in sorted(minions)}
@@ -70,14 +75,14 @@ def read(run: Run) -> Inventory:
     names = _issued_names(config, issued, managed)
     taken = {*names.values()}
     for worker in dict.fromkeys([*declared, *names]):
-        # Where the pillar contradicts the files, these count. A deploy refuses that.
+        # Where the pillar contradicts the master's files, the files win. A deploy refuses such a pillar.
         if (name := names.get(worker) or declared[worker].name) in taken and worker not in names:
             continue
         kind = Kind.DECLARED if worker in declared else Kind.LEAVING if worker in managed else Kind.MANUAL
         minion = worker if kind is not Kind.MANUAL or worker in accepted else ""
         node = inventory.nodes[name] = Node(name, kind, node_notes.load(directory, name), minion, worker in issued)
         if worker in declared:
-            earlier = run.nodes.nodes.get(name)  # whose files are rendered already
+            earlier = run.nodes.nodes.get(name)  # its target is reused, because the files of that target are already rendered
             is_current = earlier and earlier.target and earlier.target.config is config and earlier.target.release == wanted
             node.target = (
                 earlier.target
@@ -104,7 +109,7 @@ def save(run: Run, node: Node) -> None:
 
 
 def confirm(run: Run, node: Node, server: str, credentials: dict[str, str]) -> None:
-    """Note what a node has reported to run with."""
+    """Record the server and the credentials that a node has reported to use."""
     if node.machine:
         node.machine |= {"server": server, "credentials": credentials}
     if (node.notes["server"], node.notes["credentials"]) != (server, credentials):
@@ -119,7 +124,7 @@ def server(run: Run, node: Node) -> str:
 
 
 def add_objects(run: Run, inventory: Inventory, objects: Mapping[str, NodeObject]) -> None:
-    """Join the API's Nodes. Those that the master does not know are foreign."""
+    """Add the API's Nodes to the inventory. A Node that the master does not know becomes a foreign node."""
     directory, inventory.listing_error = run.declaration.record_dir(run.request.cluster), ""
     for name, entry in objects.items():
         if name not in inventory.nodes:
@@ -128,6 +133,7 @@ def add_objects(run: Run, inventory: Inventory, objects: Mapping[str, NodeObject
 
 
 def list_objects(run: Run, inventory: Inventory) -> None:
+    """List the API's Nodes and add them to the inventory. A failure is stored in ``inventory.listing_error``."""
     try:
         add_objects(run, inventory, jobs.listed(run) if run.config["apiserver"]["enabled"] else {})
     except FormulaError as exc:
@@ -150,17 +156,21 @@ def find_controllers(run: Run) -> dict[str, Node]:
 
 
 def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief: bool = False, **options: Any) -> dict[str, Any]:
-    """Return the responses to a survey. A brief one tries no server, looks for no download, and waits for no change."""
+    """
+    Survey the machines, and return their responses by minion.
+
+    A brief survey does not connect to an API server, look for missing downloads, or wait for a change that is under way.
+    """
     groups: dict[object, list[Node]] = {}
     asked, responses = {*names}, dict[str, Any]()
     pools: dict[str | None, list[Node]] = {}
     for node in (node for node in inventory if node.minion in asked):
         pools.setdefault(node.pool if node.target else None, []).append(node)
     for members in pools.values():
-        target = members[0].target  # its question renders all of a node's files, so one node stands for its pool
-        own = target.settings if target else run.config["worker"]
+        target = members[0].target  # building a question renders all files of a node, so one node stands for its pool
+        settings = target.settings if target else run.config["worker"]
         socket = target.question["socket"] if target else nodes.CONTAINERD
-        groups.setdefault((socket, *own["runtime"].values(), *workers.programs(own)), []).extend(members)
+        groups.setdefault((socket, *settings["runtime"].values(), *workers.programs(settings)), []).extend(members)
 
     def ask(members: Sequence[Node], meanwhile: Callable[[], object]) -> None:
         arguments = run.declaration.formula.node_digests, *_survey_arguments(run, members, is_brief)
@@ -169,7 +179,7 @@ def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief:
 
     options |= {"wait": False} if is_brief else {"give_up": run.stop_requested}
     job = options.pop("meanwhile", lambda: None)
-    for members in groups.values():  # one within the other, so that all run at the same time
+    for members in groups.values():  # each job starts while the previous one waits, so that all run at the same time
         job = functools.partial(ask, members, job)
     job()
     if not is_brief:
@@ -191,6 +201,7 @@ def _survey_arguments(
 
 
 def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]) -> None:
+    """Store each node's response to the survey in the inventory, or the reason why it has no valid response."""
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(members) else {}
     accepted = {*keys.get("minions", ())}
     for node in members:
@@ -209,7 +220,11 @@ def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]
 
 @dataclass(frozen=True)
 class SurveyNodes(Step):
-    """Sets ``run.nodes``. It changes nothing but the formula's code on the nodes, and one that does not respond is a warning."""
+    """
+    Surveys the nodes, and stores the inventory in ``run.nodes``.
+
+    Nothing changes on the nodes except the formula's code. A node that does not respond causes only a warning.
+    """
 
     title: str = "Survey the nodes"
     part, activity = "nodes", "respond, or to finish a change"

@@ -1,4 +1,4 @@
-"""Jobs on nodes, each with a time limit, and requests to the API through whichever controller responds."""
+"""This module runs Salt jobs with a time limit on nodes, and sends requests to the API through any controller that responds."""
 
 import time
 from collections.abc import Sequence
@@ -14,13 +14,18 @@ from k8s_core.model.inventory import Node
 from k8s_core.model.nodes import NodeObject
 from k8s_core.model.result import Result
 
-CHUNK = 50  # nodes in a job whose arguments have something for each: Salt repeats them in every response
-ACTIVITIES = {"observe": "report on the node's pods", "evict": "evict pods"}  # each completes "waiting for CONTROLLER to"
-QUESTION_S = 60  # for a job that only reads
+CHUNK = 50  # the most nodes in a job that has arguments for each node, because Salt repeats all arguments in every response
+# Each text completes "waiting for CONTROLLER to".
+ACTIVITIES = {"observe": "report on the node's pods", "evict": "move pods off the node"}
+QUESTION_S = 60  # the time limit of a job that only reads
 
 
 def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
-    """Return the response of the first controller that has one to this function of ``k8s_node``. Raises FormulaError."""
+    """
+    Call a function of ``k8s_node`` on one controller after another, and return the first result.
+
+    Raises FormulaError if no controller has a result.
+    """
     errors = {}
     for node in run.config["controllers"]:
         if node not in run.cluster.unsynced:
@@ -34,6 +39,7 @@ def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
 
 
 def listed(run: Run, names: Sequence[str] | None = None) -> dict[str, NodeObject]:
+    """Return the Nodes with these names from the API; by default all Nodes."""
     return ask(run, "listed", names and list(names))
 
 
@@ -51,7 +57,7 @@ def call(run: Run, members: Sequence[Node], limit_s: float, function: str, *argu
 
 @dataclass(frozen=True)
 class ApplyOnNodes(Apply):
-    """A state run that cannot hold the run lock for ever, as a worker with a hung package manager would."""
+    """Runs states on nodes with a time limit, so that a worker with a hung package manager cannot hold the run lock forever."""
 
     def execute(self, run: Run) -> Result:
         limit_s, began = run.config["worker"]["install_timeout_s"], time.monotonic()

@@ -1,4 +1,4 @@
-"""Steps for the workers that joined by ``k8s_rollout.worker``."""
+"""This module has the steps for manual workers, which joined with the files of ``k8s_rollout.worker``."""
 
 import time
 from collections.abc import Collection
@@ -21,12 +21,12 @@ from k8s_core.system import files, pillar
 from k8s_core.system.pki import issue, kubeconfig
 
 KUBELET_PORT = 10250
-RELOAD_S = 10  # a kubelet watches its certificate's files
+RELOAD_S = 10  # how long a kubelet, which watches its certificate's files, gets to reload them
 ONLY_THE_PAIR = {"kubernetes_worker_only": ["kubelet.crt", "kubelet.key"]}  # see worker.sls
 
 
 def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[str]]:
-    """Return the workers that know one of these CAs: those that are minions of this master, and the others."""
+    """Return the manual workers that use one of these CAs, in two lists: the minions of this master, and the others."""
     names = workers.unmanaged(run.config["pki"]) if {*AUTHORITIES} & {*authorities} else []
     minions = minion_keys.known(run.transport.opts).get("minions", ()) if names else ()
     return [name for name in names if name in minions], [name for name in names if name not in minions]
@@ -40,6 +40,8 @@ class WorkerStep(Step):
 
 @dataclass(frozen=True)
 class PrepareWorker(WorkerStep):
+    """Writes the files of a manual worker on the master, and prints how to install them."""
+
     worker: Worker
 
     def execute(self, run: Run) -> Result:
@@ -58,7 +60,7 @@ class PrepareWorker(WorkerStep):
 
 @dataclass(frozen=True)
 class WithdrawWorker(WorkerStep):
-    """Renewals and rotations pass it over then. Its files are archived."""
+    """Archives and removes a worker's files on the master. Renewals and rotations skip the worker from then on."""
 
     name: str
 
@@ -99,7 +101,7 @@ class RenewWorkers(WorkerStep):
             )
         if silent:
             warnings.append(
-                f"The kubelet of {messages.some(silent, 10)} did not answer, so its certificate is not known. If the worker is "
+                f"The kubelet of {messages.some(silent, 10)} did not respond, so its certificate is not known. If the worker is "
                 'gone, see docs/workers.md, "Remove a worker".'
             )
         if not renewed:
@@ -111,8 +113,10 @@ class RenewWorkers(WorkerStep):
 
 def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]]:
     """
-    Return the workers that serve a former certificate, and those that did not answer. A controller asks the kubelets, as only
-    controllers are sure to reach them. One whose certificate is from another CA (``serverTLSBootstrap``) is in neither list.
+    Return the workers that serve a former certificate, and the workers that did not respond.
+
+    A controller connects to the kubelets, because only controllers are sure to reach them. A kubelet whose certificate is from
+    another CA (``serverTLSBootstrap``) is in neither list.
     """
     pki, addresses = run.config["pki"], workers.addresses(run.config["pki"])
     places = {name: (addresses[name], _port(f"{workers.share(pki, name)}/kubelet.yaml")) for name in names}
@@ -128,7 +132,7 @@ def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]
 
 
 def _deliver(run: Run, names: list[str]) -> list[str]:
-    """Bring minions their certificate and key, and nothing else. Returns those whose kubelets serve it then."""
+    """Send minions only their certificate and key. Return the minions whose kubelets then serve the new certificate."""
     pillar.forget(run.transport.opts, names)
     run.transport.apply(names, ["kubernetes_controller.worker"], ONLY_THE_PAIR, test=False)
     deadline = time.monotonic() + RELOAD_S

@@ -1,4 +1,4 @@
-"""A reboot as an action of the roll: the operator's SLS, then the reboot if it is due."""
+"""This module defines the reboot as an action of the roll."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -16,12 +16,13 @@ from k8s_core.model.result import Result
 
 
 def check_controllers(run: Run, names: list[str]) -> Iterator[Step]:
+    """Yield the steps that check that these controllers are healthy, and that the cluster would survive a reboot."""
     yield CheckHealth(f"Check the health of {names[0] if len(names) == 1 else 'the cluster'}", names, options=options(run.config))
     yield CheckRestartable()
 
 
 def machines(run: Run, minions: Iterable[str]) -> dict[str, Node]:
-    """Return the node of each minion. A controller without a kubelet gets one that has no Node."""
+    """Return the inventory entry of each minion. A controller without a kubelet gets a placeholder that has no API object."""
     known = {node.minion: node for node in run.nodes.of(Kind.DECLARED)} | inventory.find_controllers(run)
     return {minion: known.get(minion) or Node(minion, Kind.FOREIGN, node_notes.empty(), minion) for minion in minions}
 
@@ -39,8 +40,10 @@ def requiring(run: Run, members: Sequence[Node]) -> set[str]:
 
 @dataclass
 class Patching(Action):
+    """Applies the operator's SLS to a machine, and then reboots the machine if a reboot is due."""
+
     progress: Progress
-    reboots: bool = True  # the present machine
+    reboots: bool = True  # whether the current machine is rebooted; ``draining`` sets it
     name = "reboot"
     is_sequential = True
 
@@ -79,7 +82,11 @@ class Patching(Action):
 
 
 def release(run: Run) -> Iterator[Step]:
-    """Let go of the nodes of an abandoned reboot. One that has failed its gate stays cordoned, but stops no later reboot."""
+    """
+    Yield the steps that return the nodes of an abandoned reboot to service.
+
+    A node that has failed its gate stays cordoned, but does not block a later reboot.
+    """
     run.nodes = inventory.read(run)
     inventory.list_objects(run, run.nodes)  # the API may be down; then the status names a node that is left cordoned
     members = [node for node in run.nodes if Patching.name in node.trials]

@@ -1,4 +1,4 @@
-"""What keeps a kubelet from working on a machine: pure functions."""
+"""This module finds what would keep a kubelet from working on a machine. Its functions are pure."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -10,13 +10,15 @@ from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.inventory import Target
 from k8s_core.model.nodes import Machine, NodeObject
 
-# By the first release of Kubernetes that needs it. 1.6 has brought the CRI's v1, and 2.0 reports its cgroup driver.
+# The oldest containerd, by the first Kubernetes release that needs it. 1.6 added v1 of the CRI, and 2.0 reports its cgroup
+# driver.
 OLDEST_CONTAINERD = {"1.26": "1.6", "1.38": "2.0"}
 GUIDE = "docs/runtime.md"
 SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
 
 
 def _foreign(target: Target, machine: Machine, objects: Mapping[str, NodeObject]) -> Iterator[str]:
+    """Yield why the kubelet of another installer cannot be taken over."""
     subject = f"has a kubelet that the formula did not install ({machine['foreign']})"
     if target.node.name not in objects:
         if name := next((name for name, entry in objects.items() if target.node.address in entry["addresses"]), ""):
@@ -26,7 +28,7 @@ def _foreign(target: Target, machine: Machine, objects: Mapping[str, NodeObject]
     elif handover.loses_balancer(target, machine):
         yield (
             f"{subject}, which reaches the API at {machine['foreign_server']}. It would depend on one controller. Declare "
-            f"{PILLAR}:endpoint, or keep that way:{handover.pasted({'worker': {'server': machine['foreign_server']}})}"
+            f"{PILLAR}:endpoint, or keep that address:{handover.pasted({'worker': {'server': machine['foreign_server']}})}"
         )
     elif not target.config["rollout"]["adopt"]:
         report = handover.report(target, machine) or "It would keep all its settings."
@@ -39,14 +41,18 @@ def _foreign(target: Target, machine: Machine, objects: Mapping[str, NodeObject]
 
 
 def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], api_serves: bool = True) -> Iterator[str]:
-    """Yield what keeps a kubelet from working on a machine. ``objects`` has its Node, or else those of other installers."""
+    """
+    Yield the errors that would keep a kubelet from working on a machine.
+
+    ``objects`` has the machine's Node. For a foreign kubelet whose Node is not known, it has all foreign Nodes instead.
+    """
     if machine["arch"] not in ARCHITECTURES.values():
         yield f"Kubernetes has no binaries for its architecture, {machine['arch'][:20]}."
     if machine["foreign"]:
         yield from _foreign(target, machine, objects)
     if absent := [address for address in target.node.addresses if address not in machine["addresses"]]:
-        own = ", ".join(address for address in machine["addresses"] if not re.match(r"127\.|::1$|fe80:", address))
-        yield f"{PILLAR}:workers: {absent[0]} is not an address of this machine, which has {own or 'none'}."
+        addresses = ", ".join(address for address in machine["addresses"] if not re.match(r"127\.|::1$|fe80:", address))
+        yield f"{PILLAR}:workers: {absent[0]} is not an address of this machine, which has {addresses or 'none'}."
     entry = objects.get(target.node.name) if target.node.name != target.node.minion and not machine["installed"] else None
     if entry and entry["reports"] and {*entry["addresses"]}.isdisjoint(machine["addresses"]):
         yield f"{PILLAR}:workers:{target.node.minion}:node_name: is the Node of another machine, {', '.join(entry['addresses'])}."
@@ -69,7 +75,7 @@ def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], 
 
 
 def _runtime_errors(target: Target, machine: Machine) -> Iterator[str]:
-    own, version = machine["runtime"], target.runtime_version(machine)
+    installed, version = machine["runtime"], target.runtime_version(machine)
     oldest = max(
         (needed for release, needed in OLDEST_CONTAINERD.items() if minor(release) <= minor(target.release)),
         key=minor,
@@ -77,11 +83,11 @@ def _runtime_errors(target: Target, machine: Machine) -> Iterator[str]:
     )
     if version and minor(version) < minor(oldest):
         yield f"containerd {version} is too old for Kubernetes {target.release}. Upgrade it to {oldest} or newer: {GUIDE}."
-    if own["error"]:
-        yield f"its container runtime, which the formula leaves alone, is not usable: {own['error']}."
-    if not own["managed"]:
+    if installed["error"]:
+        yield f"its container runtime, which the formula leaves alone, is not usable: {installed['error']}."
+    if not installed["managed"]:
         return
-    if not own["version"] and not machine["is_debian"]:
+    if not installed["version"] and not machine["is_debian"]:
         yield "has no container runtime, and the formula installs one only on Debian and Ubuntu. Install containerd."
     if version.startswith("1.") and re.search(r'^"?version"? *= *[3-9]', target.texts[nodes.RUNTIME_CONFIG], re.M):
         yield f"{target.key('containerd', 'version')}: containerd {version} reads only version 2. Write that, or see {GUIDE}."

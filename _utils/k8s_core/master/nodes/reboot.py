@@ -1,4 +1,4 @@
-"""The steps of a rolling reboot, and the notes from which it resumes."""
+"""This module has the steps of a rolling reboot, and the record of progress from which an interrupted reboot resumes."""
 
 import time
 from collections.abc import Mapping
@@ -22,11 +22,13 @@ POLL_S, CONTACT_S = 1, 4
 
 @dataclass
 class Progress:
+    """Records how far a rolling reboot is. It is stored as the data of the unfinished operation."""
+
     selection: RebootSelection = field(default_factory=lambda: cast(RebootSelection, {}))
-    nodes: list[str] = field(default_factory=list)  # in their order
-    boot_ids: dict[str, str] = field(default_factory=dict)  # before the reboot, of the nodes that were told to reboot
+    nodes: list[str] = field(default_factory=list)  # the machines, in the order of their reboots
+    boot_ids: dict[str, str] = field(default_factory=dict)  # the former boot ID of each machine that was told to reboot
     done: list[str] = field(default_factory=list)
-    times: dict[str, float] = field(default_factory=dict)  # when a node was told to reboot, or was done
+    times: dict[str, float] = field(default_factory=dict)  # when a machine was told to reboot, or was done
 
     @classmethod
     def of(cls, unfinished: Operation | None) -> "Progress":
@@ -35,7 +37,8 @@ class Progress:
 
     def save(self, run: Run) -> None:
         earlier = run.operation or operations.find(run, Kind.REBOOT) or Operation(Kind.REBOOT, "reboot", "", began=time.time())
-        is_resumed = self.selection == selection(run.request)  # otherwise this run only brings back the earlier one's node
+        # If not, this run only recovers the machine at which the earlier run ended.
+        is_resumed = self.selection == selection(run.request)
         run.operation = replace(
             earlier, command=_command(run.request) if is_resumed else earlier.command, data=cast(Data, asdict(self))
         )
@@ -47,16 +50,19 @@ class Progress:
 
     @property
     def interrupted(self) -> list[str]:
+        """Return the machines that were told to reboot and are not done yet."""
         return [node for node in self.remaining if node in self.boot_ids]
 
     def is_stale(self, now: float) -> bool:
         return not operation.is_fresh(max(self.times.values(), default=0), now)
 
     def when(self, node: str) -> str:
+        """Return a machine's name for a message, with the time of its reboot if that is known."""
         return f"{node} ({clock.timestamp(self.times[node])})" if node in self.times else node
 
 
 def selection(request: Request) -> RebootSelection:
+    """Return the arguments that a request must share with an unfinished reboot to resume it."""
     return {"nodes": sorted({*request.reboot.nodes}), "sls": [*request.reboot.sls], "if_required": request.reboot.if_required}
 
 
@@ -74,7 +80,7 @@ class CheckRestartable(Step):
 
     def execute(self, run: Run) -> Result:
         names = list(run.config["controllers"])
-        responses = dict.fromkeys(names, "no answer") | run.transport.call(names, "k8s_reboot.problems")
+        responses = dict.fromkeys(names, "no response") | run.transport.call(names, "k8s_reboot.problems")
         problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
         if errors := survey.grouped(problems):
             raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
@@ -83,23 +89,29 @@ class CheckRestartable(Step):
 
 @dataclass(frozen=True)
 class ApplyOwn(jobs.ApplyOnNodes):
-    """SLS of the operator's."""
+    """Applies the operator's own SLS, which are not part of the formula."""
 
     prefix = ""
 
 
 @dataclass(frozen=True)
 class NodeStep(Step):
+    """Is the base class of the steps that concern one machine of a rolling reboot."""
+
     node: str
     progress: Progress
     part = "reboot"
 
     def await_boot(self, run: Run) -> bool:
-        """Wait until the node answers and no reboot is under way. Returns whether it has booted; if not, it is started again."""
+        """
+        Wait until the machine responds and no reboot is under way, and return whether it has rebooted.
+
+        If the machine has not rebooted, its components are started again.
+        """
         transport, timeout_s = run.transport, run.request.reboot.timeout_s
         give_up = run.give_up_after(timeout_s)
         while True:
-            # The transport would not ask a silent minion again, and would wait long for one that was alive.
+            # The transport would skip a minion that it knows as silent, and wait long for a minion that it knows as alive.
             transport.silent.discard(self.node)
             transport.alive.discard(self.node)
             contact_s = max(CONTACT_S, transport.opts.get("timeout", 0) / 3)  # or a slow minion would never count as back
@@ -110,7 +122,7 @@ class NodeStep(Step):
             if give_up():
                 transport.silent.add(self.node)
                 run.stop_if_requested()
-                state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not answer"
+                state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not respond"
                 raise FormulaError(
                     f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
                     "No other machine is rebooted until it is ready."
@@ -126,6 +138,8 @@ class NodeStep(Step):
 
 @dataclass(frozen=True)
 class Reboot(NodeStep):
+    """Reboots a machine, and waits until it is back with a new boot ID."""
+
     changes_nodes = True
 
     def execute(self, run: Run) -> Result:
@@ -139,7 +153,9 @@ class Reboot(NodeStep):
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
         if node in run.config["controllers"]:
-            responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="drain")
+            responses = run.transport.call(
+                [node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="shut down gracefully"
+            )
         else:
             with run.transport.limited(jobs.change_s(run)):
                 responses = run.transport.call([node], "k8s_node.reboot", boot_id)
@@ -156,7 +172,7 @@ class Reboot(NodeStep):
 
 @dataclass(frozen=True)
 class Recover(NodeStep):
-    """For the node at which an earlier run ended."""
+    """Waits for the machine at which an earlier run ended, and starts its components if it has not rebooted."""
 
     changes_nodes = True
 
@@ -168,7 +184,7 @@ class Recover(NodeStep):
 
 @dataclass(frozen=True)
 class Restart(Step):
-    """For the node at which a reboot is abandoned."""
+    """Starts the components of the machine at which a reboot is abandoned."""
 
     node: str
     part = "reboot"
@@ -176,22 +192,22 @@ class Restart(Step):
     def execute(self, run: Run) -> Result:
         status = run.transport.call([self.node], "k8s_reboot.status").get(self.node)
         if not isinstance(status, dict):
-            return Result("Not known.", warnings=[f"{self.node} does not answer, so it stays as it is. Check its console."])
+            return Result("Not known.", warnings=[f"{self.node} does not respond, so it stays as it is. Check its console."])
         if status["pending"]:
-            raise FormulaError(f"{self.node} is still being drained, or is shutting down. Run this again when it is back.")
+            raise FormulaError(f"{self.node} is still shutting down. Run this again when it is back.")
         _start(run, self.node)
         return Result(f"The components of {self.node} are started.")
 
 
 def _start(run: Run, node: str) -> None:
-    """Nothing is stopped on a worker."""
+    """Start the components of a controller. A worker needs no start, because nothing is stopped there before a reboot."""
     if node in run.config["controllers"]:
         run.call(node, "k8s_reboot.start", bool)
 
 
 @dataclass(frozen=True)
 class Settle(NodeStep):
-    """Admission and load balancers need a moment after the gate."""
+    """Waits until a rebooted controller takes requests. Admission and load balancers need a moment after the gate."""
 
     def execute(self, run: Run) -> Result:
         if not run.test:
@@ -202,6 +218,8 @@ class Settle(NodeStep):
 
 @dataclass(frozen=True)
 class MarkDone(NodeStep):
+    """Records that a machine is done, so that a resumed reboot skips it."""
+
     def execute(self, run: Run) -> Result:
         self.progress.done.append(self.node)
         self.progress.times.setdefault(self.node, time.time())
@@ -212,8 +230,10 @@ class MarkDone(NodeStep):
 
 @dataclass(frozen=True)
 class Finish(Step):
+    """Summarizes which machines were rebooted, and which were not."""
+
     progress: Progress
-    earlier: dict[str, str]  # the boot ids of the nodes that an earlier run has rebooted
+    earlier: dict[str, str]  # the boot IDs of the machines that an earlier run has rebooted
     part = "reboot"
 
     def execute(self, run: Run) -> Result:

@@ -1,4 +1,4 @@
-"""The passwords and CAs of the master's pillar that the nodes' settings refer to."""
+"""This module looks up the passwords and CAs in the master's pillar that the nodes' settings refer to."""
 
 from typing import Any
 
@@ -9,8 +9,14 @@ from k8s_core.model.config import clusters, runtime
 
 
 def values(run: Run) -> dict[str, Any]:
-    """Return the value of each key, or None. A named cluster's own pillar comes before the top level, which all share."""
-    keys = {key for own in (run.config["worker"], *run.config["pools"].values()) for key in runtime.references(own).values()}
+    """
+    Return the value of each pillar key that the nodes' settings refer to; None for a missing key.
+
+    A named cluster's own pillar takes precedence over the top level, which all clusters share.
+    """
+    keys = {
+        key for settings in (run.config["worker"], *run.config["pools"].values()) for key in runtime.references(settings).values()
+    }
     return {key: _value(run, key) for key in sorted(keys)}
 
 

@@ -1,4 +1,4 @@
-"""Give Nodes their labels and taints, and let pods onto a newly registered one once it has started a test pod."""
+"""This module sets the labels and taints of Nodes, and lets pods onto a new Node once a test pod has started there."""
 
 import collections
 import time
@@ -22,6 +22,7 @@ CLEARINGS, CLEARING_S = 3, 5  # a pod network may set the former range up again 
 
 
 def is_unmarked(run: Run, node: Node) -> bool:
+    """Tell whether a node's labels and taints have to be updated, on its Node or in the master's record of them."""
     if not (node.target and node.api and node.machine) or node.is_uninitialized:
         return False
     marks = node.target.node.marks
@@ -29,6 +30,7 @@ def is_unmarked(run: Run, node: Node) -> bool:
 
 
 def _mark(run: Run, members: Sequence[Node], obstacles: Mapping[str, str]) -> None:
+    """Set the declared labels and taints, and record them. Only the nodes in ``obstacles`` keep the startup taint."""
     pki, marks = run.config["pki"], {node.name: node.target.node.marks for node in members if node.target}
     jobs.ask(
         run,
@@ -45,6 +47,8 @@ def _mark(run: Run, members: Sequence[Node], obstacles: Mapping[str, str]) -> No
 
 @dataclass(frozen=True)
 class MarkNodes(Step):
+    """Sets the declared labels and taints on Nodes."""
+
     title: str = "Set the labels and taints"
     members: Sequence[Node] = ()
     part = "nodes"
@@ -58,7 +62,7 @@ class MarkNodes(Step):
 
 @dataclass
 class Tainting(Action):
-    """A taint that would delete running pods is set after a drain."""
+    """Drains a node, and then sets the taints that would have deleted its running pods."""
 
     names: Collection[str]
     name, affects_pods = "tainting", False
@@ -72,13 +76,18 @@ class Tainting(Action):
 
 
 def admit(members: Sequence[Node], is_required: bool = True) -> Iterator[Step]:
+    """Yield the step that lets pods onto the declared nodes among ``members``."""
     if declared := [node for node in members if node.target]:
         yield Admit(f"Let pods onto {some(node.name for node in declared)}", declared, is_required)
 
 
 @dataclass(frozen=True)
 class Admit(Step):
-    """Removes the taint with which a kubelet registers. A node that is Ready and starts no pod keeps it, with the reason."""
+    """
+    Removes the startup taint with which a kubelet registers.
+
+    A node that is Ready but cannot start a pod keeps the taint, and the reason is recorded on its Node.
+    """
 
     members: Sequence[Node]
     is_required: bool
@@ -93,9 +102,8 @@ class Admit(Step):
             node.api = objects.get(node.name)
         members, obstacles = [node for node in self.members if node.api], dict[str, str]()
         if any(node.is_ready for node in run.nodes):
-            _mark(
-                run, members, {node.name: UNTESTED for node in members if node.is_uninitialized}
-            )  # DaemonSets may select by label
+            # The labels are set before the test, because DaemonSets may select nodes by label.
+            _mark(run, members, {node.name: UNTESTED for node in members if node.is_uninitialized})
             obstacles = self._wait(run, members)
         else:
             obstacles = {
@@ -119,7 +127,12 @@ class Admit(Step):
         return Result("See the warning.", warnings=[text], pending=f"has left {some(obstacles)} tainted")
 
     def _wait(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
-        """Return why nodes cannot run pods. A pod network that has sent no pod there may be waiting for the taint to go."""
+        """
+        Wait until the nodes can run pods, and return the obstacle of each node that still cannot.
+
+        A node that only lacks a pod network, and has no failing pod, is left out: the pod network may be waiting for the removal
+        of the taint.
+        """
         deadline, clearings = time.monotonic() + run.config["worker"]["ready_timeout_s"], collections.Counter[str]()
         obstacles, observations = dict[str, str](), dict[str, Observation]()
         while members:
@@ -148,13 +161,21 @@ class Admit(Step):
                 break
             run.stop_if_requested()
             time.sleep(CLEARING_S if any(clearings.values()) else drain.POLL_S)
-        idle = {name for name, own in observations.items() if nodes.lacks_only_network(own["node"]) and not _failing_pod(own)}
+        idle = {
+            name
+            for name, observation in observations.items()
+            if nodes.lacks_only_network(observation["node"]) and not _failing_pod(observation)
+        }
         return {node.name: obstacles[node.name] for node in members if node.name not in idle}
 
 
 @dataclass(frozen=True)
 class CheckReconnected(Step):
-    """Warns of nodes that report again and run no pod. They were cut off, so nobody knows whether they did before."""
+    """
+    Warns about reconnected nodes that cannot start a pod.
+
+    This is not a failure: the nodes were cut off, so it is not known whether they could start pods before.
+    """
 
     members: Sequence[Node]
     part, changes_nodes = "nodes", True
@@ -169,8 +190,8 @@ class CheckReconnected(Step):
                 return Result("Not known.", warnings=[f"{some(obstacles)}: not checked: {exc}"])
             obstacles = {
                 name: error
-                for name, own in observations.items()
-                if not nodes.lacks_only_network(own["node"]) and (error := _obstacle(own))
+                for name, observation in observations.items()
+                if not nodes.lacks_only_network(observation["node"]) and (error := _obstacle(observation))
             }
             if obstacles and give_up():
                 text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
@@ -184,6 +205,7 @@ def _failing_pod(observation: Observation) -> str:
 
 
 def _obstacle(observation: Observation) -> str:
+    """Return the first reason why a node cannot run pods; "" if there is none."""
     if nodes.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
         return f"it has no pod network, and its pod {pod} does not start"
     checks = (nodes.KUBELET, node_gate.RUNTIME, node_gate.READY, nodes.PROXY, SANDBOX)
@@ -191,6 +213,7 @@ def _obstacle(observation: Observation) -> str:
 
 
 def _gaps(observation: Observation) -> Iterator[str]:
+    """Return the checks that could not be made on a new node."""
     return node_gate.unchecked(node_gate.baseline(observation), observation | {"pods": {}})
 
 
@@ -202,6 +225,7 @@ def _stale(node: Node, used: Sequence[str]) -> list[str]:
 
 
 def _owner(run: Run, ranges: Sequence[str]) -> str:
+    """Return the name of the Node to which one of these pod ranges is assigned; "" if there is none."""
     return next(
         (node.name for node in run.nodes for text in ranges if node.api and net.is_within(text, node.api["pod_ranges"])), ""
     )

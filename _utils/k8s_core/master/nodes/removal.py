@@ -1,4 +1,4 @@
-"""The removal of nodes that the pillar no longer declares."""
+"""This module removes the nodes that the pillar no longer declares."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -76,7 +76,11 @@ def renamed(run: Run) -> dict[str, Node]:
 
 
 def rename_errors(run: Run) -> Errors:
-    """Return an error for each renamed machine whose former Node is to stay. Under a new name, a kubelet drops all its pods."""
+    """
+    Return an error for each renamed machine, unless the removal of its former Node is confirmed.
+
+    A kubelet that starts under a new name drops all its pods, so the former Node has to be drained first.
+    """
     leaving = {node.name for node in confirmed(run)}
     return [
         (
@@ -90,6 +94,7 @@ def rename_errors(run: Run) -> Errors:
 
 
 def roll(run: Run, members: Sequence[Node]) -> Roll:
+    """Return the roll that drains and removes these nodes."""
     successors = {name: node.minion for name, node in renamed(run).items()}
     tasks = [Task(node, not node.error or node.name in successors, is_in_service=not node.error) for node in members]
     return Roll(Removal(successors), tasks)
@@ -97,6 +102,8 @@ def roll(run: Run, members: Sequence[Node]) -> Roll:
 
 @dataclass
 class Removal(Action):
+    """Removes drained nodes from the cluster, one at a time."""
+
     successors: Mapping[str, str]  # the new minion IDs of renamed machines
     name = "removal"
     affects_pods = False
@@ -112,7 +119,7 @@ class Removal(Action):
 
 @dataclass(frozen=True)
 class RemoveNode(Step):
-    """Removes the kubelet and its Node. The master's files go last, so an interrupted removal is found again."""
+    """Removes a kubelet and its Node. The master's files are removed last, so that the next run finds an interrupted removal."""
 
     node: Node
     successor: str
@@ -145,7 +152,7 @@ class RemoveNode(Step):
 
 
 def steps(run: Run) -> Iterator[Step]:
-    """Remove the confirmed nodes, and name the others."""
+    """Yield the steps that remove the nodes whose removal is confirmed, and that report the other undeclared nodes."""
     yield from [handback.HandBack(f"Cancel the takeover of {node.name}", node) for node in handback.due(run)]
     members = confirmed(run)
     leaving = [node.id for node in members]

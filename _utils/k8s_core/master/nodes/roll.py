@@ -1,8 +1,9 @@
 """
-The one way in which nodes are disturbed, whether by a change, new credentials, a patch, a reboot or their removal.
+This module applies every disruptive action to nodes: an update, new credentials, a patch, a reboot or a removal.
 
-All nodes pass a preflight. Then one of each pool goes alone, and the others in batches: baseline, drain, action, gate, and a
-wait for the evicted workloads. The first node that loses something stops the roll, also in later runs.
+All nodes first pass a preflight. Then one node of each pool, the canary, is changed alone, and the others follow in batches. For
+each batch, the roll takes a baseline, drains, applies the action, runs the gate, and waits for the drained workloads. The first
+node that works worse than before stops the roll, and also stops later runs.
 """
 
 import collections
@@ -26,30 +27,35 @@ from k8s_core.model.result import Outcome, Result
 
 PREFLIGHT = "Run the preflight of the nodes"
 FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
-MAX_CANARIES = 3  # nodes that go alone while none of them could be tried with a test pod
+MAX_CANARIES = 3  # the most nodes of a pool that are changed alone while none of them could be tried with a test pod
 JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u containerd'"
 Errors = list[tuple[str, str]]  # node and reason
 
 
 def refuse(errors: Errors, ending: str = "No kubelet was changed.") -> Step:
+    """Return the step that fails the run with these preflight errors."""
     return refusal(PREFLIGHT, "\n".join([*by_reason(errors), ending]))
 
 
 @dataclass
 class Roll:
+    """Takes nodes through one action, batch by batch."""
+
     action: Action
     tasks: Sequence[Task]
     is_required: bool = True  # False: the command has another purpose, so what cannot be rolled is left out with a warning
     at_once: bool = False  # only for nodes that run no pod yet, or whose keys were stolen
     batch_size: int = 0  # instead of ``worker:batch_size``
-    # By pool, how many more nodes go alone.
+    # By pool, how many more nodes are changed alone.
     canaries: dict[str, int] = field(default_factory=lambda: collections.defaultdict(lambda: MAX_CANARIES))
     unchecked: Errors = field(default_factory=list)
-    suspects: list[Node] = field(default_factory=list)  # as the roll has found them
-    cordoned: list[Node] = field(default_factory=list)  # by an earlier gate, and not checked again yet
+    suspects: list[Node] = field(default_factory=list)  # the result of ``_suspects`` when the roll began
+    # The nodes that an earlier gate has cordoned, and that have not been checked again yet.
+    cordoned: list[Node] = field(default_factory=list)
     _errors: Errors | None = None
 
     def steps(self, run: Run) -> Iterator[Step]:
+        """Yield the steps of the roll, or its refusal. Each batch is planned only after the previous batch has ended."""
         self.suspects = self._suspects(run)
         self.cordoned = [
             node for node in run.nodes if node.cordon == "formula" and node.trials and node.name not in self._leaving
@@ -69,7 +75,7 @@ class Roll:
         yield from self._remaining(queue)
 
     def errors(self, run: Run) -> Errors:
-        """Run the preflight, once."""
+        """Return the errors of the preflight, which runs only on the first call."""
         if self._errors is None:
             self._errors = self._preflight(run)
         return self._errors
@@ -107,6 +113,7 @@ class Roll:
         return [node for node in members if node.trials[name]["change"] == self.action.change(node) and not self.at_once]
 
     def _is_recovering(self, node: Node) -> bool:
+        """Tell whether this run is expected to return a node to service, so that the node can take drained pods."""
         return not node.error and (self.action.name in node.trials or (node.works and node.cordon == "formula"))
 
     @functools.cached_property
@@ -118,7 +125,12 @@ class Roll:
         return {task.name for task in self.tasks} if self.action.removes else set()
 
     def _position(self, task: Task, is_first_of_pool: bool = False) -> tuple[bool, ...]:
-        """Sort the node at which an earlier run has stopped first, and one that does not work, and so proves nothing, last."""
+        """
+        Return the sort key of a task.
+
+        The node at which an earlier run stopped comes first. A node that does not work comes last, because it proves nothing
+        about the change.
+        """
         node = task.node
         if self.action.is_sequential:
             return (self.action.name not in node.trials,)
@@ -141,7 +153,12 @@ class Roll:
             yield Plan("Name what the gate has not checked", self._report_unchecked)
 
     def _take(self, run: Run, queue: collections.deque[Task]) -> list[Task]:
-        """Take the next batch. It has no second node beside a controller, and leaves a node for the pods that it evicts."""
+        """
+        Remove the next batch from the queue, and return it.
+
+        A controller that is in service gets a batch of its own. A batch grows only while a node outside it can take the drained
+        pods.
+        """
         goes_alone = self.canaries[queue[0].node.pool] or self.action.is_sequential
         size = 1 if goes_alone else self.batch_size or workers.batch_size(run.config)
         batch = [queue.popleft()]
@@ -170,7 +187,7 @@ class Roll:
             return
         if queue[0].drains and not run.test and (others := [node for node in self.cordoned if node is not queue[0].node]):
             self.cordoned = [node for node in self.cordoned if node not in others]
-            yield from recheck_all(run, others, but=action.name)  # the evicted pods need their room
+            yield from recheck_all(run, others, but=action.name)  # the drained pods need room on these nodes
             yield from self._remaining(queue)
             return
         if queue[0].drains and not run.test and CONTROL_PLANE_TAINT not in queue[0].node.dedication:
@@ -192,6 +209,7 @@ class Roll:
         yield from self._remaining(queue)
 
     def _disturb(self, batch: Batch, members: Sequence[Node], waiting: Sequence[str], run: Run) -> Iterator[Step]:
+        """Yield the steps that drain a batch, apply the action, run the gate, and return the nodes to service."""
         action, draining = self.action, [node for node in self.action.draining(run, batch) if node.api]
         names = [node.name for node in draining]
         if errors := [
@@ -228,7 +246,7 @@ class Roll:
 
 
 def recheck(run: Run, action: str, members: Sequence[Node], timeout_s: float, is_required: bool = True) -> Iterator[Step]:
-    """Yield the steps that end the trials which an earlier run has left."""
+    """Yield the steps that run the gate again on nodes whose trials an earlier run has left open."""
     names = some(node.name for node in members)
     title = f"Check that {names} works as before its {action}"
     if run.test:
@@ -239,7 +257,7 @@ def recheck(run: Run, action: str, members: Sequence[Node], timeout_s: float, is
 
 
 def recheck_all(run: Run, candidates: Iterable[Node], but: str = "") -> Iterator[Step]:
-    """End the trials of the nodes that work again, except those of the action ``but``."""
+    """Yield the steps that close the trials of nodes that work again, except for trials of the action ``but``."""
     groups: dict[str, list[Node]] = {}
     for node in (node for node in candidates if node.api and node.minion and not node.error):
         for action in sorted(node.trials.keys() - {but}):
@@ -249,7 +267,7 @@ def recheck_all(run: Run, candidates: Iterable[Node], but: str = "") -> Iterator
 
 
 def _release(action: str, members: Sequence[Node], is_required: bool = True) -> Iterator[Step]:
-    """Return the nodes that have passed to service, and wait for the pods that they have evicted."""
+    """Yield the step that uncordons the nodes that have passed, waits for their drained workloads, and closes their trials."""
 
     def expand(run: Run) -> Iterator[Step]:
         passed = _passed(action, members)
@@ -270,14 +288,17 @@ def _passed(action: str, members: Iterable[Node]) -> list[Node]:
 
 
 def _halt(run: Run, errors: Mapping[str, str], can_override: bool) -> str:
+    """Return the message with which a failed gate stops the roll."""
     minion = run.nodes[next(iter(errors))].minion
-    following = f"salt {minion} test.ping" if minion in run.transport.silent else JOURNAL.format(minion)
+    next_command = f"salt {minion} test.ping" if minion in run.transport.silent else JOURNAL.format(minion)
     advice = f"No other node is changed. {override(run, 'node-gate') if can_override else ''}".rstrip()
-    return "\n".join([*by_reason(errors), advice, f"  Next: {following}"])
+    return "\n".join([*by_reason(errors), advice, f"  Next: {next_command}"])
 
 
 @dataclass(frozen=True)
 class Bookkeeping(Step):
+    """Calls a function that updates the master's files. The step is not listed in the output."""
+
     write: Callable[[Run], None]
     part, listed = "nodes", False
 
@@ -288,6 +309,8 @@ class Bookkeeping(Step):
 
 @dataclass(frozen=True)
 class RecordBaseline(Step):
+    """Records what works on the nodes of a batch before they are changed."""
+
     roll: Roll
     members: Sequence[Node]
     part = "nodes"
@@ -319,7 +342,7 @@ class PassGate(Step):
         outcomes = action.apply(run, self.batch)
         applied = [task.node for task in self.batch if not outcomes[task.name]["error"] and task.is_in_service]
         drain.keep_cordoned(run)
-        if names := [node.name for node in applied if node.name in self.alone]:  # its DaemonSets may need an evicted pod
+        if names := [node.name for node in applied if node.name in self.alone]:  # the node's DaemonSets may need a drained pod
             with suppress(FormulaError):  # the gate still has to decide
                 drain.uncordon(names).execute(run)
         changed = time.monotonic()
@@ -332,7 +355,7 @@ class PassGate(Step):
         is_proven = not roll.needs_test_pod or any(verdict.has_started_pod for verdict in verdicts.values())
         roll.canaries[pool] = 0 if is_proven and not errors else max(roll.canaries[pool] - 1, 0)
         result = action.report(
-            run, self.batch, {name: own | {"seconds": time.monotonic() - began} for name, own in outcomes.items()}
+            run, self.batch, {name: outcome | {"seconds": time.monotonic() - began} for name, outcome in outcomes.items()}
         )
         sound = [task.node for task in self.batch if not any(trial["error"] for trial in task.node.trials.values())]
         drain.keep_cordoned(run, but=[node.name for node in sound if node.cordon == "formula"])
@@ -358,11 +381,9 @@ class PassGate(Step):
         return roll.action.affects_pods or (roll.action.name in task.node.trials and task.node.minion not in run.transport.silent)
 
     def _recover(self, run: Run, outcomes: dict[str, Update], verdicts: Mapping[str, gate.Verdict]) -> dict[str, str]:
-        """Find out which of the failed nodes work again, and cordon those that run no pods. Returns the error of each."""
-        action, errors = (
-            self.roll.action,
-            {name: f"{own['error'].rstrip('.')}." for name, own in outcomes.items() if own["error"]},
-        )
+        """Check which failed nodes work again, and cordon those that cannot run pods. Return the error of each failed node."""
+        action = self.roll.action
+        errors = {name: f"{outcome['error'].rstrip('.')}." for name, outcome in outcomes.items() if outcome["error"]}
         gate.fail_trials(run, action.name, errors)
         rolled_back = [run.nodes[name] for name in errors if outcomes[name]["result"] == "old serving"]
         unjudged = [run.nodes[name] for name in errors if name not in verdicts and outcomes[name]["result"] != "old serving"]
@@ -380,8 +401,8 @@ class PassGate(Step):
         gate.close_trials(run, action.name, [node for node in recovered if node.name in later and not later[node.name].losses])
         if unfit := [
             name
-            for name, own in {**verdicts, **later}.items()
-            if own.losses.keys() - {node_gate.LOGS, node_gate.PODS, node_gate.UNKNOWN} and action.affects_pods
+            for name, verdict in {**verdicts, **later}.items()
+            if verdict.losses.keys() - {node_gate.LOGS, node_gate.PODS, node_gate.UNKNOWN} and action.affects_pods
         ]:
             with suppress(FormulaError):
                 jobs.ask(run, "cordon", unfit)
@@ -391,7 +412,7 @@ class PassGate(Step):
 
 @dataclass(frozen=True)
 class Recheck(Step):
-    """Runs the gate that an earlier run has not passed."""
+    """Runs the gate again on nodes that did not pass it in an earlier run."""
 
     action: str
     members: Sequence[Node]
@@ -403,7 +424,9 @@ class Recheck(Step):
         verdicts = gate.wait(run, self.action, self.members, self.timeout_s)
         gate.forget_killed(run, self.action, verdicts)
         gate.fail_trials(run, self.action, {name: verdict.error for name, verdict in verdicts.items()})
-        if not (errors := {name: f"since its {self.action}, {own.error}." for name, own in verdicts.items() if own.error}):
+        if not (
+            errors := {name: f"since its {self.action}, {verdict.error}." for name, verdict in verdicts.items() if verdict.error}
+        ):
             return Result("It works as before.", changes=dict.fromkeys(verdicts, "checked"))
         if self.is_required:
             return Result(_halt(run, errors, can_override=True), Outcome.FAILED)

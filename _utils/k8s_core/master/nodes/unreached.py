@@ -1,4 +1,8 @@
-"""The nodes to which the master cannot bring a new CA: foreign ones, and manual ones that Salt does not reach."""
+"""
+This module handles the nodes to which the master cannot send a new CA.
+
+These are the foreign nodes, and the manual nodes that Salt does not reach.
+"""
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -19,6 +23,7 @@ from k8s_core.model.result import Outcome, Result
 
 
 def manual_nodes(run: Run) -> list[str]:
+    """Return the names of the manual nodes that Salt does not reach."""
     return [node.name for node in run.nodes.of(Kind.MANUAL) if not (node.machine or node.is_unsynced)]
 
 
@@ -35,16 +40,18 @@ def foreign_nodes(run: Run, evicted: Collection[str] = ()) -> list[Node]:
 
 
 def has_confirmed(run: Run, node: Node, authorities: Iterable[str] = foreign.AUTHORITIES) -> bool:
+    """Tell whether the annotation of a Node confirms that its kubelet has the current versions of these CAs."""
     return bool(node.api and {*foreign.tokens(run.config["pki"], authorities)} <= {*node.api["authorities"].split(",")})
 
 
 def script_command(run: Run, node: Node) -> str:
+    """Return the ssh command that runs the update script on a foreign node."""
     host = next(filter(net.is_ip, node.api["addresses"] if node.api else ()), node.name)
     return f"ssh {shlex.quote(f'root@{host}')} sh < {shlex.quote(foreign.path(run.config['pki'], node.name))}"
 
 
 def _instructions(run: Run, manuals: Sequence[str], others: Sequence[Node]) -> str:
-    """Write the scripts of foreign nodes, and return the commands for all."""
+    """Write the update scripts of foreign nodes, and return the commands that update the manual and the foreign nodes."""
     pki = run.config["pki"]
     lines = [shares.by_hand(pki, manuals)] if manuals else []
     if pki["authorities"]["kubernetes"]["managed"]:
@@ -61,9 +68,9 @@ def _instructions(run: Run, manuals: Sequence[str], others: Sequence[Node]) -> s
 
 
 def announce(run: Run) -> Iterator[Step]:
-    """Say before a rotation begins for which nodes it will pause."""
+    """Yield a notice, before a rotation begins, of the nodes for which the rotation will pause."""
     if names := [*manual_nodes(run), *(node.name for node in foreign_nodes(run))]:
-        text = f"This master cannot update {some(names)}, so the rotation pauses at sign, and prints the commands that do."
+        text = f"This master cannot update {some(names)}, so the rotation pauses at sign, and prints the update commands."
         yield Report(
             "Name the nodes that need a manual update", Result(text, warnings=[text] if run.test else []), prominent=True
         )
@@ -88,7 +95,7 @@ class AwaitNodes(PkiStep):
             f"another. Then run this again: it drops the former CA.\n{_instructions(run, self.manuals, self.others)}"
         )
         if self.others and "kubernetes" in self.authorities:
-            text += "\nCopies of kubeadm's admin.conf end with the former CA, too. Replace them."
+            text += "\nCopies of kubeadm's admin.conf also stop working when the former CA is dropped. Replace them."
         if self.pause:
             return Result(f"{text}\n{override(run, 'foreign-nodes')}", Outcome.PAUSED)
         pending = "" if run.test else "is not complete: it waits for the workers above"
@@ -112,7 +119,7 @@ def _not_restarted(run: Run, authorities: Sequence[str]) -> list[str]:
     pki, names, since = run.config["pki"], [name for name in manual_nodes(run) if run.nodes[name].reports], 0.0
     if not names:
         return []
-    with suppress(ValueError):  # a mark that was written by hand has no time
+    with suppress(ValueError):  # a stage that was recorded by hand has no time
         since = max(clock.epoch(str(rotation.noted(pki, name, "since"))) for name in authorities if name in foreign.AUTHORITIES)
     started, outdated = jobs.ask(run, "start_times", names), manual.ask_kubelets(run, names)[0]
     return [name for name in names if name in outdated or started.get(name, 0) < since]

@@ -1,4 +1,4 @@
-"""Install kubelets, and bring them to their declared release and files."""
+"""This module installs kubelets, and updates them to their declared release and files."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -26,17 +26,21 @@ from k8s_core.system import mirror, pillar
 
 @dataclass
 class KubeletUpdate(Action):
-    """Each node restarts with its new files. It rolls back by itself if its kubelet does not return, or else when told to."""
+    """
+    Restarts each node's kubelet with its new files.
+
+    A node rolls back by itself if its kubelet does not come back. After other failures, the master tells it to roll back.
+    """
 
     changes: Mapping[str, Change]
-    servers: Collection[str] | None = None  # that exist already, while the control plane has yet to change; None for all
+    servers: Collection[str] | None = None  # the API URLs that already serve before the control plane is changed; None if all do
     is_required: bool = True
     live_texts: Mapping[str, Any] = field(default_factory=dict)  # in a test run, the responses to ``k8s_node.texts``
     name = inventory.UPDATE
     can_roll_back = True
 
     def tasks(self, run: Run) -> list[Task]:
-        """Return a task for each change. With nobody watching, a node that is broken already fails no run."""
+        """Return a task for each change. A node that is already broken does not fail a scheduled run."""
         tasks = []
         for change in self.changes.values():
             node = change.node
@@ -59,7 +63,7 @@ class KubeletUpdate(Action):
                 yield error
 
     def draining(self, run: Run, batch: Batch) -> list[Node]:
-        """Return the nodes to drain. The pods of earlier batches may have filled one since the preflight."""
+        """Return the nodes to drain. The pods of earlier batches may have filled a node since the preflight."""
         is_allowed = "displaced-pods" in run.config["rollout"]["ignore"] and not run.request.scheduled
         filled = displaced(run, [self.changes[task.name] for task in batch]) if is_allowed else {}
         return [task.node for task in batch if task.drains or task.name in filled]
@@ -102,7 +106,7 @@ class KubeletUpdate(Action):
             _row(change) | {"result": outcomes[change.name]["result"], "seconds": outcomes[change.name]["seconds"]}
             for change in changes
         ]
-        return Result("See the warning." if any(own["error"] for own in outcomes.values()) else "ready", rows=rows)
+        return Result("See the warning." if any(update["error"] for update in outcomes.values()) else "ready", rows=rows)
 
     def finish(self, run: Run, batch: Batch) -> Iterator[Step]:
         def admit(run: Run) -> Iterator[Step]:
@@ -113,6 +117,7 @@ class KubeletUpdate(Action):
             yield Plan("Let pods onto the new nodes", admit)
 
     def _lines(self, change: Change) -> dict[str, Any]:
+        """Return the differences in release and files that a test run shows for a node."""
         live, declared = self.live_texts.get(change.name, {}), change.target.texts
         lines: dict[str, Any] = (
             {"release": {"old": change.release, "new": change.target.release}} if "release" in change.reasons else {}
@@ -124,13 +129,17 @@ class KubeletUpdate(Action):
 
 
 class Installation(KubeletUpdate):
-    """The first start of a kubelet, which no failed update of another node holds up."""
+    """Starts a kubelet for the first time. As a separate action, it is not blocked by the failed update of another node."""
 
     name = "installation"
 
 
 def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[str, Any], **keywords: Any) -> dict[str, Update]:
-    """Call ``update`` or ``conclude``. Nodes that were Ready have to be so again; the others may lack a pod network."""
+    """
+    Call ``k8s_node.update`` or ``k8s_node.conclude``, and return the outcome of each node.
+
+    Only nodes that were Ready have to become Ready again, because the others may lack a pod network.
+    """
     config, name = run.config, KubeletUpdate.name
     ready = [
         node.minion for node in members if name in node.trials and node_gate.READY in node.trials[name]["baseline"]["checks"]
@@ -139,7 +148,10 @@ def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[st
     responses = jobs.call(
         run, members, jobs.change_s(run), function, argument, config["worker"]["ready_timeout_s"], ready, keep, **keywords
     )
-    return {name: cast(Update, own) if nodes.has_type(own, Update) else outcome(error_of(own)) for name, own in responses.items()}
+    return {
+        name: cast(Update, response) if nodes.has_type(response, Update) else outcome(error_of(response))
+        for name, response in responses.items()
+    }
 
 
 def _row(change: Change) -> dict[str, Any]:
@@ -152,7 +164,7 @@ def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
     relevant = {"kubelet.yaml", "kubelet.service", "adopted", "set up by hand"}
     limits = {}
     for change in (change for change in changes if change.node.reports and not (change.drains or change.is_new)):
-        if not change.node.is_broken:  # or it could neither be drained nor repaired
+        if not change.node.is_broken:  # otherwise a broken node could be neither drained nor repaired
             previous = shares.marks(run.config["pki"], change.node.id)["labels"]
             limits[change.name] = Limits(labels={**dict.fromkeys(previous), **change.target.node.marks["labels"]})
             if relevant & {*change.reasons}:
@@ -161,7 +173,11 @@ def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
 
 
 def rolled_back(run: Run) -> dict[str, Rollback]:
-    """Return the nodes that have rolled the declared change back. The master remembers that, too, in case a node falls silent."""
+    """
+    Return the nodes that have rolled the declared change back.
+
+    The master keeps its own record of a rollback, in case the node stops responding.
+    """
     result = {}
     for node in run.nodes:
         change = node.notes["rollback"]["change"]
@@ -185,20 +201,20 @@ def displaced_by_taints(run: Run) -> dict[str, str]:
 
 @dataclass(frozen=True)
 class RollBackUnverified(Step):
-    """Rolls back the changes of which this master has no baseline, so that it can take one."""
+    """Rolls back interrupted changes for which this master has no baseline, so that the master can take a baseline."""
 
     members: Sequence[Node]
     part, activity, changes_nodes = "nodes", "roll back", True
 
     def execute(self, run: Run) -> Result:
         outcomes = _call(run, self.members, "conclude", {node.minion: "its change was interrupted" for node in self.members})
-        errors = {name: own["error"] for name, own in outcomes.items() if own["result"] != "old serving"}
+        errors = {name: update["error"] for name, update in outcomes.items() if update["result"] != "old serving"}
         return Result("Rolled back.", changes=dict.fromkeys(outcomes, "rolled back"), warnings=by_reason(errors))
 
 
 @dataclass(frozen=True)
 class IssueNodeFiles(PkiStep):
-    """Writes each node's files on the master. The node installs them when its turn has come."""
+    """Writes each node's files to its host directory on the master. The node installs them when the roll reaches it."""
 
     title: str = "Issue the files of the nodes"
     members: Sequence[Node] = ()
@@ -219,6 +235,8 @@ class IssueNodeFiles(PkiStep):
 
 @dataclass(frozen=True)
 class FetchBinaries(Step):
+    """Lets the nodes download and verify the programs that they lack."""
+
     members: Sequence[Node]
     part, activity, changes_nodes = "nodes", "download", True
 

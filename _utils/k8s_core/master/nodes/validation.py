@@ -1,4 +1,4 @@
-"""Ask the real kubelet, kube-proxy and containerd about their new files, before any of them restarts."""
+"""This module lets the real kubelet, kube-proxy and containerd validate their new files before any of them restarts."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -22,9 +22,10 @@ LIMIT_S = 300
 
 def steps(tasks: Iterable[Task], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
     """
-    Yield the check for one node of each kind that gets new files.
+    Yield the step that validates the new files on one node of each combination of pool, runtime and cgroup version.
 
-    In a preview, the master has not handed the files out. It sends those without a secret, to the nodes that have the programs.
+    In a preview, the files are not in the host directories yet. The master then sends the files that contain no secret with the
+    job, to nodes that already have the programs.
     """
     members: dict[object, Node] = {}
     for node in sorted((task.node for task in tasks if not task.is_optional), key=lambda node: not node.works):
@@ -37,7 +38,7 @@ def steps(tasks: Iterable[Task], is_preview: bool, ending: str = "No kubelet was
 
 
 def _preview(target: Target) -> dict[str, str]:
-    """Return the files of kubelet and kube-proxy as a plan may show them. The arguments of a job reach the event bus."""
+    """Return the files of kubelet and kube-proxy without secrets, because the arguments of a job reach Salt's event bus."""
     texts: dict[str, str] = {}
     for program in workers.programs(target.settings):
         unit, name = f"{program}.service", f"{program}.yaml"
@@ -53,7 +54,11 @@ def _preview(target: Target) -> dict[str, str]:
 
 @dataclass(frozen=True)
 class CheckFiles(Step):
-    """A field that a program ignores is refused if a change adds it. One that a node already runs with is a warning."""
+    """
+    Lets the programs on some nodes validate their new files.
+
+    A field that a program ignores is an error if this change adds it, and a warning if the node already runs with it.
+    """
 
     members: Sequence[Node]
     is_preview: bool

@@ -1,4 +1,4 @@
-"""Words that the messages about nodes share."""
+"""This module formats the parts that messages about nodes have in common."""
 
 from collections.abc import Iterable, Mapping
 
@@ -10,11 +10,12 @@ MAX_NAMES = 10
 
 
 def some(names: Iterable[str]) -> str:
+    """Join names for a message, and shorten a long list."""
     return messages.some([*names], MAX_NAMES)
 
 
 def by_reason(reasons: Mapping[str, str] | Iterable[tuple[str, str]]) -> list[str]:
-    """Return each reason once, after some of the nodes that have it."""
+    """Return one line for each distinct reason, which begins with the names of the nodes that have this reason."""
     groups: dict[str, list[str]] = {}
     for name, reason in reasons.items() if isinstance(reasons, Mapping) else reasons:
         groups.setdefault(reason, []).append(name)
@@ -22,5 +23,5 @@ def by_reason(reasons: Mapping[str, str] | Iterable[tuple[str, str]]) -> list[st
 
 
 def override(run: Run, check: Override) -> str:
-    """Return how to ignore a check for one run, beside those that this run ignores."""
+    """Return the advice on how to ignore a check for one run, in addition to the checks that this run ignores."""
     return messages.override({"ignore": [*run.config["rollout"]["ignore"], check]})
