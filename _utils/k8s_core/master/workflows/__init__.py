@@ -1,1 +1,1 @@
-"""The workflows. Each yields its steps from the configuration and the request, and the engine executes them."""
+"""This package holds the workflows. Each yields steps from the configuration and the request, and the engine executes them."""

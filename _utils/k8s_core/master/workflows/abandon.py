@@ -1,4 +1,4 @@
-"""Give up an unfinished operation, and leave the cluster in a state from which every other command may run."""
+"""This module abandons an unfinished operation, and leaves the cluster in a state in which every other command may run."""
 
 from collections.abc import Iterator
 
@@ -18,6 +18,7 @@ TITLE = "Check the unfinished operation"
 
 
 def abandon(config: Config, request: Request) -> Iterator[Step]:
+    """Yield the steps that abandon the requested operation, or the only unfinished one."""
     yield Survey(required=False)
     yield Plan("Abandon the operation", _choose)
 
@@ -39,7 +40,7 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
     if operation.kind is Kind.RESTORE:
         yield from restore.abandon(run, operation.subject)
     elif operation.data.get("must_finish"):
-        reason = "Its new keys are in use already, so going back would cut clients off or trust replaced keys again."
+        reason = "Its new keys are in use already, so abandoning it would cut clients off or trust replaced keys again."
         reason = "The CA keys may have left the controllers already." if operation.kind is Kind.ADOPTION else reason
         reason = "A restore has changed the controllers." if operation.data.get("restored") else reason
         yield refusal(TITLE, f"{reason} It can only be finished. {operations.advice(operation, request)}")
@@ -48,12 +49,12 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
     else:
         if operation.kind is Kind.ROTATION:
             yield from (Survey(pending=True), pending.check(config, is_rotation=True))
-        way_back = [*adopt.give_back(run)] if operation.kind is Kind.ADOPTION else []
+        revert_steps = [*adopt.give_back(run)] if operation.kind is Kind.ADOPTION else []
         if request.is_preview:
             story = [operations.describe(operation), operations.history(operation)]
             yield question(TITLE, "\n".join(filter(None, [*story, CONSEQUENCES[operation.kind]])))
             return
-        yield from way_back
+        yield from revert_steps
         if operation.kind is Kind.REBOOT:
             yield from (Restart(f"Start the components on {node}", node) for node in Progress.of(operation).interrupted)
             yield Plan("Release the drained nodes", patching.release)

@@ -1,4 +1,4 @@
-"""Take over a control plane that another installer runs, give it back, or finish the adoption."""
+"""This module adopts a control plane that another installer runs, and finishes or abandons the adoption."""
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,15 +30,16 @@ from k8s_core.model.status import ClusterStatus
 
 TITLE = "Check the adoption"
 REHEARSAL = "rehearsal"  # for ``until``
-# etcd goes last: kubeadm's API server uses only the member beside it, and the formula's uses all.
+# etcd is adopted last: kubeadm's API server uses only its local member, while the formula's API server uses all members.
 PHASES = [
     ("the API server", [API], ["apiserver", "objects"]),
     ("the controller manager and the scheduler", API_CLIENTS, ["controller_manager", "scheduler"]),
     ("etcd", ["etcd"], ["etcd"]),
 ]
 FINISH = (
-    "Finishing ends the way back. The master keeps the static pods or units, and the CA keys that it has are deleted from the "
-    "controllers. kubeadm can then renew no certificate, and kubespray's playbooks no longer work, not even for workers."
+    "After you finish, the adoption can no longer be abandoned. The master keeps the static pods or units, and the CA keys that "
+    "it has are deleted from the controllers. kubeadm can then renew no certificate, and kubespray's playbooks no longer work, "
+    "not even for workers."
 )
 NEW_SIGNER = f"The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
 
@@ -59,6 +60,7 @@ def generate(declaration: Declaration, nodes: Sequence[str]) -> dict[str, Any]:
 
 
 def adopt(config: Config, request: Request) -> Iterator[Step]:
+    """Yield the steps that adopt the controllers, or with ``finish`` the steps that finish the adoption."""
     if error := _argument_error(config, request):
         yield refusal(TITLE, error)
         return
@@ -78,12 +80,13 @@ def _argument_error(config: Config, request: Request) -> str:
 
 
 def _stages(cluster: ClusterStatus) -> dict[str, Mapping[str, str]]:
+    """Return the adoption stage of each component, by controller."""
     return {node: status["adoption"] for node, status in cluster.nodes.items() if status.get("adoption")}
 
 
 def _adopt(run: Run) -> Iterator[Step]:
     config, request, stages = run.config, run.request, _stages(run.cluster)
-    if any("finishing" in own.values() for own in stages.values()):
+    if any("finishing" in components.values() for components in stages.values()):
         yield refusal(TITLE, f"The adoption is being finished.\n  Next: {command(request, 'adopt', finish=True)}")
         return
     if (operation := operations.find(run, Kind.ADOPTION)) and operation.paused and not operations.is_partial(run):
@@ -102,7 +105,8 @@ def _adopt(run: Run) -> Iterator[Step]:
         return
     yield from refusals.of_rollout(run)
     texts, warnings = predecessors.imports(config["pki"], proposed.material)
-    yield from [warning("Compare the files of the master", *warnings)] * bool(warnings)
+    if warnings:
+        yield warning("Compare the files of the master", *warnings)
     if request.is_preview:
         declared = run.declaration.declared(request.cluster, request.pillar)
         changes = report.text(inspections, report.findings(inspections, proposed, defaults, declared))
@@ -124,7 +128,12 @@ def _mismatches(config: Config, proposed: Proposal) -> Iterator[str]:
 
 
 def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[str, str]]) -> Iterator[Step]:
-    """The links in ``bin_dir`` wait for the last rollout, because the units of before may start the files in their places."""
+    """
+    Yield the steps that rehearse, and then replace the former installer's components on one controller after another.
+
+    Only the closing rollout creates the links in ``bin_dir``, because the former installer's units may start the programs at
+    these paths.
+    """
     adopting: Config = {**config, "rollout": {**config["rollout"], "adopt": True}}
     common, nodes = options(adopting, mode="automatic"), list(config["controllers"])
     updates = {
@@ -137,16 +146,15 @@ def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[st
         for node in nodes
     }
     if due := [node for node in nodes if updates[node]]:
-        yield steps.RecordPredecessors("Record the static pods and units", due)  # before any owner changes
+        yield steps.RecordPredecessors("Record the static pods and units", due)  # before any file changes its owner
         yield Apply("Download the binaries", due, ["binaries"], common)
         yield from (Survey(members=False), BackUpFirst())
         yield Apply("Run preflight and rehearsal", due, ["rehearsal"], common)
     for stop in (REHEARSAL, *nodes):
         yield from updates.get(stop, ())
-        if stop == request.until != nodes[-1]:
-            yield Report(
-                "Pause the adoption", Result("As requested.", pending=f"has paused after {'the ' * (stop == REHEARSAL)}{stop}")
-            )
+        if stop == request.until and stop != nodes[-1]:
+            milestone = f"the {stop}" if stop == REHEARSAL else stop
+            yield Report("Pause the adoption", Result("As requested.", pending=f"has paused after {milestone}"))
             return
     yield from deploy.rollout(adopting)
     yield steps.AwaitFinish("Keep the way back")
@@ -176,13 +184,15 @@ def _end(run: Run, nodes: list[str]) -> Iterator[Step]:
     sources = {
         node: {
             path: text
-            for own in inspection["components"].values()
-            for path, text in (own.get("unit_files", {}) | {path: file["text"] for path, file in own["sources"].items()}).items()
+            for component in inspection["components"].values()
+            for path, text in (
+                component.get("unit_files", {}) | {path: file["text"] for path, file in component["sources"].items()}
+            ).items()
         }
         for node, inspection in inspections.items()
     }
-    yield steps.MarkAdoption()  # if an earlier release has begun it
-    yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
+    yield steps.MarkAdoption()  # in case an earlier release began the adoption
+    yield BackUpFirst()  # it includes the CA keys, of which the master has the only copy afterwards
     yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
     if verdicts and not steps.is_archived(pki):  # until now, the controllers could sign these themselves
         yield leftovers.ApproveLeftovers("Record the certificates that stay", verdicts)
@@ -192,7 +202,11 @@ def _end(run: Run, nodes: list[str]) -> Iterator[Step]:
 
 
 def give_back(run: Run) -> Iterator[Step]:
-    """Return the steps of ``abandon``. Raises FormulaError before anything is touched if a controller cannot go back."""
+    """
+    Yield the steps that abandon an adoption, and give the controllers back to the former installer.
+
+    Raises FormulaError, before anything is changed, if a controller cannot be given back.
+    """
     stages = _stages(run.cluster)
     if run.cluster.errors:
         raise FormulaError("\n".join([*run.cluster.errors, "If a controller is gone for good, remove it from the pillar first."]))

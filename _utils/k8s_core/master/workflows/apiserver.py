@@ -1,4 +1,8 @@
-"""Rotations that take the API servers through a configuration between the live one and the declared one."""
+"""
+This module rotates the service-account issuer and the encryption keys.
+
+Both rotations take the API servers through an intermediate configuration between the live one and the declared one.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -23,7 +27,7 @@ STAGES = {"add": "Add the new key", "promote": "Encrypt with the new key", "drop
 
 
 def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
-    """All API servers accept the new issuer of service-account tokens, and then it signs."""
+    """Rotate the issuer of service-account tokens: all API servers accept the new issuer before any of them signs with it."""
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, own=[f"flag {ISSUER}"])
     yield from (IssueCertificates(), AwaitCertificates())
@@ -48,10 +52,11 @@ def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Itera
 
 def accepted_first(run: Run) -> list[str]:
     """
-    Return the declared issuers, with those first that every API server accepts now: the first one signs.
+    Return the declared issuers, beginning with those that every API server accepts now. The first issuer in the list signs.
 
-    Returns [] if that is not needed, as all accept the first one, or leads nowhere, as they accept none that is declared. The
-    controllers only choose among what the operator declared.
+    Return [] if this intermediate order is not needed, because all API servers accept the first declared issuer, or if it would
+    not help, because they have no declared issuer in common. The controllers' responses only select among the issuers that the
+    operator has declared.
     """
     config, nodes = run.config, list(run.config["controllers"])
     declared = schema.listed(config["apiserver"]["settings"].get(ISSUER) or [])
@@ -65,7 +70,7 @@ def accepted_first(run: Run) -> list[str]:
 
 
 def rotate_encryption(config: Config, request: Request) -> Iterator[Step]:
-    """The new keys are added everywhere, then they write, stored objects are written again, and then the former keys go."""
+    """Rotate the encryption keys: add the new keys everywhere, encrypt with them, rewrite all objects, and drop the old keys."""
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, own=["file encryption.yaml"])
     yield Plan("Rotate the encryption keys", lambda run: _encryption_steps(config, request, _live_encryption(run)))
@@ -73,7 +78,7 @@ def rotate_encryption(config: Config, request: Request) -> Iterator[Step]:
 
 def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any]) -> Iterator[Step]:
     errors = {
-        node: ["its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not answer")]
+        node: ["its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not respond")]
         for node, response in live.items()
         if not (isinstance(response, dict) and response.get("serves"))
     }
@@ -125,7 +130,7 @@ def _live_encryption(run: Run) -> dict[str, Any]:
 
 
 def _api_servers(stage: str, config: Config, rollout: Options, **sections: Any) -> Iterator[Step]:
-    """Bring values that the pillar does not have to one API server after another."""
+    """Yield the steps that rehearse intermediate settings, and apply them to one API server after another."""
     nodes, interim = list(config["controllers"]), Options({**rollout.overrides, **sections})
     yield Apply(f"{stage} in a rehearsal", nodes, ["rehearsal"], interim)
     for node in nodes:

@@ -1,4 +1,4 @@
-"""All workflows by their names."""
+"""This module lists all workflows by name."""
 
 from typing import NamedTuple
 
@@ -23,7 +23,7 @@ from k8s_core.model.request import Workflow
 
 class Entry(NamedTuple):
     steps: Steps
-    noun: str  # for a run of it, in messages and in the record's ``what``
+    noun: str  # what a run of the workflow is called, in messages and in the record's ``what``
 
 
 WORKFLOWS = {

@@ -1,4 +1,4 @@
-"""From a pillar to a healthy control plane."""
+"""This module has the rollout, which brings the cluster to the state that the pillar declares."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -36,7 +36,7 @@ def deploy(config: Config, request: Request) -> Iterator[Step]:
 
 
 def renew(config: Config, request: Request) -> Iterator[Step]:
-    """With ``force``, all leaf certificates are renewed."""
+    """Deploy, and renew the former installer's certificates. With ``force``, renew all of the formula's leaf certificates."""
     yield from _deploy(config, Survey(), request.scheduled, force=True) if request.force else deploy(config, request)
     yield from (*leftovers.renewal(config), *leftovers.check(config))
 
@@ -47,6 +47,7 @@ def rollout(config: Config) -> Iterator[Step]:
 
 
 def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Step]:
+    """Yield the step that updates the keys for scheduled backups, if the controllers keep such keys."""
     if controllers_keep_keys(config):
         yield RefreshBackupKeys(keys_only=keys_only)
 
@@ -54,7 +55,7 @@ def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Ste
 def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested: bool = False) -> Iterator[Step]:
     def roll_out(run: Run) -> Iterator[Step]:
         cluster = run.cluster
-        # The other workflow has its own backup, if it replaces a member itself, and its own record.
+        # An enclosing workflow records its own operation, and takes its own backup if it replaces a member itself.
         changed = eviction.changed_controllers(cluster.state, config["controllers"])
         back_up = not nested or bool(changed) and not run.backed_up
         begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
@@ -63,7 +64,8 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         if not nested and planning.mode(config, scheduled) == "automatic":
             yield Plan("Finish the change of members", _end_change_of_members)
         yield from kubelets.rollout(run, is_deploy=not nested and planning.mode(config, scheduled) == "automatic")
-        if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
+        # An enclosing workflow prints its own summary.
+        if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):
             yield upgrade.reminder(run.request)
 
     yield survey
@@ -79,16 +81,22 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
 
 
 def _end_change_of_members(run: Run) -> list[Step]:
-    """End the operation before the nodes' turn. If it stayed open after their failure, it would refuse other commands."""
+    """
+    Return the step that ends a change of members, before the nodes are updated.
+
+    If the operation stayed open after a node's failure, it would block other commands.
+    """
     operation = None if run.test else operations.find(run, Kind.MEMBERS)
     return [operations.End("Record the end of the change of members", operation)] if operation else []
 
 
 def controllers(config: Config, request: Request) -> Iterator[Step]:
+    """Survey the controllers, and roll nothing out."""
     yield Survey()
 
 
 def pki(config: Config, request: Request) -> Iterator[Step]:
+    """Issue the certificates and deliver them to the controllers' pillar, without a rollout."""
     yield from (Survey(), IssueCertificates(), AwaitCertificates())
 
 
@@ -101,9 +109,10 @@ def node_steps(
     begin: Step | None = None,
 ) -> Iterator[Step]:
     """
-    The steps once the controllers have their certificates. Pure.
+    Yield the steps that update the controllers once they have their certificates. This function is pure.
 
-    ``back_up`` and ``begin`` are about a change of members. Another release always gets a backup.
+    If etcd's members change, ``back_up`` says whether to take a backup first, and ``begin`` records the operation. A change of
+    release always gets a backup.
     """
     plan = planning.rollout(config, cluster, scheduled)
     for note in plan.membership.notes:
@@ -114,7 +123,7 @@ def node_steps(
     elif not cluster.unsynced:
         yield from _changes(config, cluster, plan, back_up, test, begin)
     outdated = plan.membership.changes or not cluster_state.is_complete(config, cluster.state)
-    # The operator's rollout has to know which machines come and leave.
+    # Keep the old record for now: the operator's next rollout needs it to know which machines join and leave.
     postponed = plan.mode != "automatic" and (cluster.former or _joining(cluster))
     if outdated and not postponed and not cluster.unsynced:
         yield RecordCluster(members_changed=plan.membership.changes)
@@ -132,7 +141,7 @@ def _joining(cluster: ClusterStatus) -> list[str]:
 def _changes(
     config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool, test: bool, begin: Step | None
 ) -> Iterator[Step]:
-    """All nodes at once where nothing serves yet, one node after another where something does."""
+    """Yield the steps that change the controllers: all at once if nothing serves, and otherwise one after another."""
     waiting = [] if plan.mode == "automatic" else _joining(cluster)
     nodes, membership = [node for node in config["controllers"] if node not in waiting], plan.membership
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
@@ -171,7 +180,12 @@ def _changes(
 
 
 def _departures(plan: RolloutPlan, common: Options) -> list[Step]:
-    """A node that cannot be cleaned holds up neither the others nor the removal of its member, which no API server uses now."""
+    """
+    Return the steps that uninstall former controllers, and then remove their etcd members.
+
+    If one controller cannot be uninstalled, the remaining steps still run. That includes the removal of its member, which no API
+    server uses any more.
+    """
     steps: list[Step] = []
     if plan.serving and plan.membership.remove_last:
         removing = replace(common, remove_members=True)

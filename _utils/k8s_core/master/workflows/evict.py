@@ -1,8 +1,8 @@
 """
-Replace keys without overlap, and evict a machine that somebody took over.
+This module replaces keys without overlap, and evicts a compromised machine.
 
-The new keys pass their rehearsal beside what runs. Then everything stops on all controllers, and only then anything starts. So
-there is no moment at which both former and new keys are trusted.
+The new keys are rehearsed while the cluster still runs. Then all components stop on all controllers, and only after that does any
+start again. So the former and the new keys are never trusted at the same time.
 """
 
 from collections.abc import Iterator, Sequence
@@ -27,24 +27,25 @@ from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Request, command, with_overrides
 from k8s_core.model.status import ClusterStatus
 
-# Other controllers do not know the new keys, and clients of the former ones are cut off: that is what was confirmed.
+# The checks that the operator's confirmation overrides: other controllers do not know the new keys, and clients of the former
+# keys are cut off.
 CONFIRMED = ("overlap", "client-ca", "service-account-key", "etcd", RESTART_LOCK, "neighbours")
 
 
 @dataclass(frozen=True)
 class Replacement:
-    """Keys to replace, or why that is refused."""
+    """Holds the keys to replace, or the reason why their replacement is refused."""
 
     names: Sequence[str] = ()
     question: str = ""
     refusal: str = ""
     stolen: Sequence[str] = ()  # of ``names``, those that the evicted machine has
     leaving: Sequence[str] = ()  # the machines that are being evicted
-    addresses: Sequence[str] = ()  # of those that were controllers
+    addresses: Sequence[str] = ()  # the addresses of the evicted machines that were controllers
 
 
 def evict(config: Config, request: Request) -> Iterator[Step]:
-    """The machine, a controller or a worker, loses its Salt key, its etcd member, and every key that was on it."""
+    """Evict a controller or a worker: reject its Salt key, remove its etcd member, and replace every key that it had."""
     yield Plan("Evict the machine", lambda run: eviction_steps(config, request, inspect_eviction(run, request.evict)))
 
 
@@ -55,7 +56,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
         return
     resume = command(request, "evict", minion, since=request.since)
     yield operations.begin(Kind.EVICTION, f"eviction of {minion}", resume, minion)
-    yield RejectMinion(f"Reject the Salt key of {minion}", minion)  # whatever else is wrong
+    yield RejectMinion(f"Reject the Salt key of {minion}", minion)  # first, so that no other failure prevents it
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, leaving=keys.leaving)
     yield BackUpFirst(required=False)
@@ -67,13 +68,16 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
 
 
 def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
+    """Replace CAs or keys on all controllers at once, which takes the API down."""
+
     def expand(run: Run) -> list[Step]:
         keys = inspect_rotation(run, request.authority, request.until)
         return _obstacles(config, "Confirm the rotation without overlap", request, keys) or [
             Survey(pending=True),
             pending.check(config, is_rotation=True),
             BackUpFirst(required=False),
-            operations.begin(Kind.KEY_REPLACEMENT, "replacement of keys", ""),  # its marks name the keys and the command
+            # The keys and the command are read from the rotation's stage files.
+            operations.begin(Kind.KEY_REPLACEMENT, "replacement of keys", ""),
             *replacement_steps(config, keys),
             Plan("Bring the nodes along", kubelets.bring_along),
         ]
@@ -82,6 +86,7 @@ def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
 
 
 def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
+    """Yield the steps that replace keys on the master, rehearse them, and restart all controllers together."""
     nodes, ignored = list(config["controllers"]), config["rollout"]["ignore"]
     # An evicted machine may go on holding the shared address. That must not stop the replacement, so it is checked last.
     unblocked = [*dict.fromkeys([*ignored, "holders"])]
@@ -105,6 +110,7 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
 
 
 def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:
+    """Return the keys that a rotation without overlap has to replace, or why the rotation is refused."""
     pki, controllers = run.config["pki"], run.config["controllers"]
     plan = rotation.plan(pki, authority, until, overlap=False)
     others = manual.affected(run, plan["names"])[1]
@@ -113,7 +119,11 @@ def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | N
 
 
 def inspect_eviction(run: Run, minion: str) -> Replacement:
-    """Keys that the machine had and that were replaced since are not replaced again."""
+    """
+    Return the keys that an eviction has to replace, or why the eviction is refused.
+
+    A key that has been replaced since the machine had it is not replaced again.
+    """
     if not minion:
         return Replacement(refusal="""Name the machine: pillar='{"evict": "controller-2"}'.""")
     pki, controllers = run.config["pki"], run.config["controllers"]
@@ -154,7 +164,7 @@ def _obstacles(config: Config, title: str, request: Request, keys: Replacement) 
 
 
 def _ask(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
-    """Yield the question, with the foreign nodes that the API lists."""
+    """Yield the request for confirmation, which also names the foreign nodes that would be cut off."""
     text = keys.question
     if {*keys.names} & {*AUTHORITIES} and any(status["health"]["serving"] for status in run.cluster.nodes.values()):
         run.nodes = inventory.read(run)

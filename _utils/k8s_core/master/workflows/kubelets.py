@@ -1,4 +1,4 @@
-"""The part of a rollout that follows the control plane: workers, and the kubelets of controllers."""
+"""This module has the part of a rollout that follows the control plane: the workers, and the kubelets of controllers."""
 
 import functools
 from collections.abc import Collection, Iterator, Sequence
@@ -71,9 +71,9 @@ def _declaration_error(run: Run) -> str:
 
 def check_first(run: Run) -> Iterator[Step]:
     """
-    Run the nodes' preflight before the control plane changes. It runs again when their turn has come.
+    Run the nodes' preflight before the control plane changes. The preflight runs again before the nodes change.
 
-    No node may hold up a repair of the control plane or a renewal, so these leave it out.
+    A repair of the control plane and a renewal skip this early check, because no node may block them.
     """
     config, cluster = run.config, run.cluster
     plan = planning.rollout(config, cluster)
@@ -129,6 +129,7 @@ def rollout(run: Run, is_deploy: bool) -> Iterator[Step]:
 
 
 def _keep_connected(run: Run) -> Iterator[Step]:
+    """Yield the steps that update only the nodes' credentials."""
     due = credentials.due(run, is_deploy=False)
     yield from credentials.reconnect(run, due.reconnections)
     if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(Kind.MANUAL):
@@ -137,8 +138,10 @@ def _keep_connected(run: Run) -> Iterator[Step]:
 
 
 def _install_missing(run: Run) -> Iterator[Step]:
+    """Yield the steps that install the kubelets which are missing after a restore or an eviction."""
+
     def missing(run: Run) -> KubeletUpdate:
-        """Workers that have never joined wait for a deploy."""
+        """Return the installation of the missing kubelets. Workers that have never joined are left for a deploy."""
         new = [
             change for change in changes.due(run.nodes) if change.is_new and (change.node.api or change.target.node.is_controller)
         ]
@@ -149,14 +152,19 @@ def _install_missing(run: Run) -> Iterator[Step]:
     action = missing(run)
     run.stranded |= dict(_installation(run, action).errors(run))
     if members := [change.node for change in missing(run).changes.values()]:
-        yield from () if run.test else [update.IssueNodeFiles(members=members)]
+        if not run.test:
+            yield update.IssueNodeFiles(members=members)
         yield from _prepare_machines(run, members)
         yield Plan("Start the kubelets", lambda run: _installation(run, missing(run)).steps(run))
         yield from _refresh_backup_keys(run)
 
 
 def bring_along(run: Run) -> Iterator[Step]:
-    """End a restore or a replacement of keys: install missing kubelets, and fail if nodes are lost. Neither keeps it open."""
+    """
+    Yield the last steps of a restore or a replacement of keys: install missing kubelets, and fail if nodes are lost.
+
+    The operation is ended first, so that a failure of these steps does not leave it unfinished.
+    """
     if run.operation and any(node.minion for node in run.nodes):
         yield operations.End("Record the end of the operation", run.operation)
     if run.request.workflow in credentials.RESCUES:
@@ -175,28 +183,30 @@ def _require_connected(run: Run) -> Iterator[Step]:
 
 
 class _Work(NamedTuple):
-    """What a deploy has to do on the nodes."""
+    """Holds what a deploy has to do on the nodes."""
 
     installation: Roll
     updates: Roll
     tainting: Roll
-    postponed: list[str]  # a scheduled run drains no node
-    machines: list[Node]  # that may be prepared
+    postponed: list[str]  # the nodes that need a drain, which a scheduled run does not do
+    machines: list[Node]  # the nodes that have passed the preflight, and may be prepared
     errors: Errors
 
 
 def _changes(run: Run) -> tuple[list[Change], list[str], Errors]:
-    """Return the changes that are due, the nodes whose taints need a drain, and what speaks against the declaration itself."""
+    """Return the changes that are due, the nodes whose new taints need a drain, and the errors in the declaration itself."""
     due, rollbacks = changes.due(run.nodes), update.rolled_back(run)
     displaced, tainted, errors = update.displaced(run, due), update.displaced_by_taints(run), removal.rename_errors(run)
     errors += proxy.errors(run, due)
-    # The victims have moved to other nodes, so a second attempt on the same node would pass.
+    # The killed pods have moved to other nodes, so a second attempt on the same node would wrongly pass.
     kills = {
-        name: f"this change was rolled back: {own['error'].rstrip('.')}" for name, own in rollbacks.items() if own["has_killed"]
+        name: f"this change was rolled back: {rollback['error'].rstrip('.')}"
+        for name, rollback in rollbacks.items()
+        if rollback["has_killed"]
     }
     if run.request.scheduled and due:
         advice = "this change was rolled back before, and only a run by hand tries it again"
-        errors += [(name, f"{advice}: {own['error']}") for name, own in rollbacks.items()]
+        errors += [(name, f"{advice}: {rollback['error']}") for name, rollback in rollbacks.items()]
     if "displaced-pods" in run.config["rollout"]["ignore"]:
         due = [
             change._replace(drains=True) if change.name in displaced or (kills and not change.is_new) else change
@@ -209,11 +219,11 @@ def _changes(run: Run) -> tuple[list[Change], list[str], Errors]:
 
 
 def _plan(run: Run, is_early: bool = False) -> _Work:
-    """Decide what is due, and run its preflight. ``is_early``: the control plane has yet to change."""
+    """Decide what is due on the nodes, and run the preflight. ``is_early`` means that the control plane has yet to change."""
     (due, tainted, fatal), scheduled = _changes(run), run.request.scheduled
     postponed = {*tainted, *(change.name for change in due if change.drains)} if scheduled else set()
     due = [change for change in due if change.name not in postponed]
-    # Before the control plane is as declared, its endpoint may be yet to come, unless some node reaches it already.
+    # Until the control plane is as declared, an endpoint may not exist yet, unless some node already reaches it.
     is_final = not (run.test or is_early) or all(
         run.cluster.nodes.get(name, {}).get("converged") for name in run.config["controllers"]
     )
@@ -236,8 +246,11 @@ def _plan(run: Run, is_early: bool = False) -> _Work:
         Task(node, is_in_service=False, is_optional=scheduled) for node in surveyed if _lacks(node) and node.name not in changing
     ]
     rolls = (installation, updates, tainting, Roll(restarts, others), removal.roll(run, removal.confirmed(run)))
-    errors = [error for own in rolls for error in own.errors(run)]
-    optional, refused = {task.name for own in rolls for task in own.tasks if task.is_optional}, {name for name, _ in errors}
+    errors = [error for node_roll in rolls for error in node_roll.errors(run)]
+    optional, refused = (
+        {task.name for node_roll in rolls for task in node_roll.tasks if task.is_optional},
+        {name for name, _ in errors},
+    )
     fatal += [error for error in errors if error[0] not in optional]
     return _Work(
         installation, updates, tainting, sorted(postponed), [node for node in surveyed if node.name not in refused], fatal
@@ -245,28 +258,40 @@ def _plan(run: Run, is_early: bool = False) -> _Work:
 
 
 def _installation(run: Run, action: KubeletUpdate) -> Roll:
-    """New nodes have no pods to lose. The first still goes alone, unless the cluster has no pod network to try it with."""
+    """
+    Return the roll that starts new kubelets.
+
+    New nodes have no pods to lose, so the batches are large. The first node still starts alone, unless the cluster has no pod
+    network with which to test it.
+    """
     is_first = not run.nodes.listing_error and not any(node.is_ready for node in run.nodes)
     return Roll(action, action.tasks(run), at_once=is_first, batch_size=jobs.CHUNK)
 
 
 def _lacks(node: Node) -> list[str]:
+    """Return the preparations and downloads that a machine still needs."""
     return [*node.machine["unprepared"], *node.machine["downloads"]] if node.machine else []
 
 
 def _deploy(run: Run) -> Iterator[Step]:
-    """Certificates come first, so that no refusal lets them expire. All nodes have their binaries before a kubelet restarts."""
+    """
+    Yield the steps that bring the nodes to their declared state.
+
+    Certificates are renewed first, so that no refusal lets them expire. All nodes have their binaries before any kubelet
+    restarts.
+    """
     if run.nodes.listing_error and not run.test:
         raise FormulaError(run.nodes.listing_error)
     work = _plan(run)
     if not run.test:
-        # A run that is refused takes on no node, so the pillar of before is still right.
+        # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
         managed = {*shares.managed(run.config["pki"])} if work.errors else ()
         yield update.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
     yield Plan("Renew the nodes' certificates", functools.partial(_connect, work))
 
 
 def _connect(work: _Work, run: Run) -> Iterator[Step]:
+    """Yield the steps that renew credentials and reconnect nodes, and then the rest of the deploy unless it is refused."""
     due, surveyed = credentials.due(run, is_deploy=True), run.nodes
     yield from due.renewals.steps(run)
     yield from credentials.reconnect(run, due.reconnections)
@@ -311,23 +336,27 @@ def _prepare_machines(run: Run, members: Sequence[Node]) -> Iterator[Step]:
 
 
 def _roll(run: Run, work: _Work) -> Iterator[Step]:
+    """Yield the steps that install, update and remove kubelets, once the machines are prepared."""
     if work.errors:
         yield roll.refuse(work.errors)
         return
     yield from validation.steps([*work.updates.tasks, *work.installation.tasks], run.test)
     yield from _name_lost_settings(work)
     held = {*work.postponed, *(task.name for task in work.tainting.tasks)}
-    registering = {task.name for own in (work.installation, work.updates) for task in own.tasks if not task.is_in_service}
-    # Before the next drain, whose pods need the room.
+    registering = {
+        task.name for node_roll in (work.installation, work.updates) for task in node_roll.tasks if not task.is_in_service
+    }
+    # Uncordon before the next drain, whose pods need the room.
     yield from drain.uncordon_leftovers(run, but={*held, *(task.name for task in work.updates.tasks if task.drains)})
     if unmarked := [node for node in work.machines if node.name not in held and registration.is_unmarked(run, node)]:
         yield registration.MarkNodes(members=unmarked)
-    due = {task.name for own in (work.installation, work.updates) for task in own.tasks}
+    due = {task.name for node_roll in (work.installation, work.updates) for task in node_roll.tasks}
     tainted = [node for node in work.machines if node.is_uninitialized and node.name not in registering]
-    # These have the declared files already. If they start no pod, no other node gets those.
+    # These nodes already have the declared files. If they cannot start a pod, no other node gets these files.
     yield from registration.admit([node for node in tainted if node.name not in due], bool(due) or not run.request.scheduled)
     yield from (
-        Plan(f"Do the {own.action.name} of the nodes", own.steps) for own in (work.installation, work.updates, work.tainting)
+        Plan(f"Do the {node_roll.action.name} of the nodes", node_roll.steps)
+        for node_roll in (work.installation, work.updates, work.tainting)
     )
     yield Plan("Update the nodes' CAs", lambda run: credentials.due(run, is_deploy=True).restarts.steps(run))
     yield from registration.admit([node for node in tainted if node.name in due], is_required=not run.request.scheduled)
@@ -342,12 +371,17 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
         )
     yield Plan(removal.TITLE, removal.steps)
     yield from _refresh_backup_keys(run)
-    yield Plan("Update the CNI plugins", cni.steps)  # last, as no change of the pillar gets past a bad package
+    # This comes last: otherwise a bad package would block every change of the pillar.
+    yield Plan("Update the CNI plugins", cni.steps)
     yield Plan("Check that all nodes were reached", functools.partial(_gaps, registering))
 
 
 def _name_lost_settings(work: _Work) -> Iterator[Step]:
-    """Warn of what the kubelets of other installers lose. With ``rollout:adopt`` from the start, no refusal has listed that."""
+    """
+    Warn about the settings that the kubelets of other installers lose when they are taken over.
+
+    If ``rollout:adopt`` was set from the start, the operator has not seen the refusal that lists these settings.
+    """
     members = [task.node for task in work.updates.tasks]
     reports = {
         node.name: handover.report(node.target, node.machine)
@@ -366,11 +400,15 @@ def _recheck(run: Run) -> Iterator[Step]:
 
 def _refresh_backup_keys(run: Run) -> Iterator[Step]:
     if not run.test and controllers_keep_keys(run.config):
-        yield RefreshBackupKeys()  # the nodes' shares are part of them
+        yield RefreshBackupKeys()  # the backup keys include the nodes' host directories
 
 
 def _gaps(registering: Collection[str], run: Run) -> Iterator[Step]:
-    """Name the nodes that were not reached or do not work. They fail no run, but it must not claim that all is as declared."""
+    """
+    Report the nodes that were not reached or do not work.
+
+    These nodes do not fail the run, but the run must not claim that everything is as declared.
+    """
     title, declared = "Check that all nodes were reached", run.nodes.of(Kind.DECLARED)
     unknown = {node.name: "not reached." for node in declared if node.error}
     if problems := [

@@ -1,4 +1,8 @@
-"""Renew what another installer has left on the controllers: by a command of its own, and within renewals and rotations."""
+"""
+This module renews the leftovers: the certificates that the former installer has left on the controllers.
+
+They are renewed by ``k8s_rollout.renew_leftovers``, and as a part of renewals and rotations.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 
@@ -20,6 +24,7 @@ COPIES = "Copies of these files, as in Secrets or home directories, are not rene
 
 
 def renew_leftovers(config: Config, request: Request) -> Iterator[Step]:
+    """Renew the former installer's certificates. The operator first has to confirm any identity that is not approved yet."""
     yield Survey(members=False)
     yield Plan(TITLE, lambda run: () if run.cluster.unsynced else _on_request(run))
 
@@ -44,14 +49,18 @@ def _on_request(run: Run) -> Iterator[Step]:
             yield _question(request, unknown)
             return
         yield leftovers.ApproveLeftovers("Record the confirmed identities", verdicts)
-    due = [own for own in verdicts if own.certificate or own.defect] if request.force else leftovers.due(pki, verdicts)
+    due = (
+        [verdict for verdict in verdicts if verdict.certificate or verdict.defect]
+        if request.force
+        else leftovers.due(pki, verdicts)
+    )
     yield from _renewals(due, required=True)
     yield Plan(TITLE, lambda run: _conclude(run, due))
 
 
 def _question(request: Request, unknown: Sequence[Verdict]) -> Step:
     confirmation = command(request, "renew_leftovers", confirm=token(unknown), force=request.force or None)
-    lines = ["confirm: this token is not that of the present list."] if request.token else []
+    lines = ["confirm: this token does not match the current list."] if request.token else []
     lines += ["The master would sign these identities whenever they are due. Delete the files that you do not know or need."]
     return Report(TITLE, Result("\n".join([*lines, *listing(unknown), f"  Next: {confirmation}"]), Outcome.UNCONFIRMED))
 
@@ -65,10 +74,10 @@ def _conclude(run: Run, renewed: Sequence[Verdict]) -> Iterator[Step]:
 
 
 def upkeep(config: Config, authorities: Collection[str] = keys.AUTHORITIES) -> Iterator[Step]:
-    """Renew those of some CAs that are due and confirmed. This never fails the command."""
+    """Renew the leftovers of these CAs that are due and approved. A failed renewal never fails the command."""
 
     def expand(run: Run) -> Iterator[Step]:
-        due = [own for own in leftovers.due(config["pki"], leftovers.survey(run)[0]) if own.authority in authorities]
+        due = [verdict for verdict in leftovers.due(config["pki"], leftovers.survey(run)[0]) if verdict.authority in authorities]
         unknown = leftovers.unapproved(config["pki"], due)
         yield from _renewals([verdict for verdict in due if verdict not in unknown], required=False)
 
@@ -77,7 +86,7 @@ def upkeep(config: Config, authorities: Collection[str] = keys.AUTHORITIES) -> I
 
 
 def renewal(config: Config) -> Iterator[Step]:
-    """Do the ``upkeep`` of a renewal, unless a rotation was interrupted, after which some servers may lack the new CA."""
+    """Run ``upkeep`` as a part of a renewal, except after an interrupted rotation, when some servers may lack the new CA."""
 
     def expand(run: Run) -> Iterator[Step]:
         if not (rotation := operations.find(run, Kind.ROTATION)) or rotation.paused:
@@ -88,7 +97,7 @@ def renewal(config: Config) -> Iterator[Step]:
 
 
 def check(config: Config, authorities: Collection[str] = keys.AUTHORITIES, pause: bool = False) -> Iterator[Step]:
-    """Warn of what ``upkeep`` has left to the operator. With ``pause``, a rotation waits for that."""
+    """Warn about the leftovers that still need the operator after ``upkeep``. With ``pause``, pause the rotation instead."""
 
     def expand(run: Run) -> Iterator[Step]:
         verdicts, errors = leftovers.survey(run)
@@ -99,7 +108,7 @@ def check(config: Config, authorities: Collection[str] = keys.AUTHORITIES, pause
                 f"{nodes}: the former installer's certificates are due. Next: `{command(run.request, 'renew_leftovers')}`"
             )
         if texts and pause and "foreign-nodes" not in config["rollout"]["ignore"]:
-            lines = ["The rotation waits, because these would stop working with the former CA:", *texts]
+            lines = ["The rotation waits, because these would stop working without the former CA:", *texts]
             yield Report(TITLE, Result("\n".join([*lines, override(run, "foreign-nodes")]), Outcome.PAUSED))
         elif texts:
             yield warning(TITLE, *texts)
@@ -114,8 +123,8 @@ def _applies(config: Config, authorities: Collection[str]) -> bool:
 
 def _renewals(due: Sequence[Verdict], required: bool) -> Iterator[Step]:
     for node in dict.fromkeys(verdict.node for verdict in due):
-        own = [verdict for verdict in due if verdict.node == node]
-        yield leftovers.RenewLeftovers(f"Renew the former installer's certificates on {node}", node, own, required)
+        verdicts = [verdict for verdict in due if verdict.node == node]
+        yield leftovers.RenewLeftovers(f"Renew the former installer's certificates on {node}", node, verdicts, required)
 
 
 def _restarts(verdicts: Sequence[Verdict]) -> list[str]:

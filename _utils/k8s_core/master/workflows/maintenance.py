@@ -1,4 +1,4 @@
-"""Backups, drills, extractions, defragmentation, and the files of a worker or a user."""
+"""This module has the short workflows: backups, drills, extractions, defragmentation, and the files of a worker or a user."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -17,22 +17,24 @@ from k8s_core.model.status import ClusterStatus
 
 
 def backup(config: Config, request: Request) -> Iterator[Step]:
-    """One file from which the cluster can be rebuilt. One controller that answers is enough."""
+    """Write one file from which the cluster can be rebuilt. One controller that responds is enough."""
     yield Survey(required=False)
     yield WriteBackup()
 
 
 def backups(config: Config, request: Request) -> Iterator[Step]:
+    """List the backups."""
     yield ListBackups()
 
 
 def drill(config: Config, request: Request) -> Iterator[Step]:
+    """Test that an API server can read a backup."""
     yield Survey(required=False)
     yield ProveBackup(source=request.source.get("file", ""))
 
 
 def defragment(config: Config, request: Request) -> Iterator[Step]:
-    """Each member of etcd gives back the space that its data do not use, the leader last."""
+    """Defragment each etcd member, the leader last, to free the space that its data does not use."""
     if not config["etcd"]["managed"]:
         message = (
             "kubernetes_controller:etcd:managed is false, so defragment this etcd yourself, where it runs. Nothing was done."
@@ -53,6 +55,7 @@ def _defragment(config: Config, cluster: ClusterStatus) -> Iterator[Step]:
 
 
 def worker(config: Config, request: Request) -> Iterator[Step]:
+    """Write the files with which a manual worker joins."""
     title = "Generate the worker's files"
     yield PrepareWorker(title, request.worker) if request.worker else refusal(title, "Run `salt-run k8s_rollout.worker NAME IP`.")
     if refresh := [*deploy.refresh_backup_keys(config)]:
@@ -60,11 +63,13 @@ def worker(config: Config, request: Request) -> Iterator[Step]:
 
 
 def extract(config: Config, request: Request) -> Iterator[Step]:
+    """Extract the selected objects from a backup."""
     yield Survey(required=False)
     yield ExtractObjects("Extract the objects", request.source["file"], request.selection)
 
 
 def kubeconfig(config: Config, request: Request) -> Iterator[Step]:
+    """Write a short-lived kubeconfig for a user."""
     assert request.user
     user = replace(request.user, groups=tuple(dict.fromkeys(request.user.groups)))
     title, errors = "Write the kubeconfig", [*access.name_errors(config, user)]

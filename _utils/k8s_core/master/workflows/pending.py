@@ -1,4 +1,8 @@
-"""Repairs, restores and rotations end with a rollout. This says first what else of the pillar that would apply, or refuses."""
+"""
+This module checks the pillar changes that are not rolled out yet.
+
+Repairs, restores and rotations end with a rollout, which applies these changes too. So they first announce or refuse them.
+"""
 
 from collections.abc import Collection, Iterator
 
@@ -25,9 +29,10 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
     Return the step that announces and checks the closing rollout. It follows a ``Survey(pending=True)``.
 
     is_rotation
-        Keys do not change together with the release or the members. Otherwise these get the checks of a deploy.
+        Refuse a change of the release or the members, which must not happen together with a change of keys. Without
+        ``is_rotation``, such a change gets the checks of a deploy.
     own
-        The changes that the command is there for, as nodes word them: ``flag service-account-issuer``.
+        The changes that are the purpose of the command, as controllers report them: ``flag service-account-issuer``.
     leaving
         Machines that the command removes itself.
     """
@@ -35,7 +40,9 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
     def expand(run: Run) -> Iterator[Step]:
         releases = list(_releases(config, run.cluster))
         members = eviction.changed_controllers(run.cluster.state, config["controllers"], leaving)
-        changes = [*releases, *[f"the controllers change ({', '.join(members)})"] * bool(members)]
+        changes = [*releases]
+        if members:
+            changes.append(f"the controllers change ({', '.join(members)})")
         if is_rotation and changes:
             yield refusal(TITLE, _refusal(run, changes))
         else:
@@ -52,7 +59,7 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
 
 
 def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
-    """Refuse what the master's certificates, or these controllers, would refuse only in the closing rollout."""
+    """Refuse now what would otherwise fail only in the closing rollout, in the master's PKI or on these controllers."""
     # A rotation may be the fix for a CA that is lost or has expired, and a restore may still have keys to import.
     pki, has_final_files = run.config["pki"], False
     is_importing = restoring.has_staged_keys(run.config["backups"]["sets"], run.request.token)
@@ -62,7 +69,7 @@ def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
         with suppress(ValueError):  # ``IssueCertificates`` explains it
             shared.refuse_strangers(pki)
             material.refuse_if_in_use(pki, run.cluster.keys)
-            # The end of an adoption changes the generations, and lifts the checks of the way back.
+            # Finishing an adoption changes the generations, and lifts the checks that the adoption can still be abandoned.
             has_final_files = not material.differences(pki) and not run.request.finish
     responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
     if errors := survey.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
@@ -92,6 +99,10 @@ def _releases(config: Config, cluster: ClusterStatus) -> Iterator[str]:
 
 
 def _settings(pending: dict[str, str], own: Collection[str]) -> list[str]:
-    """A release is named once for all nodes."""
+    """
+    Describe a controller's pending changes by component.
+
+    The changes in ``own`` are left out. So is a change of release, which is reported once for all controllers.
+    """
     reasons = {name: [reason for reason in text.split(", ") if reason not in ("release", *own)] for name, text in pending.items()}
     return [f"{name} ({', '.join(texts)})" for name, texts in reasons.items() if texts]

@@ -1,4 +1,4 @@
-"""A rolling reboot of the controllers and the declared workers."""
+"""This module plans a rolling reboot of the controllers and the declared workers."""
 
 import functools
 import time
@@ -45,7 +45,7 @@ def _begin(run: Run) -> Iterator[Step]:
     interrupted = earlier.interrupted
     for node in interrupted if run.request.confirm else ():
         yield Recover(f"Wait for {node} to return", node, earlier)
-    if interrupted and (run.test or not run.request.confirm):  # it may be down, and this run does not bring it back
+    if interrupted and (run.test or not run.request.confirm):  # that machine may be down, and a preview does not recover it
         yield Survey(required=False)
     else:
         yield Survey()
@@ -56,11 +56,12 @@ def _begin(run: Run) -> Iterator[Step]:
 
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
+    """Resume the earlier reboot if it is recent and has the same arguments. Otherwise start over."""
     request, selection = run.request, steps.selection(run.request)
     controllers, selected = run.config["controllers"], _named(run) or _machines(run.config)
     is_stale = earlier.is_stale(time.time())
     if earlier.selection == selection and not is_stale and {*earlier.nodes} == {*selected}:
-        # Only the system knows whether a reboot is required, and it may have changed its mind.
+        # Ask each machine again: only its operating system knows whether a reboot is required, and that may have changed.
         again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
         progress = replace(earlier, done=[node for node in earlier.done if node not in again])
     else:
@@ -108,24 +109,31 @@ def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str
 
 
 def _question(run: Run, progress: Progress, again: list[str], members: dict[str, Node]) -> str:
+    """Return the preview of the reboot that the operator is asked to confirm."""
     wanted, count = run.request.reboot, len(run.config["controllers"])
     nodes = [node for node in progress.remaining if node in again or node not in progress.boot_ids]
     done = ", ".join(map(progress.when, progress.done))
-    lines = [f"This continues an unfinished reboot, which has completed {done}."] * bool(done)
+    lines = []
+    if done:
+        lines.append(f"This continues an unfinished reboot, which has completed {done}.")
     lines += [
         f"It first waits for {node}, and reboots it only if it has not rebooted yet."
         for node in progress.remaining
         if node not in nodes
     ]
     controllers = [node for node in nodes if node in run.config["controllers"]]
-    for kind, names in (("controllers", controllers), ("workers", [node for node in nodes if node not in controllers])):
-        lines += [f"These {kind} are drained and rebooted, one at a time: {', '.join(names)}."] * bool(names)
+    if controllers:
+        lines.append(f"These controllers are shut down gracefully and rebooted, one at a time: {', '.join(controllers)}.")
+    if workers := [node for node in nodes if node not in controllers]:
+        lines.append(f"These workers are drained and rebooted, one at a time: {', '.join(workers)}.")
     if down := [node.name for node in run.nodes if node.api and not node.works]:
-        lines.append(f"These nodes do not work now, and take no evicted pods: {some(down)}.")
-    if evicted := [node for node in controllers if members[node].api]:
-        lines.append(f"The pods on {', '.join(evicted)} are evicted, too.")
-    lines += [f"Each first gets the SLS {', '.join(wanted.sls)}."] * bool(wanted.sls)
-    lines += ["A machine that requires no reboot is skipped."] * wanted.if_required
+        lines.append(f"These nodes do not work now, and take no drained pods: {some(down)}.")
+    if with_pods := [node for node in controllers if members[node].api]:
+        lines.append(f"The pods on {', '.join(with_pods)} are drained, too.")
+    if wanted.sls:
+        lines.append(f"Each first gets the SLS {', '.join(wanted.sls)}.")
+    if wanted.if_required:
+        lines.append("A machine that requires no reboot is skipped.")
     if count == 1 and controllers:
         lines.append("This is the only controller, so its reboot is an outage of the Kubernetes API.")
     elif count == 2 and controllers and run.config["etcd"]["managed"]:

@@ -1,7 +1,8 @@
 """
-What the master refuses of a rollout. Each workflow asks this once, before its first disruptive step.
+This module has the master's checks that may refuse a rollout. Each workflow runs them once, before its first disruptive step.
 
-The rollout at the end of a repair, restore or rotation does not ask again: a refusal there would leave the cluster half changed.
+The rollout at the end of a repair, restore or rotation does not run them again, because a refusal there would leave the cluster
+half changed.
 """
 
 from collections.abc import Iterator
@@ -71,7 +72,7 @@ def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:
 
 
 def changes_adopted_controllers(run: Run) -> bool:
-    """Tell whether the pillar has other controllers than an adoption that can still be abandoned."""
+    """Tell whether the pillar changes the controllers while an adoption can still be abandoned."""
     return _is_reversible(run) and bool(eviction.changed_controllers(run.cluster.state, run.config["controllers"]))
 
 
@@ -83,7 +84,7 @@ def _is_reversible(run: Run) -> bool:
 
 
 def adoption_errors(config: Config, state: Mark) -> list[str]:
-    """List the settings that would make the adoption irreversible. Each node checks its own components."""
+    """List the settings that would make the adoption irreversible. Each controller checks its own components."""
     keys = {
         "controllers": eviction.changed_controllers(state, config["controllers"]),
         "endpoint:managed": config["endpoint"]["managed"],
@@ -91,4 +92,8 @@ def adoption_errors(config: Config, state: Mark) -> list[str]:
         "worker:on_controllers": config["worker"]["on_controllers"],
     }
     advice = "Change it after you have finished the adoption with `salt-run k8s_rollout.adopt finish=True`."
-    return [f"{PILLAR}:{key}: there would be no way back from this. {advice}" for key, value in keys.items() if value]
+    return [
+        f"{PILLAR}:{key}: with this change, the adoption could no longer be abandoned. {advice}"
+        for key, value in keys.items()
+        if value
+    ]

@@ -1,4 +1,4 @@
-"""Rehearse a change on all controllers, and roll nothing out."""
+"""This module rehearses a change on all controllers, and rolls nothing out."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -16,7 +16,7 @@ NOT_REHEARSED = {"controllers", "workers"} | OVERRIDABLE - {"rollout"}  # no san
 
 
 def rehearse(config: Config, request: Request) -> Iterator[Step]:
-    """Run the checks of a deploy. Unlike there, ``pillar={...}`` may change any setting of the control plane."""
+    """Run the checks of a deploy. Unlike in a deploy, ``pillar={...}`` may change any setting of the control plane."""
     if sections := sorted(NOT_REHEARSED & {*request.pillar.get(PILLAR, {})}):
         keys = ", ".join(f"{PILLAR}:{section}" for section in sections)
         advice = f"Write it into the pillar, and preview it with `{command(request, 'plan')}`."

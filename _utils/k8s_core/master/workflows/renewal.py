@@ -1,4 +1,4 @@
-"""Renew certificates although a rollout has failed, so that a refused change in the pillar lets none expire."""
+"""This module renews certificates after a rollout has failed, so that a refused change in the pillar lets none expire."""
 
 from collections.abc import Iterator
 
@@ -18,20 +18,24 @@ TITLE = "Renew the certificates alone"
 
 
 def arm(run: Run) -> list[Step]:
-    """Let a failure of the following steps lead to the renewal. The controllers must have been surveyed."""
+    """Make the renewal the run's fallback, which is executed if a later step fails. The controllers must have been surveyed."""
     if not run.test and run.cluster.state.get("state") == FOUNDED:
         run.fallback = Plan(TITLE, _steps)
     return []
 
 
 def disarm(run: Run) -> list[Step]:
-    """End that once the controllers have their certificates."""
+    """Remove the fallback that ``arm`` has set, once the controllers have their certificates."""
     run.fallback = None
     return []
 
 
 def _steps(run: Run) -> Iterator[Step]:
-    """A deploy that an operator watches changes nothing, unless a controller's certificate is about to expire."""
+    """
+    Yield the steps that renew the certificates and change nothing else.
+
+    After a deploy that an operator has started, there are no steps unless a controller's certificate is about to expire.
+    """
     nodes = [node for node, status in run.cluster.nodes.items() if _is_expiring(status)]
     if not (nodes or run.request.scheduled or run.request.workflow is Workflow.RENEW):
         return

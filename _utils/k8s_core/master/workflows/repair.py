@@ -1,4 +1,4 @@
-"""The status of a cluster, and the repairs that are safe."""
+"""This module has the workflows for the status of a cluster, its safe repairs, and the support archive."""
 
 from collections.abc import Iterator, Sequence
 
@@ -31,7 +31,11 @@ def repair(config: Config, request: Request) -> Iterator[Step]:
 
 
 def repairs(config: Config, request: Request, problems: Sequence[Problem], earlier: Operation | None = None) -> Iterator[Step]:
-    """Pure. Of an ``earlier`` repair, only the rollout may be left."""
+    """
+    Yield the steps that repair these problems, or a refusal if no repair is safe. This function is pure.
+
+    If an ``earlier`` repair is unfinished, its closing rollout may be all that is left to do.
+    """
 
     def nodes_with(*wanted: Cause) -> list[str]:
         return [*dict.fromkeys(node for problem in problems if problem["cause"] in wanted for node in problem["nodes"])]

@@ -1,4 +1,4 @@
-"""Restore all members of etcd from a snapshot: the preview, and what follows its confirmation."""
+"""This module restores all etcd members from a snapshot. It has the preview, the confirmed restore, and its abandonment."""
 
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -24,7 +24,12 @@ CONFIRMED, RESTORED = "Check the confirmation", "Restore etcd"
 
 
 def restore(config: Config, request: Request) -> Iterator[Step]:
-    """Without a token, one controller tries the snapshot and the operator is asked. With it, all members get its data."""
+    """
+    Preview a restore, or execute it if the request has the token of a preview.
+
+    In the preview, one controller tests the snapshot, and the operator is asked to confirm. With the token, all members get the
+    snapshot's data.
+    """
     if len(request.source) != 1:
         yield refusal("Check the arguments", "Name one source: FILE, from=CONTROLLER or former=RESTORE.")
     elif request.token:
@@ -54,7 +59,11 @@ def _binaries(config: Config, nodes: list[str]) -> Step:
 
 
 def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[Step]:
-    """Yield what is left to do by the notes of the controllers. ``preparation`` comes before any of them is touched."""
+    """
+    Yield the steps that replace etcd's data, as far as the controllers' notes show that these steps are still to do.
+
+    The steps in ``preparation`` run before any controller is changed.
+    """
     plan, nodes = restoring.plan(run.config["backups"]["sets"]), list(run.config["controllers"])
     if plan["state"] == restoring.DONE:
         yield answer(RESTORED, restoring.ended(plan, run.request, earlier=True))
@@ -70,8 +79,8 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     yield from preparation
     if unprepared := [node for node, state in states.items() if not state.get("step")]:
         yield steps.PrepareData("Prepare the restored data", name, unprepared)
-    # Without a quorum of whole controllers, none serves before the rollout has set up the others. That also starts those whose
-    # live API server may lack a key of the data.
+    # Unless a quorum of controllers is completely installed ("whole"), none serves before the closing rollout has set up the
+    # others. That rollout also starts the controllers whose live API server may lack an encryption key of the restored data.
     whole = [node for node, state in states.items() if state["whole"]]
     able = [node for node in whole if not states[node]["joins"]]
     forward: Step = steps.StartRestored("Start the remaining controllers", name, whole)
@@ -87,7 +96,12 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
 
 
 def _expired(run: Run, plan: restoring.Plan, states: steps.States) -> str:
-    """An old token may complete a restore whose data count already. It never discards writes that no preview has shown."""
+    """
+    Return an error if the token of a restore that has begun has expired; "" otherwise.
+
+    An old token may still complete a restore once a majority has the restored data. It must never discard writes that no preview
+    has shown.
+    """
     if operation.is_fresh(plan["at"], time.time()) or notes.is_committed(states.values(), len(states)):
         return ""
     restoring.write(run.config["backups"]["sets"], {**plan, "committed": False})
@@ -98,6 +112,7 @@ def _expired(run: Run, plan: restoring.Plan, states: steps.States) -> str:
 
 
 def abandon(run: Run, name: str) -> Iterator[Step]:
+    """Abandon an unfinished restore. Keep the restored data if a majority has it, and the former data otherwise."""
     controllers = list(run.config["controllers"])
     states, errors = orders.ask_any(run.transport, controllers, "known", {"name": name})
     forward = notes.is_committed(states.values(), len(controllers))
@@ -114,10 +129,12 @@ def abandon(run: Run, name: str) -> Iterator[Step]:
 def _question(name: str, states: Mapping[str, Mapping[str, object]], forward: bool, errors: list[str]) -> str:
     if forward:
         lagging = [node for node, state in states.items() if state.get("step") in (notes.READY, notes.ASIDE)]
-        lines = [f"The cluster has the data of the restore {name} already, and keeps them."]
-        lines += [f"{', '.join(lagging)} would get them, too."] * bool(lagging)
+        lines = [f"The cluster has the data of the restore {name} already, and keeps it."]
+        if lagging:
+            lines.append(f"{', '.join(lagging)} would get that data, too.")
     else:
         touched = [node for node, state in states.items() if state.get("touched")]
         lines = [f"The cluster would keep the data from before the restore {name}."]
-        lines += [f"{', '.join(touched)} would get them back."] * bool(touched)
+        if touched:
+            lines.append(f"{', '.join(touched)} would get that data back.")
     return "\n".join([*lines, "What the restore has stopped would be started.", *(f"Left as it is: {error}" for error in errors)])

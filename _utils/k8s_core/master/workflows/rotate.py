@@ -1,4 +1,8 @@
-"""Replace CAs or the service-account key while clients of both are served. Each stage is a change on the master and a rollout."""
+"""
+This module rotates CAs or the service-account key, while clients of both the old and the new one are served.
+
+Each stage is a change on the master, followed by a rollout.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -33,12 +37,12 @@ STAGES = {
 
 @dataclass(frozen=True)
 class Rotation:
-    """What is left to do."""
+    """Holds what is left to do in a rotation."""
 
     names: Sequence[str]
     stages: Sequence[rotation.Step]  # an interrupted rotation begins with the stage at which the master's files are
     begins: bool = False
-    waited: bool = False  # for workers that are no minions
+    waited: bool = False  # an earlier run has paused for workers that are not minions
     rewinds: Sequence[RewindRotation] = ()
     status: Mapping[str, str] = field(default_factory=dict)
 
@@ -48,7 +52,7 @@ class Rotation:
 
 
 def rotate_ca(config: Config, request: Request) -> Iterator[Step]:
-    """The next CA is trusted everywhere, then it signs, then the former is dropped."""
+    """Rotate CAs: trust the new CA everywhere, then sign with it, and then drop the former CA."""
     if not request.overlap:
         yield from evict.rotate_without_overlap(config, request)
     elif message := rotation.plan(config["pki"], request.authority, request.until)["fault"]:
@@ -64,7 +68,11 @@ def rotate_service_account(config: Config, request: Request) -> Iterator[Step]:
 
 
 def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
-    """Pure. A test run has no rollouts: they depend on files that it does not make."""
+    """
+    Yield the remaining steps of a rotation. This function is pure.
+
+    A test run has no rollouts, because they depend on files that a test run does not create.
+    """
     yield from todo.rewinds
     if todo.begins:
         yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=options(config))
@@ -79,7 +87,7 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     if not todo.stages:
         yield answer("Show the rotation's stage", " ".join(todo.status.values()))
         return
-    # The marks give it its title and its command.
+    # The operation's title and command are derived from the rotation's stage files.
     yield operations.begin(Kind.ROTATION, "rotation", "", data={"names": list(todo.names), "until": request.until})
     yield from _stages(config, request, todo, ("trust", "sign"))
     if "sign" in todo.stages and todo.affects_nodes and not request.test:
@@ -91,7 +99,8 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
 def _stages(config: Config, request: Request, todo: Rotation, wanted: Sequence[rotation.Step]) -> Iterator[Step]:
     for stage in (stage for stage in wanted if stage in todo.stages and not (stage == "end" and request.test)):
         if stage == "end" and todo.affects_nodes:
-            yield from () if "sign" in todo.stages else [SurveyNodes()]
+            if "sign" not in todo.stages:
+                yield SurveyNodes()
             yield unreached.ReportCutOff("List the nodes that have missed the rotation", todo.names, () if todo.waited else None)
         if stage == "drop" and "sign" in todo.stages:
             yield from leftovers.check(config, todo.names, pause=True)
@@ -108,11 +117,10 @@ def _await_nodes(run: Run, request: Request, todo: Rotation) -> Iterator[Step]:
     """Go beyond ``sign`` only when no running kubelet depends on the former CA."""
     drops = "drop" in todo.stages
     if waiting := unreached.awaited(run, todo.names, todo.waited, drops):
-        yield from (
-            (*_check_pods(request, todo, pause=False), waiting)
-            if waiting.pause
-            else (waiting, *_check_pods(request, todo, drops))
-        )
+        if waiting.pause:
+            yield from (*_check_pods(request, todo, pause=False), waiting)
+        else:
+            yield from (waiting, *_check_pods(request, todo, drops))
         return
     yield from _check_pods(request, todo, pause=drops)
     if drops:
@@ -126,7 +134,12 @@ def _check_pods(request: Request, todo: Rotation, pause: bool) -> Iterator[Step]
 
 
 def inspect(run: Run, request: Request) -> Rotation:
-    """All rotations that are ahead of the controllers are rewound, not only those asked for: any of them blocks each rollout."""
+    """
+    Compare the master's files with what the controllers trust, and return what is left to do.
+
+    Every rotation that is ahead of the controllers is rewound, even if it was not requested, because any such rotation blocks all
+    rollouts.
+    """
     pki = run.config["pki"]
     signing = rotation.signing(pki["directory"])
     responses = run.transport.call(run.cluster.nodes if signing else (), "k8s_controller.trust")
@@ -138,7 +151,7 @@ def inspect(run: Run, request: Request) -> Rotation:
 
 
 def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) -> RewindRotation | None:
-    """Return the way back if the controllers have not completed a stage before that of the master's files."""
+    """Return the step that rewinds the master's files to an earlier stage which the controllers have not completed, or None."""
     title = f"Rewind the rotation of {name}"
     new_path, *former_paths = rotation.halves(pki, name)
     new = _fingerprints(files.text(new_path))
@@ -149,7 +162,8 @@ def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) ->
             for report in reports
             for kind, accepted in report["accepts"].items()
         }
-        if (True, False) in trusted:  # the former one alone; if another controller has dropped it, there is no way back
+        # A controller trusts only the former key. If another controller has already dropped that key, no rewind is possible.
+        if (True, False) in trusted:
             return None if (False, True) in trusted else RewindRotation(title, name, "trust", path)
         if stage == "drop" and any({*former.values()} & {*report["signs"]} for report in reports):
             return RewindRotation(title, name, "sign", path)
@@ -157,7 +171,7 @@ def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) ->
 
 
 def _fingerprints(text: str) -> dict[str, str]:
-    """Return by kind what a TrustReport has of a CA's certificate, or of the public key of service accounts."""
+    """Return the fingerprints by kind, as in a TrustReport, of a CA's certificate or the service accounts' public key."""
     if authorities := pem.authorities(text):
         return {kind: trust_fingerprint(kind, authorities[0]) for kind in ROTATED_KINDS if kind != SERVICE_ACCOUNT}
     keys = pem.public_keys(text)

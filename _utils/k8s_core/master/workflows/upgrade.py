@@ -1,4 +1,4 @@
-"""Another minor release of Kubernetes: the check before its rollout, and the migration of stored objects after it."""
+"""This module detects a change of Kubernetes' minor release, and migrates the stored objects after it."""
 
 from collections.abc import Iterator
 
@@ -21,7 +21,11 @@ def migrate(config: Config, request: Request) -> Iterator[Step]:
 
 
 def _migrate(cluster: ClusterStatus, request: Request) -> Iterator[Step]:
-    """API servers of different releases may disagree on storage versions, and one that is down may come back with another."""
+    """
+    Yield the backup and the migration, or a refusal unless all API servers are ready and have the same release.
+
+    Different releases may disagree on storage versions, and an API server that is down may come back with another release.
+    """
     title, releases = "Check the API servers", api_releases(cluster)
     if down := [node for node, status in cluster.nodes.items() if not status["health"]["serving"]]:
         yield refusal(title, f"{', '.join(down)}: the API server is not ready.\n  Next: {command(request, 'status')}")
@@ -43,5 +47,6 @@ def changes_minor(config: Config, cluster: ClusterStatus, scheduled: bool) -> bo
 
 
 def reminder(request: Request) -> Step:
+    """Return the step that reminds the operator to migrate the stored objects."""
     message = f"Once you are sure to stay on this release, migrate the stored objects:\n  {command(request, 'migrate')}"
     return answer("Finish the upgrade", message)
