@@ -1,1 +1,1 @@
-"""The takeover of a control plane that another installer runs."""
+"""This package holds the keys and steps with which the master adopts a control plane from its former installer."""

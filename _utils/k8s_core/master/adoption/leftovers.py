@@ -1,4 +1,4 @@
-"""Watch and renew the certificates that another installer has left on the controllers."""
+"""This module watches and renews the certificates that the former installer has left on the controllers."""
 
 import json
 import math
@@ -32,7 +32,11 @@ MAX_PATHS = 4  # in a finding
 
 
 def authorities(pki: Pki, brought: Collection[str] = ()) -> Authorities:
-    """Return the CAs that the master signs with, and their former ones, except those with a ``brought`` key."""
+    """
+    Return the certificates of each CA that the master signs with: first the current one, then the former ones.
+
+    A former certificate is left out if its public key is in ``brought``.
+    """
     known = {}
     for name in (name for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]):
         paths = rotation.paths_of(pki["directory"], name)
@@ -47,22 +51,22 @@ def _keys(path: str) -> list[str]:
 
 
 def judge(pki: Pki, reports: Mapping[str, Any]) -> list[Verdict]:
-    """Return the verdicts on the lists that controllers have sent."""
-    # An external etcd may still use a CA that Kubernetes has left. Only a kubeconfig is sure not to be for that etcd.
+    """Return the verdicts on the leftover files that the controllers have reported."""
+    # An external etcd may still use a CA that Kubernetes has dropped. Only a kubeconfig is certainly not meant for that etcd.
     brought = (
         [] if pki["authorities"]["etcd"]["managed"] else _keys(f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}")
     )
     known, verdicts = authorities(pki), []
-    for node, own in ((node, own) for node, own in reports.items() if isinstance(own, list)):
-        others = {verdict.path for verdict in leftovers.judge(node, own, authorities(pki, brought))} if brought else None
-        for verdict in leftovers.judge(node, own, known):
+    for node, report in ((node, report) for node, report in reports.items() if isinstance(report, list)):
+        others = {verdict.path for verdict in leftovers.judge(node, report, authorities(pki, brought))} if brought else None
+        for verdict in leftovers.judge(node, report, known):
             if others is None or verdict.path in others or (verdict.certificate and verdict.file["authorities"]):
                 verdicts.append(verdict)
     return verdicts
 
 
 def survey(run: Run) -> tuple[list[Verdict], list[str]]:
-    """Ask the controllers. Returns the verdicts, and an error for each controller that has sent no list."""
+    """Ask the controllers for their leftovers. Return the verdicts, and an error for each controller that has sent no list."""
     nodes = [node for node in run.config["controllers"] if node not in run.cluster.unsynced]
     responses = run.transport.call(nodes, "k8s_adoption.leftovers")
     errors = [f"{node}: {error_of(responses.get(node))}" for node in nodes if not isinstance(responses.get(node), list)]
@@ -73,15 +77,23 @@ def survey(run: Run) -> tuple[list[Verdict], list[str]]:
 
 
 def _withdraw_approvals(pki: Pki, verdicts: Sequence[Verdict]) -> None:
-    """Forget the files and controllers that are gone. Otherwise, an old public certificate would be enough to get a new one."""
+    """
+    Withdraw the approvals of files and controllers that are gone.
+
+    Otherwise, an old public certificate would be enough to get a new certificate signed.
+    """
     path, present = f"{pki['directory']}/{APPROVED}", {(verdict.node, verdict.path) for verdict in verdicts}
     approved = files.load(path)
-    kept = {node: {file: identity for file, identity in own.items() if (node, file) in present} for node, own in approved.items()}
+    kept = {
+        node: {file: identity for file, identity in identities.items() if (node, file) in present}
+        for node, identities in approved.items()
+    }
     if kept != approved:
         files.write(path, json.dumps(kept, indent=1) + "\n")
 
 
 def due(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
+    """Return the verdicts on the files that need a renewal now."""
     return [verdict for verdict in verdicts if verdict.reason(_renewal_days(pki), time.time())]
 
 
@@ -90,28 +102,37 @@ def _renewal_days(pki: Pki) -> float:
 
 
 def unapproved(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
-    """Return those with an identity that the operator has not been shown."""
+    """Return the verdicts on certificates whose identity the operator has not been shown."""
     approved = files.load(f"{pki['directory']}/{APPROVED}")
-    return [own for own in verdicts if own.certificate and approved.get(own.node, {}).get(own.path) != own.identity]
+    return [
+        verdict
+        for verdict in verdicts
+        if verdict.certificate and approved.get(verdict.node, {}).get(verdict.path) != verdict.identity
+    ]
 
 
 def endings(verdicts: Iterable[Verdict], node: str) -> dict[str, expiry.End]:
     """Return when the certificates of a controller expire, by path."""
     return {
-        own.path: {"days": math.floor(own.days_left(time.time())), "until": own.until, "subject": own.identity}
-        for own in verdicts
-        if own.node == node and own.certificate
+        verdict.path: {"days": math.floor(verdict.days_left(time.time())), "until": verdict.until, "subject": verdict.identity}
+        for verdict in verdicts
+        if verdict.node == node and verdict.certificate
     }
 
 
 def findings(pki: Pki, verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Finding]]:
-    """Yield the problems for the status. A scheduled renewal comes first, and a rotation looks after its own."""
+    """
+    Yield the problems with leftovers that the status reports.
+
+    A certificate is reported only after a scheduled renewal should have replaced it. A defect is not reported while its CA is
+    being rotated, because the rotation fixes it.
+    """
     days, rotating = min(expiry.URGENT_DAYS, _renewal_days(pki) / 2), rotation.marks(pki["directory"])
     reasons: dict[str, list[str]] = {}
     for verdict in sorted(verdicts, key=lambda verdict: verdict.days_left(0)):
         if (reason := verdict.reason(days, time.time())) and not (verdict.defect and verdict.authority in rotating):
             reasons.setdefault(verdict.node, []).append(f"{verdict.path} {reason}")
-    yield from ((node, Finding(Cause.LEFTOVER, f"{messages.some(own, MAX_PATHS)}.")) for node, own in reasons.items())
+    yield from ((node, Finding(Cause.LEFTOVER, f"{messages.some(texts, MAX_PATHS)}.")) for node, texts in reasons.items())
     yield from holders(verdicts)
 
 
@@ -126,7 +147,7 @@ def holders(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Finding]]:
 
 @dataclass(frozen=True)
 class ApproveLeftovers(Step):
-    """Records the identities that may be signed. For each controller among them, they replace the earlier ones."""
+    """Records the identities that the master may sign. They replace the earlier identities of the same controllers."""
 
     verdicts: Sequence[Verdict] = field(repr=False)
     part = "certificates"
@@ -143,7 +164,12 @@ class ApproveLeftovers(Step):
 
 @dataclass(frozen=True)
 class RenewLeftovers(Step):
-    """Gives each a new key, as an evicted machine may have had the same one. Within another command, a failure only warns."""
+    """
+    Renews the leftover certificates of one controller.
+
+    Each certificate gets a new key, because an evicted machine may have had the same key. Within another command, where the step
+    is not ``required``, a failure is only a warning.
+    """
 
     node: str
     verdicts: Sequence[Verdict] = field(repr=False)

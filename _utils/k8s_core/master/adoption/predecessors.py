@@ -1,4 +1,4 @@
-"""Ask controllers what another installer runs there, and put the keys that they use where the pillar expects them."""
+"""This module asks controllers what the former installer runs there, and maps its keys to the paths that the pillar expects."""
 
 import base64
 import json
@@ -25,7 +25,11 @@ MAX_BYTES = 32 << 20  # of an inspection
 
 
 def inspect(transport: Transport, nodes: Sequence[str]) -> dict[str, Inspection]:
-    """The key that opens the responses exists only in this call. Raises FormulaError unless all nodes respond."""
+    """
+    Return what the former installer runs on each controller. Raises FormulaError unless all controllers respond.
+
+    The responses are encrypted for a key that exists only during this call.
+    """
     private, responses = sealed.new_key(), dict[str, Any]()
     for attempt in range(survey.RETRIES):  # until a minion uses the code that it was just sent
         if pending := [node for node in nodes if not isinstance(responses.get(node), dict) and node not in transport.silent]:
@@ -49,30 +53,31 @@ def _unseal(node: str, response: Mapping[str, str], private: bytes) -> Inspectio
 
 def imports(pki: Pki, material: Mapping[str, Material]) -> tuple[dict[str, str], list[str]]:
     """
-    Return the files that the master lacks, by path, and warnings. Nothing that it has is replaced.
+    Return the files that the master has to import, by path, and warnings. No existing file is replaced.
 
-    Raises FormulaError if it has other CAs or keys than the cluster, or cannot get the key of a CA that it is to manage.
+    Raises FormulaError if the master has other CAs or keys than the cluster, or cannot get the key of a CA that it is to manage.
     """
     shared = {name: text for texts in reversed([*material.values()]) for name, text in texts.items()}
-    own, brought = dict(_managed(pki, shared)), dict(_brought(pki, material))
+    managed, brought = dict(_managed(pki, shared)), dict(_brought(pki, material))
     critical = {pki["files"].get(name, name) for name in (*pki["encryption_keys"], "service-account.key")}
-    differing = [path for path, text in {**own, **brought}.items() if os.path.exists(path) and not _has(path, text)]
-    if others := [path for path in differing if path in own or os.path.basename(path) in critical]:
+    differing = [path for path, text in {**managed, **brought}.items() if os.path.exists(path) and not _has(path, text)]
+    if others := [path for path in differing if path in managed or os.path.basename(path) in critical]:
         raise FormulaError(
             f"The cluster does not use {', '.join(others)}. If {pki['directory']} is that of another cluster, declare another "
             "kubernetes_controller:pki:directory. If nothing uses its keys, move them away."
         )
-    for path in (path.removesuffix(".crt") + ".key" for path in own if path.endswith("-ca.crt")):
-        if path not in own and not os.path.exists(path):
+    for path in (path.removesuffix(".crt") + ".key" for path in managed if path.endswith("-ca.crt")):
+        if path not in managed and not os.path.exists(path):
             name = os.path.basename(path).removesuffix("-ca.key")
             raise FormulaError(
                 f"No controller has the key of the {name} CA. Put it at {path}, or set "
                 f"kubernetes_controller:pki:authorities:{name}:managed to false."
             )
     warnings = [
-        f"{path} differs from the file on the controllers, and counts. To import that one, delete it." for path in differing
+        f"{path} differs from the file on the controllers, and takes precedence. Delete it to import the controllers' file."
+        for path in differing
     ]
-    return {path: text for path, text in {**own, **brought}.items() if not os.path.exists(path)}, warnings
+    return {path: text for path, text in {**managed, **brought}.items() if not os.path.exists(path)}, warnings
 
 
 def _has(path: str, text: str) -> bool:
@@ -80,24 +85,31 @@ def _has(path: str, text: str) -> bool:
 
 
 def _managed(pki: Pki, shared: Material) -> Iterator[tuple[str, str]]:
+    """Yield the path and text of each CA file and key that the master is to manage."""
     places = {
         f"{name}-ca.{part}": "authorities"
         for name in keys.AUTHORITIES
         if pki["authorities"][name]["managed"]
         for part in ("key", "crt")
     }
-    names = [*["service-account.key", "service-account.pub"] * pki["service_account"]["managed"]]
-    places |= dict.fromkeys([*names, *pki["encryption_keys"] * pki["encryption"]["managed"]], "shared")
+    if pki["service_account"]["managed"]:
+        places |= dict.fromkeys(["service-account.key", "service-account.pub"], "shared")
+    if pki["encryption"]["managed"]:
+        places |= dict.fromkeys(pki["encryption_keys"], "shared")
     return ((f"{pki['directory']}/{place}/{name}", shared[name]) for name, place in places.items() if name in shared)
 
 
 def _brought(pki: Pki, material: Mapping[str, Material]) -> Iterator[tuple[str, str]]:
-    """What is the same on all controllers that have it is stored once."""
+    """
+    Yield the path and text of each file that belongs in ``pki/brought/``.
+
+    A file that is the same on all controllers that have it is stored once.
+    """
     references = {name: reference for reference, name in pki["files"].items()}
     for row in pki["deliveries"]:
         if row["minion"] and row["sources"][0].startswith(f"{pki['directory']}/brought/"):
             reference = references.get(row["name"], row["name"])
-            texts = {node: own[reference] for node, own in material.items() if reference in own}
+            texts = {node: contents[reference] for node, contents in material.items() if reference in contents}
             if len({*texts.values()}) == 1:
                 yield row["sources"][-1], next(iter(texts.values()))
             elif texts:

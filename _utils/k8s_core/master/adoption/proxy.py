@@ -1,4 +1,4 @@
-"""Refuse new workers on which the former installer's kube-proxy would not find the API."""
+"""This module refuses new workers on which the former installer's kube-proxy would not reach the API."""
 
 from collections.abc import Iterable, Iterator
 
@@ -19,7 +19,7 @@ def errors(run: Run, changes: Iterable[Change]) -> Iterator[tuple[str, str]]:
     responses = run.transport.call([*run.cluster.nodes], "k8s_adoption.proxy_server").values()
     if not (url := next((str(response["server"]) for response in responses if isinstance(response, dict)), "")):
         return
-    # The kubelet's own preflight checks its server, and knows whether this rollout has yet to bring that.
+    # Skip the kubelet's own server: its preflight checks that server, and knows whether this rollout has yet to set it up.
     new = [change for change in new if kubelets.is_local(url) or net.place(change.target.question["server"]) != net.place(url)]
     minions = {change.node.minion: change.name for change in new if change.node.machine}
     with run.transport.limited(jobs.QUESTION_S):

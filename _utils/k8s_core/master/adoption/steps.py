@@ -1,4 +1,4 @@
-"""Steps of an adoption."""
+"""This module has the steps of an adoption."""
 
 import glob
 import os
@@ -22,11 +22,12 @@ from k8s_core.system import files, pillar
 
 MAX_NAMES = 12  # of files in a message
 ARCHIVE = "adopted"  # in pki:directory
-MARK = f"{ARCHIVE}/README"  # written before the first backup, so that a master that is restored from any knows of the adoption
+# This file is written before the first backup, so that a master that is restored from any backup knows of the adoption.
+MARK = f"{ARCHIVE}/README"
 
 
 def ask(run: Run, nodes: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
-    """Return the results of a function of ``k8s_adoption``. Raises FormulaError unless all nodes have one."""
+    """Call a function of ``k8s_adoption`` on controllers, and return the results. Raises FormulaError if any call fails."""
     responses = run.transport.call(nodes, f"k8s_adoption.{function}", *arguments)
     failures = {node: [error_of(responses.get(node))] for node in nodes if not isinstance(responses.get(node), (list, bool))}
     if failures:
@@ -40,18 +41,18 @@ def was_adopted(pki: Pki) -> bool:
 
 
 def is_finished(run: Run) -> bool:
-    """Tell whether the cluster was adopted, and has no way back."""
+    """Tell whether the cluster was adopted, and the adoption can no longer be abandoned."""
     pki = run.config["pki"]
     return is_archived(pki) or (was_adopted(pki) and not operations.find(run, Kind.ADOPTION))
 
 
 def is_archived(pki: Pki) -> bool:
-    """Tell whether the master has archived the predecessors of a controller."""
+    """Tell whether the master has archived the former installer's manifests or units of any controller."""
     return bool(glob.glob(f"{glob.escape(pki['directory'])}/{ARCHIVE}/*/"))
 
 
 def store(directory: str, texts: Mapping[str, str]) -> None:
-    """Write files below the master's directory of certificates, for its user alone."""
+    """Write files below the master's PKI directory, readable only by the master's user."""
     os.makedirs(directory, mode=0o700, exist_ok=True)
     with archive.locked(directory):
         for path, text in texts.items():
@@ -63,7 +64,11 @@ def store(directory: str, texts: Mapping[str, str]) -> None:
 
 @dataclass(frozen=True)
 class ImportKeys(Step):
-    """With cluster.json, no controller bootstraps a cluster in the place of this one."""
+    """
+    Stores the cluster's keys on the master, and writes cluster.json.
+
+    While cluster.json exists, no controller bootstraps a new cluster in place of this one.
+    """
 
     texts: Mapping[str, str] = field(repr=False)
     part = "certificates"
@@ -80,7 +85,7 @@ class ImportKeys(Step):
 
 @dataclass(frozen=True)
 class MarkAdoption(Step):
-    """Writes the ``MARK``."""
+    """Writes the file ``MARK``, which records that the cluster was adopted."""
 
     title: str = "Record the adoption on the master"
     part = "adoption"
@@ -95,6 +100,8 @@ class MarkAdoption(Step):
 
 @dataclass(frozen=True)
 class RecordPredecessors(Step):
+    """Lets each controller record the former installer's static pods and units, so that they can be started again."""
+
     nodes: Sequence[str]
     part = "adoption"
 
@@ -105,25 +112,31 @@ class RecordPredecessors(Step):
 
 @dataclass(frozen=True)
 class AwaitFinish(Step):
-    """The operation stays open, and from now on refuses only what would end the way back."""
+    """
+    Pauses the adoption until the operator finishes or abandons it.
+
+    The operation stays open. From now on, it blocks only changes after which the adoption could no longer be abandoned.
+    """
 
     part = "adoption"
 
     def execute(self, run: Run) -> Result:
-        finish, back = (
-            command(run.request, "adopt", finish=True),
-            operations.abandon_command(run.request, Kind.ADOPTION),
-        )
+        finish = command(run.request, "adopt", finish=True)
+        abandon = operations.abandon_command(run.request, Kind.ADOPTION)
         if run.operation:
             run.operation = replace(run.operation, paused=True, command=finish)
             operations.save(run, run.operation)
-        message = f"All controllers are adopted. Check your workloads, then finish.\n  Next: {finish}\n  Or go back: {back}"
+        message = f"All controllers are adopted. Check your workloads, then finish.\n  Next: {finish}\n  Or abandon it: {abandon}"
         return Result(message, summary=message)
 
 
 @dataclass(frozen=True)
 class WithdrawShares(Step):
-    """Or a highstate could start the formula's components while those of the other installer are down, as during a boot."""
+    """
+    Removes the controllers' keys from their host directories, and so from their pillar.
+
+    Otherwise a highstate could start the formula's components while those of the former installer are down, as during a boot.
+    """
 
     part = "certificates"
 
@@ -141,7 +154,11 @@ class WithdrawShares(Step):
 
 @dataclass(frozen=True)
 class RemovePredecessors(Step):
-    """``sources`` has the texts of their manifests and units, by node and path. The master keeps these."""
+    """
+    Archives the former installer's manifests and units on the master, and deletes them and the CA keys on the controllers.
+
+    ``sources`` has the texts of the manifests and units, by controller and path.
+    """
 
     sources: Mapping[str, Mapping[str, str]] = field(repr=False)
     part, changes_nodes = "adoption", True
@@ -157,12 +174,14 @@ class RemovePredecessors(Step):
         store(pki["directory"], texts)
         run.flush()
         deleted = ask(run, [*self.sources], "finish", predecessors.authority_keys(pki))
-        lines = survey.grouped({node: [f"deleted {', '.join(paths)}."] * bool(paths) for node, paths in deleted.items()})
+        lines = survey.grouped({node: [f"deleted {', '.join(paths)}."] if paths else [] for node, paths in deleted.items()})
         return Result(" ".join([f"The manifests and units are in {directory}.", *lines]), changes={directory: "made"})
 
 
 @dataclass(frozen=True)
 class EndAdoption(Step):
+    """Deletes the generations that had a CA key, and ends the operation."""
+
     nodes: Sequence[str]
     remains: str  # what stays on the controllers
     part = "adoption"
