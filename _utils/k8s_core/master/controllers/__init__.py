@@ -1,1 +1,1 @@
-"""The survey, the plan and the steps of the control plane."""
+"""This package holds the survey, the plan and the steps of the control plane."""

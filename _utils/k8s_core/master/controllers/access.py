@@ -1,4 +1,4 @@
-"""A short-lived kubeconfig for a colleague. It takes no controller: the API servers trust the CA already."""
+"""This module writes a short-lived kubeconfig for a user. It needs no controller, as the API servers already trust the CA."""
 
 import os
 import re
@@ -26,6 +26,8 @@ GROUP = re.compile(r"\w[\w@.:+/ -]*(?<! )", re.ASCII)
 
 @dataclass(frozen=True)
 class WriteKubeconfig(Step):
+    """Issues a client certificate for a user, and writes a kubeconfig with it."""
+
     user: User
 
     def execute(self, run: Run) -> Result:
@@ -62,12 +64,22 @@ class WriteKubeconfig(Step):
 
 
 def _default_path(run: Run, user: str) -> str:
-    """The file has a private key. Log collectors read the directory of records, and backups keep that of the PKI."""
+    """
+    Return the default path of a user's kubeconfig, in the master's cache directory.
+
+    The file has a private key. So it belongs neither in the directory of records, which log collectors read, nor in the PKI
+    directory, which backups include.
+    """
     return os.path.join(run.declaration.opts["cachedir"], schema.PILLAR, run.request.cluster or "", "kubeconfigs", user)
 
 
 def _link_former_directory(run: Run, directory: str) -> list[str]:
-    """Release 1.0.0 wrote to the directory of records. Scripts that read and delete the file there go on working."""
+    """
+    Replace the former directory of kubeconfigs with a link to ``directory``, and return warnings.
+
+    Release 1.0.0 wrote kubeconfigs below the directory of records. With the link, scripts that read and delete a file there keep
+    working.
+    """
     former = os.path.join(run.declaration.record_dir(run.request.cluster), "kubeconfigs")
     try:
         if os.path.isdir(former) and not os.path.islink(former):
@@ -83,6 +95,7 @@ def _link_former_directory(run: Run, directory: str) -> list[str]:
 
 
 def name_errors(config: Config, user: User) -> Iterator[str]:
+    """Yield an error for each user or group name that is reserved or malformed."""
     clients = [row for row in config["pki"]["certificates"] if row["minion"] and row["authority"] in ("kubernetes", "signer")]
     # With brought certificates there are no rows, but RBAC still knows the API server by this name.
     reserved = {"kube-apiserver-kubelet-client", schema.FORMULA, admin.EMERGENCY_USER, config["admin"]["user"]}
@@ -113,13 +126,18 @@ def _client_ca(config: Config) -> str:
         if config["pki"]["authorities"][name]["managed"] and f"{name}-ca.crt" in trusted:
             return name
     raise FormulaError(
-        "This master has the key of no CA that the API servers trust for clients. Have your CA sign a client certificate with "
+        "This master has no key for any CA that the API servers trust for clients. Have your CA sign a client certificate with "
         "the user as CN and each group as O."
     )
 
 
 def _rotation_warnings(config: Config, authority: str) -> list[str]:
-    """With overlap, a CA signs only once all trust it. Raises FormulaError during an exchange without overlap."""
+    """
+    Return a warning if an unfinished CA rotation will invalidate the new kubeconfig.
+
+    The kubeconfig works during a rotation with overlap, because a CA signs only once all API servers trust it. Raises
+    FormulaError during a rotation without overlap.
+    """
     directory = config["pki"]["directory"]
     rotations = rotation.status(directory)
     for name in rotation.exchanged(directory):
@@ -131,7 +149,11 @@ def _rotation_warnings(config: Config, authority: str) -> list[str]:
 
 
 def _is_replaceable(path: str, cluster: str, user: str) -> bool:
-    """Tell whether a file has only this user's certificate for this cluster. It keeps its owner, so it must be this account's."""
+    """
+    Tell whether a file may be overwritten, because it has only this user's certificate for this cluster.
+
+    An overwritten file keeps its owner, so it must also belong to the account that runs this command.
+    """
     if os.path.islink(path) or not os.path.isfile(path) or os.stat(path).st_uid != os.geteuid():
         return False
     with suppress(yaml.YAMLError, LookupError, TypeError):
@@ -142,7 +164,7 @@ def _is_replaceable(path: str, cluster: str, user: str) -> bool:
 
 
 def _operator() -> str:
-    """Return who runs this: behind sudo, and behind salt-run's change to the master's user."""
+    """Return the login name of the operator, even after sudo, or after salt-run has switched to the master's user."""
     if name := os.environ.get("SUDO_USER"):
         return name
     with suppress(OSError):

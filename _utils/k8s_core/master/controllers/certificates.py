@@ -1,4 +1,4 @@
-"""Steps on the master's certificates, and their way to the controllers."""
+"""This module has the steps that issue certificates on the master and deliver them to the controllers."""
 
 import os
 import time
@@ -25,6 +25,8 @@ MAX_NAMES = 5  # of files in a message
 
 @dataclass(frozen=True)
 class PkiStep(Step):
+    """Is the base class of the steps that work on the master's PKI directory."""
+
     part = "certificates"
     expected_errors = (ValueError,)  # what cryptography raises for names, dates and addresses
 
@@ -36,12 +38,12 @@ class PkiStep(Step):
 
 @dataclass(frozen=True)
 class IssueCertificates(PkiStep):
-    """``k8s_pki.managed`` documents the fields."""
+    """Issues the keys and certificates that are missing or due. ``k8s_pki.managed`` documents the fields."""
 
     title: str = "Issue the certificates"
     force: bool = False
     dropped: bool = False
-    provisional: bool = False  # what only the pillar asked for is taken back unless ``KeepCertificates`` follows
+    provisional: bool = False  # revert what only a pillar change has caused, if the run ends before ``KeepCertificates``
     existence: tuple[str, Mark | None] | None = None  # as ``cluster_existence`` returns it, if that is known
 
     def execute(self, run: Run) -> Result:
@@ -49,7 +51,7 @@ class IssueCertificates(PkiStep):
         exists, state = self.existence or cluster_existence(run)
         reports = run.cluster.keys
         shared.refuse_strangers(pki)
-        if material.begun(pki) or not exists:  # else the whole directory is lost, which is reported as that
+        if material.begun(pki) or not exists:  # otherwise the whole directory is lost, which has its own error
             material.refuse_if_in_use(pki, reports)
         mismatches = fingerprints.errors(pki, fingerprints.read(directory), reports) if reports else []
         warnings = [*material.misplaced_keys(pki), *(f"{directory}/{error} See {fingerprints.RUNBOOK}." for error in mismatches)]
@@ -85,8 +87,10 @@ def _describe(files: Mapping[str, material.Change], directory: str, test: bool) 
 
 def cluster_existence(run: Run) -> tuple[str, Mark]:
     """
-    Return what shows that a cluster exists whose CAs the master does not have (see ``rbac.evidence``), and the cluster.json to
-    hand out ({} while that is not known).
+    Return the evidence that a cluster already exists, and the cluster.json to hand out.
+
+    Evidence is looked for only if the master has no CAs (see ``cluster.evidence``). The content of cluster.json is {} while it is
+    not known.
     """
     config, controllers = run.config, run.config["controllers"]
     state, begun = cluster.read(config["pki"]["directory"]), material.begun(config["pki"])
@@ -108,7 +112,11 @@ def cluster_existence(run: Run) -> tuple[str, Mark]:
 
 @dataclass(frozen=True)
 class TakeBackCertificates(PkiStep):
-    """No controller runs with them yet. So the pillar of before needs no rollout."""
+    """
+    Reverts the certificates that a failed or stopped run has issued for a pillar change.
+
+    No controller uses them yet, so reverting the pillar then needs no rollout.
+    """
 
     files: Mapping[str, archive.Undo]
 
@@ -124,6 +132,8 @@ class TakeBackCertificates(PkiStep):
 
 @dataclass(frozen=True)
 class KeepCertificates(Step):
+    """Makes provisional certificates final, so that a later failure does not revert them."""
+
     title: str = "Keep the new certificates"
     listed = False
 
@@ -134,35 +144,39 @@ class KeepCertificates(Step):
 
 @dataclass(frozen=True)
 class AwaitCertificates(PkiStep):
-    """Only fingerprints travel. If the master's files are those that the survey found, nobody is asked."""
+    """
+    Waits until each controller's pillar has the files of its host directory.
+
+    Only fingerprints are sent. If the survey has already found the master's current files, no controller is asked again.
+    """
 
     title: str = "Deliver the certificates"
 
     def execute(self, run: Run) -> Result:
         pki, statuses = run.config["pki"], run.cluster.nodes
-        shares = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
-        missing, deadline = _missing(shares, statuses), time.monotonic() + (0 if run.test else DELIVERY_S)
+        host_dirs = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
+        missing, deadline = _missing(host_dirs, statuses), time.monotonic() + (0 if run.test else DELIVERY_S)
         while missing:
             for node, status in survey.ask(run, [node for node in missing if node not in run.cluster.unsynced]).items():
                 if isinstance(status, dict) and not status["errors"]:  # the members are as the first survey found them
                     statuses[node] = cast(NodeStatus, {**status, "member": statuses.get(node, {}).get("member", {})})
-            missing = _missing(shares, statuses)
+            missing = _missing(host_dirs, statuses)
             if not missing or time.monotonic() > deadline or run.transport.silent >= {*missing}:
                 break
             time.sleep(RETRY_S)
         if not missing:
-            return Result(f"Delivered to {', '.join(shares)}.")
+            return Result(f"Delivered to {', '.join(host_dirs)}.")
         if not run.test:
-            raise FormulaError(self._undelivered(run, shares, missing))
+            raise FormulaError(self._undelivered(run, host_dirs, missing))
         # A test run cannot judge files that a real one would have made by now, nor controllers without the formula's code.
         current = [node for node, status in statuses.items() if run.declaration.formula.matches(status["code"])]
         certain = {
             node: names
             for node in missing.keys() & current
-            if (names := [name for name in missing[node] if f"{shares[node]}/{name}" not in run.planned_paths])
+            if (names := [name for name in missing[node] if f"{host_dirs[node]}/{name}" not in run.planned_paths])
         }
         if certain:
-            raise FormulaError(self._undelivered(run, shares, certain))
+            raise FormulaError(self._undelivered(run, host_dirs, certain))
         listed = "; ".join(f"{node} ({messages.some(names, MAX_NAMES)})" for node, names in missing.items())
         return Result(f"These files from the master are still missing: {listed}.", Outcome.PLANNED)
 
@@ -171,7 +185,7 @@ class AwaitCertificates(PkiStep):
         pki, key = run.config["pki"], run.config["pki"]["pillar"]
         lines = [f"{node}: pillar {key} lacks {messages.some(missing[node], MAX_NAMES)} of {shares[node]}." for node in missing]
         advice = (
-            "The new files did not reach these nodes, so nothing was rolled out. The ext_pillar of their master needs "
+            "The new files did not reach these controllers, so nothing was rolled out. The ext_pillar of their master needs "
             f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (docs/salt.md), and no other source of {key} "
             "above it. If that master caches pillars (pillar_cache: True), `salt '*' saltutil.refresh_pillar` empties the "
             "cache. Then run this again."
@@ -180,7 +194,7 @@ class AwaitCertificates(PkiStep):
 
 
 def _missing(shares: Mapping[str, str], statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]:
-    """Return the files of its share that each node lacks. What else it has does not count."""
+    """Return the files of each controller's host directory that its pillar lacks. Additional files in the pillar are ignored."""
     missing: dict[str, list[str]] = {}
     for node, directory in shares.items():
         held = statuses[node]["files"] if node in statuses else {}

@@ -1,4 +1,4 @@
-"""How a rollout goes over the controllers: pure functions of the configuration and the survey."""
+"""This module plans the rollout of the controllers, with pure functions of the configuration and the survey."""
 
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
@@ -17,45 +17,55 @@ Mode = Literal["automatic", "renewals"]
 
 @dataclass(frozen=True)
 class Membership:
-    """How the members of etcd, and the machines, follow the declared controllers."""
+    """Describes how etcd's members and the machines have to change to match the declared controllers."""
 
     keeper: str  # the controller that removes other members
     notes: list[str] = field(default_factory=list)  # for the operator: the changes in their order, and what stays
-    changes: bool = False  # of etcd's members
+    changes: bool = False  # whether etcd's members change
     remove_first: bool = False  # members that are lost leave before anything else changes
     remove_last: bool = False  # undeclared members leave when no API server uses them any more
-    replace: list[str] = field(default_factory=list)  # controllers whose data are lost
-    leaving: list[str] = field(default_factory=list)  # former controllers that are cleaned
-    vacated: list[str] = field(default_factory=list)  # addresses at which no controller is by the end of this run
-    refusal: str = ""  # why they must not leave
+    replace: list[str] = field(default_factory=list)  # controllers whose data is lost
+    leaving: list[str] = field(default_factory=list)  # former controllers that are uninstalled
+    vacated: list[str] = field(default_factory=list)  # addresses that no controller has by the end of this run
+    refusal: str = ""  # why the former controllers must not leave
 
 
 @dataclass(frozen=True)
 class Phase:
+    """Holds the SLS that are applied to one controller after another before the next phase begins."""
+
     sls: list[str]  # below kubernetes_controller
-    nodes: list[str]  # in their order
+    nodes: list[str]  # the controllers, in their order
 
 
 @dataclass(frozen=True)
 class RolloutPlan:
-    installed: bool  # something of the formula is live, so all rehearse before any changes
-    serving: bool  # an API server may serve, so one node changes after another
+    """Describes what a rollout does on the controllers, and in which order."""
+
+    installed: bool  # a component of the formula is live, so all controllers rehearse before any of them changes
+    serving: bool  # an API server may serve, so one controller changes after another
     phases: list[Phase]
     mode: Mode
-    etcd_full: bool  # then it has no room for the restart lock; while one node changes after another, none is needed
-    newcomers: list[str]  # do not share the cluster's address until all others know them
+    etcd_full: bool  # etcd has no room for the restart lock, which is not needed while one controller changes after another
+    newcomers: list[str]  # controllers that do not take the shared address until all others know them
     membership: Membership
-    converged: list[str]  # nodes on which no SLS has anything to do
+    converged: list[str]  # controllers on which no SLS has anything to do
 
 
 def mode(config: Config, scheduled: bool) -> Mode:
-    """``rollout:mode: manual`` waits for an operator. A run that nobody started promotes only renewed certificates then."""
+    """
+    Return whether a run promotes all changes ("automatic"), or only renewed certificates ("renewals").
+
+    With ``rollout:mode: manual``, changes wait for an operator, so a scheduled run promotes only renewed certificates.
+    """
     return "renewals" if scheduled and config["rollout"]["mode"] != "automatic" else "automatic"
 
 
 def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> RolloutPlan:
+    """Return the plan that brings the surveyed controllers to the declared configuration."""
     controllers, statuses = config["controllers"], cluster.nodes
-    idle = [node for node, status in statuses.items() if API not in status["runs"]]  # one that did not report may serve
+    # A controller that did not report may still serve.
+    idle = [node for node, status in statuses.items() if API not in status["runs"]]
     installed = len(idle) < len(controllers) or any(API in status["live"] for status in statuses.values())
     members = {node: status["member"] for node, status in statuses.items()} if installed and config["etcd"]["managed"] else {}
     stopped, blank = _without_member(config, cluster)
@@ -65,20 +75,21 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
     serving = len(idle) < len(controllers) and _has_quorum(config, cluster.state, {*lost, *stopped})
     members_serving = members if serving else {}
 
-    # What does not serve comes first, then what has a new address, since the others wait for it. etcd's leader goes last.
+    # Controllers that do not serve come first, then those with a new address, because the others wait for them. etcd's leader
+    # comes last.
     moved = [node for node, address in controllers.items() if cluster.state.get("nodes", {}).get(node, address) != address]
     order = sorted(controllers, key=lambda node: (node not in idle, node not in moved))
     leaders = [node for node, member in members_serving.items() if member.get("leads")]
     # No member joins while another is stopped.
     etcd_order = sorted(order, key=lambda node: (node not in stopped, node not in blank, node in leaders))
     phases = [Phase(sls, etcd_order if sls == ["etcd"] else order) for sls in config["phases"]]
-    # Nothing may be newer than its API server (https://kubernetes.io/releases/version-skew-policy/), so on the way back API
-    # servers go last. One that does not run has to be repaired first, though: nothing passes its gate beside it.
+    # No component may be newer than its API server (https://kubernetes.io/releases/version-skew-policy/), so API servers come
+    # last in a downgrade. But an API server that is down has to be repaired first: no component passes its gate beside it.
     if serving and not idle and any(_is_downgrade(status, config) for status in statuses.values()):
         phases.sort(key=lambda phase: (phase.sls != ["etcd"], "apiserver" in phase.sls))
 
     membership = _membership(config, cluster, members_serving)
-    if mode(config, scheduled) != "automatic":  # only the operator lets a machine go
+    if mode(config, scheduled) != "automatic":  # only a run that the operator has started removes a machine
         membership = replace(membership, remove_first=False, remove_last=False, leaving=[], vacated=[], refusal="")
     newcomers = [node for node, address in controllers.items() if bootstrap.is_new_place(cluster.state, address)]
     # The survey's test run knew nothing of machines that come or go.
@@ -96,33 +107,37 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
 
 
 def needs(status: NodeStatus | None, sls: Collection[str]) -> bool:
-    """Tell whether some SLS may have something to do on a node. Its status rules that out only for those of a component."""
+    """
+    Tell whether any of these SLS may have something to do on a controller.
+
+    The controller's status can rule that out only for the SLS of a component.
+    """
     idle = {key for key, component in schema.CONTROL_PLANE.items() if status and component not in status["due"]}
     return any(name.rpartition(".")[2] not in idle for name in sls)
 
 
 def live_releases(cluster: ClusterStatus) -> dict[str, str | None]:
-    """Return the oldest release of the API servers and of etcd. In the middle of an upgrade, the data still suit that one."""
+    """Return the oldest live release of the API servers and of etcd. During an upgrade, the data still suits that release."""
     live = {name: [*filter(None, (status["live"].get(name) for status in cluster.nodes.values()))] for name in (API, "etcd")}
     return {name: min(running, key=releases.minor, default=None) for name, running in live.items()}
 
 
 def target_releases(config: Config, cluster: ClusterStatus) -> dict[str, str | None]:
-    """Controllers keep their release if the pillar names none."""
+    """Return the releases that the API servers and etcd are to run. If the pillar names no release, the live release stays."""
     declared = {API: ("release", config["release"]), "etcd": ("etcd:release", config["etcd"]["release"])}
     live = live_releases(cluster)
     return {name: (key in config["unsaid"] and live[name]) or release for name, (key, release) in declared.items()}
 
 
 def changes_release(config: Config, cluster: ClusterStatus) -> bool:
-    """Tell whether an upgrade or a downgrade begins. One that is resumed has its backup."""
+    """Tell whether an upgrade or a downgrade begins. A resumed one does not count, because its backup was already taken."""
     targets = target_releases(config, cluster)
     live = {name: {status["live"].get(name) for status in cluster.nodes.values()} - {None} for name in targets}
     return any(live[name] and release not in live[name] for name, release in targets.items())
 
 
 def is_healthy(cluster: ClusterStatus) -> bool:
-    """Tell whether all that is installed runs. Otherwise a rollout is also a repair."""
+    """Tell whether all installed components run. Otherwise a rollout is also a repair."""
     installed = [status for status in cluster.nodes.values() if status["live"]]
     return all(
         {*status["runs"]} >= {*status["live"]} and status.get("health", {}).get("serving") is not False for status in installed
@@ -130,18 +145,23 @@ def is_healthy(cluster: ClusterStatus) -> bool:
 
 
 def replaced(config: Config, cluster: ClusterStatus) -> list[str]:
-    """Return the controllers whose members are replaced: nothing of them is there, or the operator says that they are lost."""
+    """
+    Return the controllers whose etcd members are replaced.
+
+    These controllers have neither etcd nor its data, or the operator has listed them in ``rollout:replace``.
+    """
     lost = _without_member(config, cluster)[1] if cluster.state.get("members") else []
     return sorted({*lost, *config["rollout"]["replace"]} - {*_kept(config, cluster)})
 
 
 def _kept(config: Config, cluster: ClusterStatus) -> list[str]:
+    """Return the controllers in ``rollout:replace`` that keep their member because they still have etcd data."""
     named = config["rollout"]["replace"] if config["etcd"]["managed"] else []
     return [node for node in named if node in cluster.nodes and cluster.nodes[node]["data"]]
 
 
 def _without_member(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str]]:
-    """Return the controllers whose member is installed and does not run, and those that have nothing of one."""
+    """Return the controllers whose etcd is installed but does not run, and those that have neither etcd nor its data."""
     idle = [node for node, status in cluster.nodes.items() if API not in status["runs"]]
     if not config["etcd"]["managed"] or len(idle) == len(config["controllers"]):
         return [], []
@@ -166,21 +186,22 @@ def _membership(config: Config, cluster: ClusterStatus, members: dict[str, Membe
     staying = [node for node in members if node not in lost and all(change["minion"] != node for change in changes)]
     silent = [node for node, former in cluster.former.items() if not former.responds]
     installed = [node for node, former in cluster.former.items() if former.installed]
-    restored = cluster.state.get("members") == {}  # maybe on other machines: what still serves may be the original
+    # The restore may have been on other machines, so a former controller that still serves may be the original cluster.
+    restored = cluster.state.get("members") == {}
     originals = [node for node in installed if restored and cluster.former[node].serving is not False]
     leaving = [node for node in installed if node not in originals]
     may_return = [node for node in silent if not cluster.former[node].rejected]
     places = [place for key in bootstrap.PLACES for place in (cluster.state.get(key) or {}).items()]
     notes = [
         *(change["said"] for change in changes),
-        *(f"{node} does not answer, and stays as it is. If it comes back: {CLEAN.format(node)}" for node in silent),
+        *(f"{node} does not respond, and stays as it is. If it comes back: {CLEAN.format(node)}" for node in silent),
         *(
             f"{node} still serves, maybe as the original of this copy, and stays. To remove it: {CLEAN.format(node)}"
             for node in originals
         ),
         *(
             f"kubernetes_controller:rollout:replace: {node} has data in {config['etcd']['data_dir']}/member, so its member "
-            f"stays. If they are of no use, move them away, and run this again. Otherwise remove {node} from this list."
+            f"stays. If the data is of no use, move it away, and run this again. Otherwise remove {node} from this list."
             for node in _kept(config, cluster)
         ),
     ]

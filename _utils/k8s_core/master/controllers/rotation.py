@@ -1,4 +1,4 @@
-"""Steps that replace CAs and keys on the master. A rollout after each brings the change to the controllers."""
+"""This module has the steps that replace CAs and keys on the master. A rollout then brings each change to the controllers."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -20,6 +20,8 @@ IGNORE_PODS = (
 
 @dataclass(frozen=True)
 class AdvanceRotation(PkiStep):
+    """Moves the master's files to the next stage of a rotation."""
+
     names: Sequence[str]  # of CAs, or service-account
     stage: rotation.Step
 
@@ -40,7 +42,7 @@ class AdvanceRotation(PkiStep):
 
 @dataclass(frozen=True)
 class RewindRotation(PkiStep):
-    """The master's files are ahead of the controllers, and go back to the stage that these have yet to complete."""
+    """Returns the master's files to the stage that the controllers have yet to complete, when the files are ahead of them."""
 
     name: str
     stage: rotation.Step
@@ -56,7 +58,7 @@ class RewindRotation(PkiStep):
 
 @dataclass(frozen=True)
 class CancelRotation(PkiStep):
-    """Only at ``trust``, where the next pair has signed nothing."""
+    """Cancels a rotation. That is possible only at the stage ``trust``, where the new key has signed nothing."""
 
     names: Sequence[str]
 
@@ -68,7 +70,11 @@ class CancelRotation(PkiStep):
 
 @dataclass(frozen=True)
 class ReplaceKeys(PkiStep):
-    """Without overlap: no former CA or key is trusted. ``AdvanceRotation`` to ``end`` notes that all controllers have them."""
+    """
+    Replaces CAs and keys on the master without overlap, so that no former CA or key stays trusted.
+
+    A later ``AdvanceRotation`` to ``end`` records that all controllers have the new keys.
+    """
 
     names: Sequence[str]
     stolen: Sequence[str] = ()  # replaced once more if an unfinished run has replaced them
@@ -83,7 +89,11 @@ class ReplaceKeys(PkiStep):
 
 @dataclass(frozen=True)
 class CheckPods(Step):
-    """It follows the rollout of ``sign``. The first check notes the time, and pods that are newer have the new CA or key."""
+    """
+    Pauses a rotation while running pods depend on the former CA or key.
+
+    This step follows the rollout of ``sign``. The first check records the time, and pods that are newer have the new CA or key.
+    """
 
     names: Sequence[str]
     pause: bool  # False: only warn
@@ -127,17 +137,19 @@ def pod_advice(pods: DependentPods) -> list[str]:
         (pods["wait"], f"Wait until {pods['until']}, or restart these pods. They may have a token of the former key until then"),
         (pods["recreate"], "Create the token Secrets of these pods again, then restart them. Nothing renews such a token"),
     )
-    return [
-        f"{text}: {', '.join(group['names'])}{f' and {others} more' if others else ''}."
-        for group, text in groups
-        for others in [group["count"] - len(group["names"])]
-        if group["count"]
-    ]
+    lines = []
+    for group, text in groups:
+        if group["count"]:
+            names = ", ".join(group["names"])
+            if others := group["count"] - len(group["names"]):
+                names += f" and {others} more"
+            lines.append(f"{text}: {names}.")
+    return lines
 
 
 @dataclass(frozen=True)
 class RejectMinion(Step):
-    """It then gets no pillar, no job and no file."""
+    """Rejects a minion's Salt key, so that the minion gets no pillar, no job and no file."""
 
     minion: str
     part = "eviction"
@@ -151,7 +163,8 @@ class RejectMinion(Step):
             return Result(message)
         if not run.test:
             minion_keys.reject(run.transport.opts, minion)
-            run.transport.alive.update(run.config.get("controllers", ()))  # more time: they all have to log in again
+            # Give the controllers more time to respond, because all minions have to log in again.
+            run.transport.alive.update(run.config.get("controllers", ()))
         return Result(message, run.changed, {minion: {"old": "accepted", "new": "rejected"}})
 
     def explain(self, error: Exception, run: Run) -> str:
@@ -160,7 +173,7 @@ class RejectMinion(Step):
 
 @dataclass(frozen=True)
 class ListAccess(Step):
-    """What an intruder may have left in the cluster, for the operator to review."""
+    """Lists the privileged objects that an intruder may have left in the cluster, for the operator to review."""
 
     title: str = "List privileged objects"
 

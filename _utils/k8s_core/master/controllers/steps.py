@@ -1,4 +1,4 @@
-"""Steps that ask the controllers, or run states on minions."""
+"""This module has the steps that survey the controllers, or run states on minions."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -21,19 +21,23 @@ FORMULA = "kubernetes_controller"
 
 
 def options(config: Config, **rollout: Any) -> Options:
-    """Return the options that give a node the master's ``rollout``, and so the operator's overrides, with these changes."""
+    """
+    Return the options that pass the master's ``rollout`` section to a controller, with the given keys changed.
+
+    That section includes the operator's overrides for this run.
+    """
     return Options({"rollout": {**config["rollout"], **rollout}})
 
 
 @dataclass(frozen=True)
 class Survey(Step):
-    """Changes nothing but the formula's code on the controllers."""
+    """Surveys the controllers, and stores the result in ``run.cluster``. Only the formula's code changes on them."""
 
     title: str = "Survey the controllers"
-    compare: Options | None = None  # a controller whose components are up to date compares all else with these
+    compare: Options | None = None  # a controller whose components are up to date checks its other SLS with these options
     required: bool = True  # False: controllers may be missing
     pending: bool = False  # controllers name what a rollout would change
-    members: bool = True  # False: etcd is not asked for them, which takes a chain of timeouts where it has no quorum
+    members: bool = True  # False: do not ask etcd for its members, which times out repeatedly if etcd has no quorum
     part, activity = "controllers", "respond, or to finish another state run"
 
     def execute(self, run: Run) -> Result:
@@ -51,8 +55,8 @@ class Survey(Step):
         )
         operations.refuse_surveyed(run)
         if not self.required:
-            return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
-        # It decides what other members must do.
+            return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} responded.")
+        # Survey again, because the lost members decide what the other members must do.
         if self.members and not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):
             run.cluster = survey.gather(run, config["controllers"], state, lost=lost, **question)
         verdict = agreement(run)
@@ -64,7 +68,7 @@ class Survey(Step):
 
 @dataclass(frozen=True)
 class CheckControllers(Step):
-    """The survey of ``k8s_controllers.agreed``, which knows nothing of the cluster but its controllers."""
+    """Surveys the controllers for ``k8s_controllers.agreed``, which knows nothing of the cluster but its controllers."""
 
     def execute(self, run: Run) -> Result:
         run.cluster = survey.gather(run, run.config["controllers"], {})
@@ -80,7 +84,7 @@ def agreement(run: Run) -> Result:
             "there. Remove it, or add test=False to a salt-run command."
         )
     if errors:
-        return Result("\n".join([*errors, "Nothing was changed on the master or on a node."]), Outcome.FAILED)
+        return Result("\n".join([*errors, "Nothing was changed on the master or on any other machine."]), Outcome.FAILED)
     if nodes := run.cluster.unsynced:
         message = (
             f"Not known yet: {', '.join(nodes)}: no modules of this version of the formula. A real run sends them. For a "
@@ -88,12 +92,12 @@ def agreement(run: Run) -> Result:
         )
         return Result(message, Outcome.UNKNOWN)
     notes = survey.grouped({node: status["notes"] for node, status in statuses.items()})
-    return Result(f"{', '.join(statuses)}: answered, and the pillar is valid.", warnings=notes)
+    return Result(f"{', '.join(statuses)}: responded, and the pillar is valid.", warnings=notes)
 
 
 @dataclass(frozen=True)
 class Apply(Step):
-    """One state run, on all ``nodes`` at once."""
+    """Applies SLS in one state run, on all ``nodes`` at once."""
 
     nodes: Sequence[str]
     sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
@@ -124,7 +128,7 @@ class Apply(Step):
 
 @dataclass(frozen=True)
 class CheckHealth(Apply):
-    """A state run that ends with the health check. The record takes the health from its responses, which saves a job."""
+    """Runs states that end with the health check. The record takes the health from the responses, which saves a job."""
 
     sls: Sequence[str] = field(default_factory=lambda: ["health"])
     activity = "become healthy"
@@ -140,7 +144,11 @@ class CheckHealth(Apply):
 
 @dataclass(frozen=True)
 class StopAll(Apply):
-    """Until ``AwaitAll`` has ended, a request to stop waits. If a node fails, the others start without it."""
+    """
+    Stops the components of all controllers, which begins an outage.
+
+    A request to stop the run waits until ``AwaitAll`` has ended. If a controller fails, the others are started without it.
+    """
 
     def execute(self, run: Run) -> Result:
         run.outage = StartAll()
@@ -149,6 +157,8 @@ class StopAll(Apply):
 
 @dataclass(frozen=True)
 class StartAll(Step):
+    """Starts the components of all controllers, and does not wait until they are ready."""
+
     title: str = "Start all controllers"
     part = "control plane"
     changes_nodes = True
@@ -156,7 +166,7 @@ class StartAll(Step):
     def execute(self, run: Run) -> Result:
         nodes = list(run.config["controllers"])
         responses = run.transport.call(nodes, "k8s_component.start")
-        errors = {node: [str(responses.get(node, "no answer"))] for node in nodes if not isinstance(responses.get(node), list)}
+        errors = {node: [str(responses.get(node, "no response"))] for node in nodes if not isinstance(responses.get(node), list)}
         if errors:
             run.outage = None  # the others are started
             raise FormulaError("\n".join(survey.grouped(errors)))
@@ -165,7 +175,7 @@ class StartAll(Step):
 
 @dataclass(frozen=True)
 class AwaitAll(Apply):
-    """``StartAll`` waits for no component, so the outage ends only with this step."""
+    """Waits until all controllers are ready. The outage ends only here, because ``StartAll`` waits for no component."""
 
     def execute(self, run: Run) -> Result:
         try:
@@ -176,10 +186,14 @@ class AwaitAll(Apply):
 
 @dataclass(frozen=True)
 class RecordCluster(Step):
-    """With cluster.json, no controller ever bootstraps an empty cluster in the place of this one."""
+    """
+    Writes cluster.json from the controllers' reports.
+
+    While that file exists, no controller bootstraps an empty cluster in place of this one.
+    """
 
     title: str = "Record the cluster's identity"
-    members_changed: bool = False  # they may have other ids now
+    members_changed: bool = False  # etcd's members may have other IDs now
     part = "cluster"
 
     def execute(self, run: Run) -> Result:
@@ -192,7 +206,8 @@ class RecordCluster(Step):
         responses = run.transport.call(controllers, "k8s_controller.report")
         reports = {node: report for node, report in responses.items() if isinstance(report, dict)}
         written = cluster.write(pki, cluster.after_rollout(state, controllers, reports))
-        pillar.forget(run.transport.opts, controllers if written else ())  # or they may bootstrap for as long as it is cached
+        # Otherwise the controllers may bootstrap for as long as their former pillar is cached.
+        pillar.forget(run.transport.opts, controllers if written else ())
         return Result(message, changes=dict.fromkeys(written, "the cluster exists"))
 
     def explain(self, error: Exception, run: Run) -> str:

@@ -1,4 +1,4 @@
-"""The survey: one job that asks all controllers for what a plan depends on."""
+"""This module runs the survey: one job that asks all controllers for the facts that a plan depends on."""
 
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -17,7 +17,7 @@ from k8s_core.system import pillar, synced
 from k8s_core.system.run import last_line
 
 RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
-FORMER_S = 5  # for a machine that may be gone for good
+FORMER_S = 5  # how long to wait for a former controller, which may be gone for good
 
 
 def ask(run: Run, nodes: Sequence[str], **question: Any) -> dict[str, Any]:
@@ -33,7 +33,8 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     """
     Survey the controllers. A real run first sends the formula's code to those that have other code.
 
-    ``bare`` says that they probably have none. They get it unasked: Salt takes seconds to find that it lacks a function.
+    ``bare`` says that the controllers probably have no code yet. They then get the code before the first question, because Salt
+    takes seconds to find that it lacks a function.
     """
     formula, nodes, errors = run.declaration.formula, list(controllers), list[str]()
     question.setdefault("known", bootstrap.traces(state))
@@ -57,11 +58,16 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
 
 
 def master_errors(run: Run) -> list[str]:
+    """Return the errors in the master's own Salt settings."""
     return [f"This salt-master: {error}" for error in salt_settings.errors(run.transport.opts, is_master=True)]
 
 
 def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
-    """Return the machines that the cluster had and that are not declared. One with only another minion id is still declared."""
+    """
+    Return the controllers that the cluster had and that are no longer declared.
+
+    A machine that has only changed its minion ID still counts as declared.
+    """
     config, call = run.config, run.transport.call
     traces = bootstrap.traces(state) if state.get("state") == bootstrap.FOUNDED else {}
     addresses = {*config["controllers"].values()}
@@ -89,7 +95,7 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
 
 
 def grouped(texts: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return each message of some nodes once, after all nodes that have it."""
+    """Return one line for each distinct message, which begins with the names of all machines that have this message."""
     return [f"{', '.join(nodes)}: {text}" for nodes, text in dict.fromkeys(messages.by_nodes(texts))]
 
 
@@ -100,7 +106,7 @@ def _is_current(response: object, formula: Formula) -> bool:
 def _why_outdated(response: object) -> str:
     if isinstance(response, dict):
         return "has other modules than this master has just sent. Check module_dirs and utils_dirs in its configuration."
-    return last_line(str(response)).rpartition(" __virtual__ returned False: ")[2]  # without Salt's words before ours
+    return last_line(str(response)).rpartition(" __virtual__ returned False: ")[2]  # drop Salt's prefix of the message
 
 
 def _node_errors(run: Run, node: str, status: NodeStatus, controllers: Mapping[str, str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Steps before and after a change of the minor release."""
+"""This module has the steps before and after a change of Kubernetes' minor release."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -17,7 +17,12 @@ from k8s_core.model.status import ClusterStatus
 
 @dataclass(frozen=True)
 class CheckUpgrade(Step):
-    """Asks all API servers, as each counts only its own requests. One that is down blocks nothing: this may be its repair."""
+    """
+    Checks that no client uses an API that the new release removes, and that the kubelets' releases suit the new release.
+
+    All API servers are asked, because each counts only its own requests. An API server that is down blocks nothing, because this
+    rollout may be its repair.
+    """
 
     title: str = "Check clients and kubelets against the new release"
     ignore: Sequence[Override] = ()
@@ -43,6 +48,8 @@ class CheckUpgrade(Step):
 
 @dataclass(frozen=True)
 class MigrateObjects(Step):
+    """Rewrites the stored objects in their current storage version, through the API server of one controller."""
+
     title: str = "Migrate the stored objects"
     node: str = ""
     part = "migration"
@@ -66,4 +73,5 @@ class MigrateObjects(Step):
 
 
 def api_releases(cluster: ClusterStatus) -> dict[str, str]:
+    """Return the release of the live API server, by controller."""
     return {node: release for node, status in cluster.nodes.items() if (release := status["live"].get(API))}
