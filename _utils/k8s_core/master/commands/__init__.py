@@ -1,1 +1,1 @@
-"""The ways into the engine: runners, states, timers and fleets."""
+"""This package holds the entry points of the engine: runners, states, timers, and commands for several clusters."""

@@ -1,4 +1,4 @@
-"""The two ways into the engine: a command of ``salt-run``, and the state of an orchestration."""
+"""This module runs a workflow, either for a command of ``salt-run`` or for the state of an orchestration."""
 
 import collections
 import logging
@@ -26,7 +26,8 @@ def run(
     """
     Run a workflow for ``salt-run``: print its progress, and then its summary.
 
-    ``answer`` makes another text for the end, which then has standard output for itself. ``what`` is another noun for the run.
+    ``answer`` returns a text that replaces the summary, and that is then the only text on standard output. ``what`` replaces the
+    noun by which messages call the run.
     """
     progress = terminal.printer(declaration.opts, aside=answer is not None)
     reporter = _execute(request, declaration, what, progress)

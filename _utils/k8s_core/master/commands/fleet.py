@@ -1,5 +1,5 @@
 """
-Several clusters: their status, and rollouts of some at once, with no further one after a failure.
+This module shows the status of several clusters, and rolls them out in parallel. After a failure, no further rollout begins.
 
 Each cluster has a process of its own, which does what ``k8s_rollout.deploy`` does, and leaves the same record.
 """
@@ -23,7 +23,11 @@ Outcome = tuple[bool, str]  # whether it succeeded, and a sentence
 
 
 def deploy(names: str | list[str], at_once: int, request: Request, declaration: Declaration) -> Record:
-    """Return ``retcode``, and ``clusters``: a sentence for each. Raises FormulaError, before any begins, for an unknown name."""
+    """
+    Deploy the named clusters. Return ``retcode``, and ``clusters`` with a sentence on each cluster.
+
+    Raises FormulaError for an unknown name, before any rollout begins.
+    """
 
     def deploy_cluster(name: str) -> Outcome:
         record = execution.run(replace(request, cluster=name), declaration.reload())
@@ -36,7 +40,7 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
     if not chosen:
         raise FormulaError("This master has a single cluster, without a name: `salt-run k8s_rollout.deploy`.")
     if {*(matches := globs.expand(chosen, clusters.names(declaration.stored)))} != {*chosen}:
-        raise FormulaError(f"names: takes no globs, as nothing asks before the rollouts. Write names={','.join(matches)}")
+        raise FormulaError(f"names: takes no globs, as no confirmation is asked for. Write names={','.join(matches)}")
     for name in chosen:
         declaration.declared(name)
     for name in () if request.test else chosen:  # a timer must not reach the clusters that a failure or a stop has spared
@@ -69,9 +73,9 @@ def status(request: Request, declaration: Declaration) -> Record:
 
 def roll(names: Iterable[str], at_once: int, deploy: Callable[[str], Outcome], show: Callable[[str], None]) -> dict[str, Outcome]:
     """
-    Call ``deploy`` for each name, in a process of its own whose output is not shown. Returns the outcomes of those that began.
+    Call ``deploy`` for each name in a separate process whose output is hidden. Return the outcomes of the calls that began.
 
-    After a failure, or Ctrl-C, no other one begins. Ctrl-C also stops those that run after their present step.
+    After a failure or Ctrl-C, no further call begins. Ctrl-C also stops the running calls after their current step.
     """
     waiting, running, ended = list(names), Processes[Outcome](lambda _, reason: (False, reason)), dict[str, Outcome]()
     with loop.stop_signals() as stop:

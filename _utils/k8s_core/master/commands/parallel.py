@@ -1,4 +1,4 @@
-"""Run a function for several clusters, each in a process of its own."""
+"""This module runs a function for several clusters, each in a process of its own."""
 
 import io
 import math
@@ -27,9 +27,10 @@ class _Child:
 
 class Processes(Generic[T]):
     """
-    Tracks the processes that run. ``on_death`` makes the result of one that ends without, from its name and the reason.
+    Starts child processes, and collects their results.
 
-    A process is asked to stop after ``timeout_s``, and is killed ``grace_s`` later.
+    If a process ends without a result, ``on_death`` makes the result from the name and the reason. A process is asked to stop
+    after ``timeout_s``, and is killed ``grace_s`` later.
     """
 
     def __init__(self, on_death: Callable[[str, str], T], timeout_s: float = math.inf, grace_s: float = 0) -> None:

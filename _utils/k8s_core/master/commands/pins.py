@@ -1,4 +1,4 @@
-"""The digests of releases as rows of the pillar, each with what vouches for it. On the master."""
+"""This module collects the digests of releases on the master, and formats them as pillar entries with their provenance."""
 
 import os
 import tempfile
@@ -20,7 +20,7 @@ UNVERIFIED = "To pin the mirror's checksums without verifying signatures, add `v
 
 
 class Pin(NamedTuple):
-    """The digest of a file that nodes fetch."""
+    """Holds the digest of a file that machines download, and how that digest was verified."""
 
     section: Literal["binaries", "etcd"]  # of the pillar
     file: str
@@ -31,11 +31,12 @@ class Pin(NamedTuple):
 
 def collect(job: Job, cfg: Config, architectures: Iterable[str], cosign: str | None, trust_http: bool = False) -> Iterator[Pin]:
     """
-    Yield a pin for each file of the declared releases, as soon as it is known. Without the program ``cosign``, the sums that the
-    mirrors publish count; over plain HTTP only with ``trust_http``.
+    Yield a pin for each file of the declared releases, as soon as its digest is known.
 
-    Left out are etcd if the pillar does not name its release, and what this master itself hands out. Raises FormulaError if a
-    signature is not right, or if anybody on the way could have answered.
+    Without the program ``cosign``, the checksums that the mirrors publish are trusted, but over plain HTTP only with
+    ``trust_http``. Files that this master serves itself are left out, and so is etcd if the pillar does not name its release.
+
+    Raises FormulaError if a signature is invalid, or if an attacker in the network could have replaced a checksum.
     """
     for arch in sorted(architectures):
         release, pools = cfg["worker"]["release"] or cfg["release"], workers.used_pools(cfg)
@@ -81,10 +82,10 @@ def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, 
 
 
 def _verified(row: Download, cosign: str) -> str:
-    """Return the SHA-256 of a file whose signature is right."""
+    """Download a file, verify its signature with cosign, and return its SHA-256."""
     with tempfile.TemporaryDirectory() as scratch:
         path = os.path.join(scratch, row["name"])
-        for ending in ("", ".sig", ".cert"):  # signed is the file, not its sum
+        for ending in ("", ".sig", ".cert"):  # the signature covers the file itself, not its checksum
             try:
                 mirror.fetch({**row, "source": f"{row['source']}{ending}"}, f"{path}{ending}")
             except FormulaError as exc:
@@ -96,7 +97,7 @@ def _verified(row: Download, cosign: str) -> str:
             run.output(run.program([cosign, "verify-blob", *signature, *signer, path], env=os.environ, timeout_s=TIMEOUT_S))
         except run.Failed as exc:
             raise FormulaError(
-                f"{row['source']}: cosign does not verify it: {exc.reason}. Nothing was pinned. It takes cosign 2 or 3, and "
-                f"access to sigstore's public log; with both, distrust the file. {UNVERIFIED}"
+                f"{row['source']}: cosign does not verify it: {exc.reason}. Nothing was pinned. This needs cosign 2 or 3, and "
+                f"access to sigstore's public log; if you have both, do not trust the file. {UNVERIFIED}"
             ) from exc
         return checksums.digests(path)["sha256"]

@@ -1,4 +1,4 @@
-"""What the functions of all runners have in common: checked arguments, an exit status, and errors as sentences."""
+"""This module gives all runner functions checked arguments, an exit status, and errors as plain sentences."""
 
 import functools
 import inspect
@@ -33,11 +33,11 @@ SHARED_ARGUMENTS: Mapping[str, Mapping[str, Any]] = {
 
 
 class _Outdated(Exception):
-    """The code that runs was just replaced by a sync. The argument is the environment."""
+    """Signals that a sync has just replaced the running code. The argument is the Salt environment."""
 
 
 class Runner:
-    """``opts`` and ``context`` are the loader's."""
+    """Turns the functions of a runner module into commands. ``opts`` and ``context`` come from Salt's loader."""
 
     def __init__(self, name: str, opts: Mapping[str, Any], context: MutableMapping[str, Any]) -> None:
         self._name, self._opts, self._context = name, opts, context
@@ -46,11 +46,13 @@ class Runner:
 
     def command(self, former_order: Sequence[str] = (), extra: Mapping[str, Any] | None = None) -> Callable[[Command], Command]:
         """
-        Decorate a runner function whose arguments have the types of ``model.arguments``. A wrong one ends it with exit status 1
-        before it begins, and so does a CommandExecutionError. Salt itself would print the usage and exit with 0.
+        Decorate a runner function whose arguments have the types of ``model.arguments``.
 
-        ``former_order`` has the positional arguments of an earlier release. They count if the values fit their types. ``extra``
-        has the types of what ``**options`` takes.
+        A wrong argument ends the command with exit status 1 before the function begins, where Salt itself would print the usage
+        and exit with 0. A CommandExecutionError also gives exit status 1.
+
+        ``former_order`` has the positional arguments of an earlier release. That order is used if the values fit its types.
+        ``extra`` has the types of the keywords that ``**options`` takes.
         """
 
         def decorate(function: Command) -> Command:
@@ -89,36 +91,40 @@ class Runner:
         return decorate
 
     def declaration(self, saltenv: str | None = None, pillarenv: str | None = None) -> Declaration:
-        """A ``saltenv`` in the master's configuration counts as if the command named it."""
+        """Return the declaration for these environments. ``saltenv`` defaults to the one in the master's configuration."""
         return Declaration(self._opts, saltenv or self._opts.get("saltenv"), pillarenv)
 
     def sync(self, declaration: Declaration) -> None:
         """Bring the master's modules up to date. If this code is among them, the command starts again."""
         if self._context.get(RESTARTED) == declaration.environment:
             return
-        if sync(declaration, [*synced.KINDS, *["runners"] * self._is_synced]) and self._is_synced:
+        kinds = [*synced.KINDS]
+        if self._is_synced:
+            kinds.append("runners")
+        if sync(declaration, kinds) and self._is_synced:
             raise _Outdated(declaration.environment)
 
     def show(self, text: str, aside: bool = False) -> None:
         terminal.printer(self._opts, aside)(text)
 
     def failed(self, error: str) -> Record:
-        """Show an error, and return it as a dictionary: Salt takes the exit status only from that."""
+        """Show an error, and return it as a dictionary, because Salt takes an exit status only from a dictionary."""
         self.show(error)
         return self.answer({"retcode": 1, "error": error})
 
     def answer(self, record: Record) -> Record:
-        """Return what was shown already, with its exit status. Salt prints it only with ``--out``."""
+        """Set the exit status, and return a record whose summary was already shown. Salt prints it only with ``--out``."""
         self._context["retcode"], self._context[SHOWN] = record["retcode"], True
         if not self._opts.get("output"):
             # Salt has no outputter that prints nothing. Without this, the whole record would follow the summary.
             with suppress(KeyError, ReferenceError, AttributeError):
-                globals()["__jid_event__"].print_func = None  # Salt puts it beside the function that it calls, which is ``run``
+                # Salt puts this object into the globals of the function that it calls, which is ``run``.
+                globals()["__jid_event__"].print_func = None
         return record
 
     @property
     def _is_typed(self) -> bool:
-        """Whether salt-run started this, and not a schedule, a reactor or salt-api."""
+        """Tell whether salt-run started this command, and not a schedule, a reactor or salt-api."""
         return bool(self._opts.get("fun"))
 
     def _command_line(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any]) -> arguments.Typed | None:
@@ -129,21 +135,22 @@ class Runner:
 
     @property
     def _is_synced(self) -> bool:
-        """Whether this code is Salt's synced copy, and not the formula's own files in ``runner_dirs``."""
+        """Tell whether this code is Salt's synced copy, and not the formula's own files in ``runner_dirs``."""
         return os.path.realpath(__file__).startswith(os.path.realpath(self._opts["extension_modules"]) + os.sep)
 
     def _refresh(self, saltenv: object) -> None:
         """
-        Replace a synced runner and core that are not the file server's, before any of the command's code runs.
+        Update the synced runner and core if they differ from the file server's, before any of the command's code runs.
 
-        Salt prefers them to ``runner_dirs`` and never updates them. A dry run needs this too, or it would preview other code than
-        the real run uses.
+        Salt prefers the synced copies to ``runner_dirs``, and never updates them. A dry run needs this update too, or it would
+        preview other code than the real run uses.
         """
         if self._is_synced and RESTARTED not in self._context:
             with suppress(FormulaError):  # a command that needs the formula reports that it is not served
                 self.sync(self.declaration(saltenv if isinstance(saltenv, str) else None))
 
     def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any], saltenv: str) -> Any:
+        """Load the runner again after a sync, and call the same function in the new code."""
         context: dict[str, Any] = {RESTARTED: saltenv}
         result = salt.loader.runner(dict(self._opts), context=context)[f"{self._name}.{function}"](*positional, **keywords)
         self._context["retcode"] = context.get("retcode", 0)
@@ -151,13 +158,17 @@ class Runner:
 
 
 def sync(declaration: Declaration, kinds: Sequence[str]) -> bool:
-    """Sync the formula's modules of these kinds on the master. Returns whether one differed."""
+    """Sync the formula's modules of these kinds on the master. Return whether any module has changed."""
     code = {**declaration.formula.code, **declaration.formula.runners}
     return synced.install(declaration.opts["extension_modules"], kinds, code)
 
 
 def sync_runners(declaration: Declaration) -> None:
-    """Update the runners if the master has synced them. An orchestration syncs the core, which former ones cannot import."""
+    """
+    Update the runners if the master has synced them.
+
+    An orchestration syncs the core, and the runners of an earlier release cannot import the new core.
+    """
     if synced.installed(declaration.opts["extension_modules"], ["runners"]):
         sync(declaration, ["runners"])
 

@@ -1,4 +1,4 @@
-"""What the master's timers start: a renewal or a drill of each cluster, with nobody watching."""
+"""This module runs the unattended tasks that the master's timers start: a renewal or a drill of each cluster."""
 
 import math
 import threading
@@ -24,13 +24,13 @@ from k8s_core.model.record import Record
 from k8s_core.model.request import Request
 
 RECONNECT_S, RETRY_S = 120, 5  # after a start of the master, its minions need a while
-STAGGER_S = 60  # a cluster waits at most so long for the one before it
+STAGGER_S = 60  # the longest that a cluster waits for the previous cluster
 Runs = list[dict[str, Any]]
 
 
 def run(task: str | None, request: Request, declaration: Declaration) -> Record:
     """
-    Run a task, or with None those that were missed.
+    Run a task. If ``task`` is None, run the tasks that were missed.
 
     Each cluster has its own process and its own time limit, so that its failure or hang does not affect the others.
     Returns ``retcode``, and ``runs``: ``cluster``, ``task`` and ``result`` of each.
@@ -45,7 +45,8 @@ def run(task: str | None, request: Request, declaration: Declaration) -> Record:
         return _run_tasks(task, replace(request, cluster=name or None), declaration)
 
     def on_death(name: str, reason: str) -> Runs:
-        # Whatever it hung on could block this process, too. `TaskLog.begin` has seen to it that the status shows the failure.
+        # Record nothing here, because whatever the child hung on could block this process, too. `TaskLog.begin` has already made
+        # sure that the status shows the failure.
         return [_failure(task or "task", name or None, f"{reason}.", declaration)]
 
     # All clusters start within the first half of the limit, which units of release 1.1.0 apply to all of them together.
@@ -100,7 +101,11 @@ def _failure(task: str, cluster: str | None, reason: str, declaration: Declarati
 
 
 def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Declaration) -> str:
-    """A renewal is a rollout. On a new master that awaits a restore, it would bootstrap an empty cluster."""
+    """
+    Return why a task must not run for a cluster; "" if it may.
+
+    A renewal is a rollout. On a new master that awaits a restore, it would bootstrap an empty cluster.
+    """
     with suppress(CommandExecutionError):  # the run reports an invalid pillar, and changes nothing
         config = declaration.resolve(declaration.declared(request.cluster))
         if name == tasks.DRILL and not log.schedule(name):
@@ -111,7 +116,7 @@ def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Decl
 
 
 def _wait_for_minions(request: Request, declaration: Declaration, stop: threading.Event) -> None:
-    """If they do not all respond in time, the run says so."""
+    """Wait up to ``RECONNECT_S`` until all controllers respond. The run that follows reports those that still do not."""
     deadline = time.monotonic() + RECONNECT_S
     with suppress(CommandExecutionError):
         nodes = {*declaration.resolve(declaration.declared(request.cluster))["controllers"]}

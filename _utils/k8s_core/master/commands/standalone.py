@@ -1,7 +1,9 @@
 """
-Single steps, outside the engine. The states and functions that the orchestrations of release 0.2.0 were made of call these, so a
-site's own orchestration can still use them. They take no run lock and leave no record, but those that
-rotate keys read the record of unfinished operations.
+This module executes single steps outside the engine.
+
+It serves the states and functions that the orchestrations of release 0.2.0 were made of, so that a site's own orchestration can
+still use them. These steps take no run lock and leave no record, but the steps that rotate keys read the record of unfinished
+operations.
 """
 
 import contextlib
@@ -25,14 +27,18 @@ KEY = "k8s_standalone_run"
 
 
 class Standalone:
-    """``opts`` and ``context`` are the loader's. The context keeps what earlier states of the same state run have found."""
+    """
+    Executes steps as Salt states.
+
+    ``opts`` and ``context`` come from Salt's loader. The context keeps what earlier states of the same state run have found.
+    """
 
     def __init__(self, opts: Mapping[str, Any], context: MutableMapping[str, Any]) -> None:
         self._opts, self._context = opts, context
 
     @contextlib.contextmanager
     def run(self, config: Mapping[str, Any], test: bool | None = None) -> Iterator[Run]:
-        """``config`` needs only the keys that the step reads."""
+        """Provide the ``Run`` that the states of this state run share. ``config`` needs only the keys that the step reads."""
         opts = self._opts
         request = Request(Workflow.DEPLOY, test=bool(opts.get("test") if test is None else test))
         run = self._context.get(KEY) or Run(request, cast(Config, config), Declaration(opts), Transport(opts))
@@ -42,17 +48,18 @@ class Standalone:
             yield run
 
     def state(self, name: str, step: Step, config: Mapping[str, Any]) -> dict[str, Any]:
+        """Execute a step, and return its result as the result of a state."""
         with self.run(config) as run:
             return step.attempt(run).as_state(name)
 
     def rotation(self, name: str, step: Step, config: Mapping[str, Any]) -> dict[str, Any]:
-        """Like ``state``, unless an unfinished operation refuses a rotation."""
+        """Execute a step as ``state`` does, unless an unfinished operation forbids a rotation."""
         with self.run(config) as run:
             error = rotation_refusal(run)
             return (refusal(name, error) if error else step).attempt(run).as_state(name)
 
     def states(self, name: str, steps: Iterable[Step], config: Mapping[str, Any]) -> dict[str, Any]:
-        """Execute several steps as one state. Its result is that of the first that fails, or else of the last."""
+        """Execute several steps as one state. Return the result of the first step that fails, or else of the last step."""
         results = _Results()
         with self.run(config) as run:
             loop.execute(steps, run, results)
@@ -64,7 +71,7 @@ def rotation_refusal(run: Run) -> str:
     """
     Return why the keys in ``pki:directory`` must not be rotated now; "" if they may.
 
-    A state does not name its cluster, so that is the one which the master's pillar declares with this directory, if any.
+    A state does not name its cluster. So this checks the cluster that the master's pillar declares with this directory, if any.
     """
     declaration, directory = run.declaration, os.path.realpath(run.config["pki"]["directory"])
     names: list[str | None] = []
@@ -86,7 +93,7 @@ def rotation_refusal(run: Run) -> str:
 
 
 class _Results(list[Result]):
-    """An observer for the engine."""
+    """Collects the result of each step, as an observer of the engine."""
 
     def planning(self, plan: Step) -> None:
         pass
