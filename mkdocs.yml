@@ -10,46 +10,75 @@ validation: {omitted_files: warn, absolute_links: warn, unrecognized_links: warn
 
 nav:
   - Start: README.md
-  - Understand: [docs/concepts.md, docs/security.md, docs/performance.md]
+  - Understand:
+      - Tour of the lab: docs/tour.md
+      - Rollouts and glossary: docs/concepts.md
+      - Alternatives: docs/alternatives.md
+      - Security: docs/security.md
+      - Performance: docs/performance.md
   - Install:
-      - docs/install.md
-      - docs/salt.md
-      - docs/salt-settings.md
-      - docs/masterless.md
-      - docs/air-gap.md
-      - docs/external-etcd.md
-      - docs/multi-cluster.md
+      - gitfs and spm: docs/install.md
+      - Existing Salt setups: docs/salt.md
+      - Salt's settings: docs/salt-settings.md
+      - Without a master: docs/masterless.md
+      - Mirrors and air gaps: docs/air-gap.md
+      - External etcd: docs/external-etcd.md
+      - Several clusters: docs/multi-cluster.md
   - Set up:
-      - docs/endpoint.md
-      - docs/workers.md
-      - docs/runtime.md
-      - docs/add-ons.md
-      - docs/access.md
-      - docs/backup.md
-      - docs/schedule.md
-      - docs/monitoring.md
+      - Production checklist: docs/production.md
+      - API endpoint: docs/endpoint.md
+      - Workers: docs/workers.md
+      - Runtime and registries: docs/runtime.md
+      - Add-ons: docs/add-ons.md
+      - User access: docs/access.md
+      - Backups: docs/backup.md
+      - Renewals and drills: docs/schedule.md
+      - Monitoring: docs/monitoring.md
   - Change:
-      - docs/change.md
-      - docs/rehearsal.md
-      - docs/node-changes.md
-      - docs/validate.md
-      - docs/flags.md
-      - docs/upgrade.md
-      - docs/reboot.md
-      - docs/controllers.md
-      - docs/networking.md
-  - Keys: [docs/certificates.md, docs/ca-rotation.md, docs/encryption.md]
-  - Repair: [docs/status.md, docs/runbook.md, docs/operations.md, docs/restore.md, docs/eviction.md]
-  - Migrate: [docs/adopt.md]
+      - Roll out a change: docs/change.md
+      - Rehearse a change: docs/rehearsal.md
+      - How nodes are changed: docs/node-changes.md
+      - Check a pillar: docs/validate.md
+      - Flags and files: docs/flags.md
+      - Upgrade: docs/upgrade.md
+      - Reboot and patch: docs/reboot.md
+      - Controllers: docs/controllers.md
+      - Ranges, ports and issuers: docs/networking.md
+  - Keys:
+      - Certificates: docs/certificates.md
+      - CA rotation: docs/ca-rotation.md
+      - Encryption at rest: docs/encryption.md
+  - Repair:
+      - Status and repair: docs/status.md
+      - Unfinished operations: docs/operations.md
+      - Restore: docs/restore.md
+      - Evict a machine: docs/eviction.md
+  - Runbook:
+      - Runbook index: docs/runbook.md
+      - Controllers: docs/runbook-controllers.md
+      - etcd: docs/runbook-etcd.md
+      - API: docs/runbook-api.md
+      - Nodes: docs/runbook-nodes.md
+      - Keys: docs/runbook-keys.md
+      - Salt: docs/runbook-salt.md
+      - By hand: docs/runbook-by-hand.md
+  - Migrate:
+      - Adopt a cluster: docs/adopt.md
   - Look up:
-      - docs/commands.md
-      - docs/pillar.md
-      - docs/pillar-keys.md
-      - pillar.example.md
-      - docs/overrides.md
-      - docs/preflight.md
-      - docs/files.md
-      - docs/cis.md
-      - docs/compatibility.md
-      - CHANGELOG.md
-  - Develop: [CONTRIBUTING.md, docs/architecture.md, tests/README.md, tests/bench/README.md, lab/README.md]
+      - Commands: docs/commands.md
+      - Write the pillar: docs/pillar.md
+      - Pillar keys: docs/pillar-keys.md
+      - Example pillar: pillar.example.md
+      - Overrides: docs/overrides.md
+      - Preflight checks: docs/preflight.md
+      - Files: docs/files.md
+      - CIS benchmark: docs/cis.md
+      - Compatibility: docs/compatibility.md
+      - Changelog: CHANGELOG.md
+  - Develop:
+      - Contributing: CONTRIBUTING.md
+      - Report a vulnerability: SECURITY.md
+      - Architecture: docs/architecture.md
+      - Tests: tests/README.md
+      - Benchmarks: tests/bench/README.md
+      - Lab: lab/README.md

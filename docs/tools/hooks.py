@@ -41,7 +41,7 @@ def _labelled(match: re.Match[str]) -> str:
 
 
 def _code_block(match: re.Match[str]) -> str:
-    """Python-Markdown accepts neither a label after the language nor a fence inside a list."""
+    """Rewrite a code block for Python-Markdown, which accepts neither words after the language nor a fence inside a list."""
     indent, language, code = match.groups()
     if indent:
         return "\n" + textwrap.indent(textwrap.dedent(code), " " * 8)
