@@ -1,6 +1,4 @@
-"""
-What a controller does for the master in ``k8s_rollout.adopt``, and for what the former installer has left.
-"""
+"""This module runs a controller's steps of ``k8s_rollout.adopt``, and renews the certificates that the former installer left."""
 
 from collections.abc import Mapping
 
@@ -20,29 +18,29 @@ from k8s_core.system.loader import JOB
 
 
 def inspect(recipient: str) -> dict[str, str]:
-    """Internal. The components that another installer runs here, with their files, encrypted for the public key ``recipient``."""
+    """Internal. Return another installer's components and their files, encrypted for the public key ``recipient``."""
     return takeover.seal(takeover.with_surroundings(takeover.inspect(pillar.addresses(JOB))), recipient)
 
 
 def record() -> list[str]:
-    """Internal. Record what the components go back to if they fail, or if the adoption is abandoned."""
+    """Internal. Record the former installer's components, to restore them if a takeover fails or the adoption is abandoned."""
     config = pillar.valid(JOB, fresh=True)
     releases = [path for download in config["downloads"] for path in binaries.directories(download)]
     return takeover.record(config["components"], [config["log_dir"], *releases])
 
 
 def stages() -> Mapping[str, str]:
-    """Internal. How far the adoption of each component is; empty without one."""
+    """Internal. Return the adoption stage of each component; empty if there is no adoption."""
     return adoption.stages(pillar.components(JOB))
 
 
 def obstacles() -> list[str]:
-    """Internal. Why the adopted components cannot go back."""
+    """Internal. Return the reasons why the adoption cannot be abandoned on this controller."""
     return takeover.obstacles(pillar.valid(JOB, fresh=True)["components"])
 
 
 def finish(authorities: list[str]) -> list[str]:
-    """Internal. Give up the way back, and delete the keys of the CAs with these fingerprints. Returns their paths."""
+    """Internal. Make the adoption final, delete the keys of the CAs with these fingerprints, and return the keys' paths."""
     return takeover.finish(authorities)
 
 
@@ -53,7 +51,7 @@ def purge() -> bool:
 
 
 def leftovers() -> list[Leftover]:
-    """Internal. The public parts of the certificates and kubeconfigs that another installer has left here."""
+    """Internal. Return the public parts of the certificates and kubeconfigs that the former installer has left here."""
     return leftover_files.find()
 
 
@@ -63,16 +61,16 @@ def new_keys(paths: list[str], key_type: KeyType) -> dict[str, str]:
 
 
 def install(renewals: dict[str, dict[str, str]]) -> bool:
-    """Internal. Write the ``renewals`` of leftovers, with the keys of ``new_keys``."""
+    """Internal. Install the renewed leftover certificates, together with the keys that ``new_keys`` created."""
     leftover_files.install(renewals)
     return True
 
 
 def proxy_server() -> dict[str, str]:
-    """Internal. The ``server`` of kube-proxy's DaemonSet; empty without one."""
+    """Internal. Return the API URL that kube-proxy's DaemonSet uses, as ``server``; empty if there is no such DaemonSet."""
     return {"server": dependents.proxy_server(apiserver.Client(pillar.components(JOB)[API]).find)}
 
 
 def connect(url: str) -> dict[str, str]:
-    """Internal. The ``error`` of a connection from this machine to ``url``; empty if it succeeds."""
+    """Internal. Connect from this machine to ``url``, and return the ``error``, which is empty on success."""
     return {"error": dependents.connection_error(url)}

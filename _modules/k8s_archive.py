@@ -1,6 +1,4 @@
-"""
-Previous versions of the master's irreplaceable files.
-"""
+"""This module lists and restores the archived versions of the master's CAs, keys and certificates."""
 
 import contextlib
 import os
@@ -21,10 +19,10 @@ from k8s_core.system.pki import fingerprints
 
 def listed(directory: str, name: str = "**") -> list[str]:
     """
-    Return the paths of the archived versions of replaced files, newest first.
+    Return the paths of the keys and certificates that the master archived when it replaced them, newest first.
 
     directory
-        PKI directory.
+        The master's ``pki:directory``.
     name
         Path of the replaced file, relative to ``directory`` (default: all files).
 
@@ -43,7 +41,7 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
     Restore a lost CA, key or certificate on the master. Returns a message that names the source.
 
     directory
-        PKI directory.
+        The master's ``pki:directory``.
     name
         Path relative to ``directory``: ``authorities/…`` or ``shared/…``.
     source
@@ -79,7 +77,7 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
 
 
 def _check(**paths: object) -> None:
-    """Raise ConfigError for a number, or for a key in the place of its path."""
+    """Raise ConfigError if an argument is a number, or a private key instead of its path."""
     arguments.parse(
         dict.fromkeys(paths, arguments.exact_name), {name: path for name, path in paths.items() if path not in (None, "")}
     )

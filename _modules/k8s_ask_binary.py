@@ -1,6 +1,4 @@
-"""
-What a binary accepts. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module asks a binary which flags it accepts. Its functions keep callers of release 0.1.0 working."""
 
 import k8s_core
 

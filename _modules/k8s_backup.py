@@ -1,6 +1,4 @@
-"""
-What a controller does for the master in a backup and in a restore. The steps are described in the core.
-"""
+"""This module runs a controller's steps of a backup or restore, when the master calls for them."""
 
 from typing import Any
 
@@ -13,5 +11,5 @@ from k8s_core.system.loader import JOB
 
 
 def step(what: str, order: Order) -> dict[str, Any]:
-    """Internal. One step of a backup or restore; see ``k8s_core.node.operations.orders.step``."""
+    """Internal. Run one step of a backup or restore; see ``k8s_core.node.operations.orders.step``."""
     return orders.step(JOB, what, order)

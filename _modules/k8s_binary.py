@@ -1,6 +1,4 @@
-"""
-Installed binaries. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module inspects installed binaries. It keeps callers of release 0.1.0 working."""
 
 import k8s_core
 

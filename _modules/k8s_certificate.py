@@ -1,6 +1,4 @@
-"""
-How long certificates last.
-"""
+"""This module reports when a controller's certificates expire."""
 
 import datetime
 from typing import Any
@@ -17,7 +15,7 @@ from k8s_core.system.pki import expiry as certificates
 
 def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[str, Any]:
     """
-    Return the expiry of the certificates that this node's components use, as {component: {file: details}}. The details are
+    Return the expiry of the certificates that this controller's components use, as {component: {file: details}}. The details are
     ``days`` (remaining), ``until`` and ``subject``. Each is None if the certificate cannot be read.
 
     within_days

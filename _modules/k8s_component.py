@@ -1,6 +1,4 @@
-"""
-Retry and start the components of this node.
-"""
+"""This module retries and starts the components of this controller."""
 
 from typing import Any
 
@@ -17,7 +15,8 @@ from k8s_core.system.loader import JOB
 
 def retry(name: str) -> list[str]:
     """
-    Let the next run retry the generations of a component that failed their health gate. Returns their digests.
+    Let the next rollout retry the generations (configurations) of a component that failed their health check. Until you call
+    this, a rollout refuses them. Returns the generations' digests.
 
     name
         Component name, the same as its systemd unit, or ``endpoint`` for HAProxy and keepalived.
@@ -35,7 +34,8 @@ def start() -> list[str]:
     """
     Start all components on this controller from their live generations, without waiting for them. Returns their names.
 
-    Raises FormulaError if the pillar is invalid, a restore holds this controller, or systemd refuses to start a component.
+    Fails if the pillar is invalid, if an unfinished restore keeps this controller stopped, or if systemd refuses to start a
+    component.
 
     CLI Example:
 

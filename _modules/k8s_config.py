@@ -1,6 +1,4 @@
-"""
-The configuration of this minion, or of the cluster on the master.
-"""
+"""This module returns the configuration of this minion or, on the master, of the cluster."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -21,9 +19,11 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
     Return the resolved configuration: the pillar merged over the formula's defaults, for this machine.
 
     defaults
-        The content of ``defaults.yaml`` (default: read from the file server). True or False in this place means ``fresh``.
+        The content of ``defaults.yaml`` (default: read from Salt's file server). True or False is taken as the value of
+        ``fresh``.
     fresh
-        Ask the master for the pillar (default False: a run of states has a new one anyway).
+        True: fetch the current pillar from the master, instead of using the minion's copy (default False). A state run always has
+        the current pillar.
 
     If the pillar is invalid, the result has only ``errors`` (list of messages).
 
@@ -39,26 +39,30 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
 
 
 def leaving() -> dict[str, Any]:
-    """Internal. The configuration that a removed controller had, for ``clean.sls``. Only ``errors`` if it is still declared."""
+    """
+    Internal. Return the configuration that a removed controller had, for ``clean.sls``. If the controller is still declared, the
+    result has only ``errors``.
+    """
     return pillar.leaving(JOB)
 
 
 def masterless() -> dict[str, Any]:
     """
-    Internal. The cluster's configuration on a masterless controller, for ``certificates.sls``. Only ``errors`` with a master.
+    Internal. Return the cluster's configuration on a masterless controller, for ``certificates.sls``. If the minion has a master,
+    the result has only ``errors``.
     """
     return pillar.masterless(JOB)
 
 
 def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
     """
-    Internal. Return what this controller has to know of the others with whom it shares an address (``endpoint:managed``).
+    Internal. Describe the controllers with which this controller shares the API's address (``endpoint:managed``).
 
     left
         Addresses (list) that no machine with a load balancer has any more (default: none).
 
-    A dictionary: ``peers``, the addresses of these machines, removed controllers among them; ``unknown``, whether they may not
-    know this one yet; ``port``, where its load balancer listens now (None if it has none).
+    The result has ``peers``, their addresses, including removed controllers; ``unknown``, whether they may not know this
+    controller yet; and ``port``, on which this controller's load balancer listens now (None if it has none).
     """
     api = pillar.api_server(JOB)
     return {"peers": vip.peers(api, left), "unknown": vip.is_unknown(api), "port": vip.live(api).get("port")}

@@ -1,6 +1,4 @@
-"""
-What the master asks a controller during a workflow. ``k8s_core.model.status`` describes the results.
-"""
+"""This module has the functions that the master calls on a controller. ``k8s_core.model.status`` describes the results."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -21,7 +19,7 @@ from k8s_core.node.rollout import decision
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, __salt__
 
-# What ``call`` calls: those that the master needs, and no other, as a site may restrict who calls what.
+# ``call`` allows only the functions that the master needs, because a site may restrict who can call which function.
 CALLABLE = (
     *("k8s_adoption.", "k8s_controller.", "k8s_csr.", "k8s_node.", "k8s_reboot.", "k8s_repair.", "k8s_support.", "k8s_upgrade."),
     *("k8s_backup.step", "k8s_component.start", "k8s_encryption.live", "k8s_review.listed"),
@@ -37,16 +35,17 @@ def survey(
     pending: bool = False,
 ) -> NodeStatus:
     """
-    Internal. Return what this controller finds in its present pillar, what it runs, and what a rollout would have to do here.
+    Internal. Validate this controller's current pillar, and return what runs here and what a rollout would have to do.
 
     known
         The addresses and member ids of each controller that the cluster has had (default: etcd's members are not reported).
     lost
-        Controllers (list) whose data are lost.
+        Controllers (list) whose etcd data is lost.
     compare
-        If all components are up to date: compare all else, too, with this added to the pillar (dict; default: do not).
+        Pillar overrides (dict) with which to check the other SLS files, if all components are up to date (default: skip that
+        check).
     test
-        False: also do what a rollout does where nothing changes, such as removing what interrupted runs left.
+        False: also do the housekeeping of a rollout without changes, such as removing the files that interrupted runs left.
     wait
         True: unless ``test``, first wait for running state jobs (default False).
     pending
@@ -78,45 +77,43 @@ def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -
 
 
 def report() -> dict[str, Any]:
-    """Internal. The ids of etcd's members and cluster, and the UID of kube-system."""
+    """Internal. Return the ids of etcd's members and cluster, and the UID of kube-system."""
     return inspection.cluster(pillar.components(JOB, fresh=True))
 
 
 def health() -> Health:
-    """Internal. Whether the API server is ready, and how long the certificates last."""
+    """Internal. Return whether the API server is ready, and when the certificates expire."""
     return inspection.health(pillar.components(JOB, fresh=True))
 
 
 def diagnose(timeout_s: float | None = None) -> Diagnosis:
-    """
-    Internal. This controller's part of ``k8s_rollout.status``. Checks that take longer than ``timeout_s`` are reported as such.
-    """
+    """Internal. Return this controller's part of ``k8s_rollout.status``. Checks time out after ``timeout_s``."""
     return diagnosis.diagnose(JOB, timeout_s)
 
 
 def trust() -> TrustReport:
-    """Internal. The CAs and keys that this controller accepts and signs with, as fingerprints."""
+    """Internal. Return the CAs and keys that this controller accepts and signs with, as fingerprints."""
     return trusted.report(pillar.valid(JOB, fresh=True)["components"])
 
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
-    """Internal. The pods that depend on an old CA or key. ``signed`` tells for each rotation since when the new one signs."""
+    """Internal. Return the pods that depend on an old CA or key. ``signed`` has the time at which each new one began to sign."""
     pillar.refresh(JOB)
     return running.survey(pillar.api_server(JOB), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
-    """Internal. The certificates that kubelets serve. ``places`` has address and port by worker."""
+    """Internal. Return the certificates that kubelets serve. ``places`` has address and port by worker."""
     return inspection.kubelets(places)
 
 
 def issuers(home: str) -> list[str]:
-    """Internal. The issuers of tokens that the API server in the directory ``home`` accepts. The first one signs."""
+    """Internal. Return the token issuers that the API server in the directory ``home`` accepts. New tokens name the first."""
     return schema.listed(disk.flags(home).get("service-account-issuer", []))
 
 
 def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[str]:
-    """Internal. What the preflight will refuse of the pillar with these ``overrides``, as far as this node alone can tell."""
+    """Internal. Return the preflight errors that this controller can predict alone, for the pillar with these ``overrides``."""
     config = pillar.valid(JOB, pillar={**pillar.refresh(JOB), **overrides})
     changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
     return early.refusals(config["components"], changing, has_final_files)

@@ -1,6 +1,4 @@
-"""
-CertificateSigningRequests of the cluster, if the master signs them.
-"""
+"""This module reads and updates CertificateSigningRequests for a master that signs them."""
 
 from typing import Any
 
@@ -13,7 +11,7 @@ from k8s_core.system.loader import JOB
 
 
 def waiting() -> list[Any]:
-    """Internal. The approved requests that are not signed yet. Raises FormulaError if this node's API server does not respond."""
+    """Internal. Return the approved requests that are not signed yet. Raises FormulaError if the local API server is down."""
     return csr.waiting(pillar.api_server(JOB))
 
 

@@ -1,6 +1,4 @@
-"""
-The pillar over the defaults. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module merges the pillar over the defaults. Its functions keep callers of release 0.1.0 working."""
 
 from typing import Any
 

@@ -1,6 +1,4 @@
-"""
-Encryption at rest: what is live, what etcd holds, and the steps to other keys.
-"""
+"""This module reports on encryption at rest: the live configuration, and the objects that are still under an old key."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -17,9 +15,9 @@ from k8s_core.system.loader import JOB, __salt__
 
 def live() -> dict[str, Any]:
     """
-    Return the encryption at rest configuration of this node's API server: ``serves`` (bool), ``providers`` ({resource: list of
-    pairs}), ``elsewhere`` (list of resources stored in a separate etcd, including wildcards) and ``declared`` (from this node's
-    pillar).
+    Return how this controller's API server encrypts data at rest. The result has ``serves`` (bool), ``providers`` ({resource:
+    list of pairs}), ``elsewhere`` (the resources stored in a separate etcd, including wildcards) and ``declared`` (the
+    configuration in this controller's pillar).
 
     Each pair is a provider type and a key name, or the provider's options if it has no keys. The first pair is used for writes.
 
@@ -37,7 +35,8 @@ def left(row: Component | None = None) -> dict[str, int]:
     Count the stored objects that are not encrypted with the current write key, as {resource: count}.
 
     row
-        The kube-apiserver entry in the configuration's ``components``, or its ``api`` part (default: read from the pillar).
+        Leave this out on the command line. Other modules can pass the kube-apiserver entry of the configuration's ``components``,
+        or its ``api`` part.
 
     Queries etcd directly. {} means that no such objects remain.
 
@@ -59,8 +58,8 @@ def plan(
     declared, lives, elsewhere
         The pillar's ``encryption`` (list), ``providers`` of ``live`` by minion, and ``elsewhere`` of all minions.
     cfg, answers
-        Instead of these, also in their places: the cluster's configuration (dict), and what ``live`` returned, by minion.
-        The result then has ``notes`` on former keys that come back.
+        An alternative to the arguments above, by name or by position: the cluster's configuration (dict), and the result of
+        ``live`` by minion. The result then has ``notes`` on former keys that are used again.
     """
     if cfg is None and not isinstance(declared, dict):
         return configuration.plan(declared, lives, elsewhere)

@@ -1,6 +1,4 @@
-"""
-The members of etcd, as etcd itself lists them, and objects in it that cannot be read.
-"""
+"""This module lists etcd's members, and quarantines the objects in etcd that cannot be read."""
 
 from typing import Any
 
@@ -36,16 +34,17 @@ def members(name: str = "etcd") -> dict[str, Any]:
 
 def quarantine(key: str, test: bool = False, force: bool = False) -> str:
     """
-    Save an object that no API server can read to a file on this node, then delete it from etcd. The output has the command that
-    restores it.
+    Save an object that no API server can read to a file on this controller, then delete it from etcd. The output has the command
+    that restores the object.
 
     key
-        The object's etcd key, as reported by ``k8s_rollout.status``. It is refused unless its stored bytes are the cause.
+        The object's etcd key, as reported by ``k8s_rollout.status``. The command refuses unless the stored bytes themselves make
+        the object unreadable.
     test
         True: dry run; only show what would be done (default False).
     force
-        True: also if an API server that may have the key does not respond, or if a running KMS plugin or this release of
-        Kubernetes rejects the object (default False).
+        True: quarantine the object even though it may be intact (default False). That is the case if an API server that may have
+        its encryption key does not respond, or if a running KMS plugin or this Kubernetes release rejects it.
 
     CLI Example:
 
@@ -58,14 +57,15 @@ def quarantine(key: str, test: bool = False, force: bool = False) -> str:
 
 def unquarantine(file: str, test: bool = False, replace: bool = False) -> str:
     """
-    Put an object that ``k8s_etcd.quarantine`` has saved on this node back into etcd, byte for byte. The file stays.
+    Put an object that ``k8s_etcd.quarantine`` has saved on this controller back into etcd, byte for byte. The file is kept.
 
     file
-        Its path, or its name in the quarantine directory. The error for an unknown one lists the saved objects.
+        The saved file's path, or its name in the quarantine directory. If there is no such file, the error lists the saved
+        objects.
     test
         True: dry run; only show what would be done (default False).
     replace
-        True: if the object was created again, save that one in the same way, and overwrite it (default False: refuse).
+        True: if the object has been created again, save the new object to a file too, and overwrite it (default False: refuse).
 
     CLI Example:
 

@@ -1,6 +1,4 @@
-"""
-This node's etcd member. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module queries this controller's etcd member. It keeps callers of release 0.1.0 working."""
 
 import k8s_core
 
@@ -10,5 +8,5 @@ from k8s_core.system.loader import JOB
 
 
 def leads() -> bool:
-    """Deprecated. Tell whether this node's etcd member is the leader; False if that is unknown."""
+    """Deprecated. Tell whether this controller's etcd member is the leader; False if that is unknown."""
     return functions.is_etcd_leader(JOB)

@@ -1,6 +1,4 @@
-"""
-The formula's own files on this machine.
-"""
+"""This module checks whether this machine's copy of the formula is current."""
 
 import k8s_core
 
@@ -8,12 +6,13 @@ k8s_core.renew(__file__)
 from k8s_core.system import pillar, synced
 from k8s_core.system.loader import __context__, __opts__, __pillar__
 
-CURRENT = "k8s_synced_current"  # only this result is kept: the context outlives a sync
+CURRENT = "k8s_synced_current"  # only "current" is cached, because a cached "stale" would outlive a sync
 
 
 def stale(saltenv: str = "base") -> bool:
     """
-    Return whether this machine's copy of the formula's modules differs from the file server's. Every SLS checks this first.
+    Return whether this machine's copy of the formula's modules differs from the one on Salt's file server. Each of the formula's
+    state files checks this first.
 
     saltenv
         Salt environment to compare with (default ``base``).

@@ -1,6 +1,4 @@
-"""
-The generations of a component. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module reads and changes a component's generations. Its functions keep callers of release 0.1.0 working."""
 
 from typing import Any
 

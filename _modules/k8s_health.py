@@ -1,6 +1,4 @@
-"""
-The health of this node's components.
-"""
+"""This module reports the health of this controller's components."""
 
 from typing import Any
 
@@ -16,21 +14,22 @@ from k8s_core.system.loader import JOB, __context__, __opts__
 
 def status() -> dict[str, Any]:
     """
-    Return a health table for this node. It shows each component's own health check, queried at the address that it binds to, and
-    anything that would break the component at its next restart. It also lists certificates that expire within
-    ``pki:days_warning`` days (short-lived ones only in the last sixth of their lifetime). Each failing check gives the cause and
-    the command to run next.
+    Return a health table for this controller. It shows each component's own health check, queried at the address that the
+    component binds to, and anything that would break the component at its next restart. It also lists certificates that expire
+    within ``pki:days_warning`` days (short-lived ones only in the last sixth of their lifetime). Each failing check gives the
+    cause and the command to run next.
 
     The return code is non-zero if anything is unhealthy. Use this instead of ``kubectl get componentstatuses``, which queries
     127.0.0.1 regardless of the components' flags.
 
-    It is safe on a schedule: it does not scan an etcd that holds more than 16 MiB. ``salt-run k8s_rollout.status`` does.
+    This function is safe to run on a schedule, because it does not scan an etcd that holds more than 16 MiB.
+    ``salt-run k8s_rollout.status`` scans an etcd of any size.
 
     CLI Example:
 
     .. code-block:: bash
 
-        salt '*' k8s_health.status
+        salt 'controller-*' k8s_health.status
     """
     try:
         results = health.run(pillar.valid(JOB, fresh=True))
@@ -46,7 +45,7 @@ def status() -> dict[str, Any]:
 
 def metrics(path: str | None = None) -> str:
     """
-    Return this node's health as Prometheus metrics, or write them to a file.
+    Return this controller's health as Prometheus metrics, or write them to a file.
 
     path
         Absolute path of a ``.prom`` file in the node exporter's textfile collector directory (default: return the metrics).
@@ -61,7 +60,7 @@ def metrics(path: str | None = None) -> str:
         salt-call k8s_health.metrics /var/lib/prometheus/node-exporter/kubernetes_controller.prom
     """
     text = as_metrics.text(JOB)
-    __context__["retcode"] = 0  # the questions were answered, even if something is not healthy
+    __context__["retcode"] = 0  # collecting the metrics succeeded, even if they show a problem
     if path is None:
         return text
     files.write(path, text, mode="0644")
@@ -76,5 +75,5 @@ def ask(address: str, port: int, path: str, authority: str | None = None, pair: 
     Deprecated. GET ``path`` from ``address`` and ``port`` over TLS, and return status and body. ``authority`` is the CA file
     (default: no verification), ``pair`` the files of a client certificate and its key.
     """
-    response = https.request(address, port, path, authority, pair, most_mib=64)  # /metrics has several
+    response = https.request(address, port, path, authority, pair, most_mib=64)  # /metrics returns several MiB
     return {"status": response["status"], "body": response["body"]}

@@ -1,6 +1,4 @@
-"""
-Archived versions of the master's certificates and keys. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module archives the master's certificates and keys. Its functions keep callers of release 0.1.0 working."""
 
 from contextlib import AbstractContextManager
 
@@ -29,7 +27,7 @@ def candidates(directory: str, name: str) -> list[str]:
 def keep(directory: str, path: str, name: str | None = None, stamp: str | None = None, most: int | None = None) -> str:
     """
     Deprecated. Archive the file ``path`` below ``directory`` as ``name`` (default: its own) with the time ``stamp`` (default:
-    now), and return where. At ``most`` so many versions stay (default: all).
+    now), and return where. ``most`` limits the number of versions that are kept (default: all).
     """
     return archive.keep(directory, path, name, stamp, most)
 
@@ -57,7 +55,5 @@ def sweep(directory: str) -> int:
 
 
 def locked(directory: str) -> AbstractContextManager[None]:
-    """
-    Deprecated. For other modules: a context in which no run changes ``directory``; see ``k8s_core.master.pki.archive.locked``.
-    """
+    """Deprecated. Return a context manager that locks ``directory`` against runs; see ``k8s_core.master.pki.archive.locked``."""
     return archive.locked(directory)

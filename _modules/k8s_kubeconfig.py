@@ -1,6 +1,4 @@
-"""
-Kubeconfig files. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module reads and writes kubeconfig files. Its functions keep callers of release 0.1.0 working."""
 
 from typing import Any
 

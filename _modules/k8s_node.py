@@ -1,6 +1,6 @@
 """
-What the master asks of nodes with a kubelet, and of a controller about their Nodes. ``k8s_core.model.nodes`` describes the
-results.
+This module has the functions that the master calls on nodes, and those that it calls on a controller to read or change Node
+objects. ``k8s_core.model.nodes`` describes the results.
 """
 
 import contextlib
@@ -29,8 +29,10 @@ def survey(
     code: dict[str, str], question: Question, servers: dict[str, str], downloads: dict[str, list[Download]], wait: bool = True
 ) -> Machine | str:
     """
-    Internal. The state of this node, unless it lacks some of ``code``. ``servers`` has the URLs of the nodes that do not use the
-    one of ``question``. With ``wait``, a change that is under way ends first.
+    Internal. Return the state of this node, or a message if its modules differ from the digests in ``code``.
+
+    ``servers`` has the API URL of each node that does not use the URL in ``question``. With ``wait``, the function first waits
+    for a running change to end.
     """
     if not code.items() <= synced.installed(JOB.opts["extension_modules"]).items():
         return "It has another version of the formula's modules."
@@ -39,22 +41,22 @@ def survey(
 
 
 def manages_runtime(socket: str) -> bool:
-    """Internal. Whether the formula has installed containerd here, or this machine has no runtime for ``socket``."""
+    """Internal. Return whether the formula has installed containerd here, or this machine has no runtime for ``socket``."""
     return machine.installs_runtime(socket)
 
 
 def needs(question: Question) -> machine.Needs:
-    """Internal. What the SLS ``runtime`` has to ensure here."""
+    """Internal. Return what the SLS ``runtime`` has to install or configure on this node."""
     return machine.needs(JOB, question)
 
 
 def exposed() -> list[str]:
-    """Internal. The files of this node that may have a password, and that others than root can read."""
+    """Internal. Return this node's files that may contain a password, and that accounts other than root can read."""
     return layout.exposed()
 
 
 def untrusted_plugins() -> str:
-    """Internal. Why root must not run the CNI plugins of this node; empty if it may."""
+    """Internal. Return why it is unsafe for root to run this node's CNI plugins; empty if it is safe."""
     return plugins.untrusted()
 
 
@@ -67,8 +69,10 @@ def fetch(downloads: dict[str, list[Download]]) -> bool:
 
 def check(expected: dict[str, dict[str, str]], previews: dict[str, dict[str, str]]) -> list[Complaint]:
     """
-    Internal. What kubelet, kube-proxy and containerd have against the files whose fingerprints ``expected`` has by node, or
-    against those in ``previews``, which the master has not handed out.
+    Internal. Return the complaints of kubelet, kube-proxy and containerd about this node's new files.
+
+    ``expected`` has the fingerprints of the delivered files, by node. If ``previews`` has files for this node, which the master
+    has not delivered, those are checked instead.
     """
     return verification.complaints(previews.get(JOB.minion) or lifecycle.delivered(JOB, expected[JOB.minion]))
 
@@ -82,8 +86,10 @@ def update(
     pulls: bool = False,
 ) -> Update:
     """
-    Internal. Run the files whose fingerprints ``expected`` has by node. Those in ``ready`` must be Ready again, and those in
-    ``trials`` wait for ``conclude``. With ``pulls``, these must also keep reaching their registries.
+    Internal. Switch this node to the files whose fingerprints ``expected`` has by node.
+
+    The nodes in ``ready`` must become Ready again. On the nodes in ``trials``, the change is provisional until ``conclude``. With
+    ``pulls``, those nodes must also still reach their registries.
     """
     with layout.locked():
         return lifecycle.update(
@@ -92,7 +98,7 @@ def update(
 
 
 def conclude(errors: dict[str, str], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:
-    """Internal. Keep the change of ``update``, or roll it back if ``errors`` has one for this node."""
+    """Internal. Keep the change of ``update``, or roll it back if ``errors`` has an error for this node."""
     with layout.locked():
         return lifecycle.conclude(JOB, errors[JOB.minion], JOB.minion in ready, timeout_s, keep)
 
@@ -112,19 +118,22 @@ def conclude_plugins(failed: list[str]) -> bool:
 
 
 def renew(expected: dict[str, dict[str, str]], timeout_s: float, servers: dict[str, str] | None = None) -> bool:
-    """Internal. Install the credentials whose fingerprints ``expected`` has by node. Those in ``servers`` register there."""
+    """
+    Internal. Install the credentials whose fingerprints ``expected`` has by node. A node in ``servers`` registers at the API URL
+    given there.
+    """
     with layout.locked():
         lifecycle.renew(JOB, expected[JOB.minion], timeout_s, (servers or {}).get(JOB.minion, ""))
     return True
 
 
 def health() -> Vitals:
-    """Internal. Whether kubelet, container runtime and kube-proxy work, and what the test pod needs."""
+    """Internal. Return whether kubelet, container runtime and kube-proxy work, and what the test pod needs."""
     return vitals.report()
 
 
 def texts() -> dict[str, str]:
-    """Internal. The files of the live generation, without what may be secret."""
+    """Internal. Return the files of the live generation, without any content that may be secret."""
     return {name: node_files.public(name, text) for name, text in layout.in_place(layout.read("live")).items()}
 
 
@@ -135,7 +144,7 @@ def clear_network(ranges: list[str]) -> bool:
 
 
 def journals() -> dict[str, Any]:
-    """Internal. What ``k8s_support.collect`` returns, for kubelet, kube-proxy and containerd."""
+    """Internal. Return the support data of kubelet, kube-proxy and containerd, in the format of ``k8s_support.collect``."""
     return support.of_kubelet()
 
 
@@ -168,48 +177,48 @@ def remove() -> bool:
 
 
 def reboot(boot_id: str) -> bool:
-    """Internal. Reboot this worker, if it is still in the boot ``boot_id``."""
+    """Internal. Reboot this worker, unless its boot ID already differs from ``boot_id``."""
     with layout.locked():
         boot.reboot_worker(boot_id)
     return True
 
 
 def listed(names: list[str] | None = None) -> dict[str, NodeObject]:
-    """Internal. On a controller: these Nodes, or all."""
+    """Internal. On a controller: return the named Nodes, or all Nodes."""
     return nodes.listed(_api(), names)
 
 
 def mark(marks: dict[str, tuple[Marks, Marks]], obstacles: dict[str, str] | None = None) -> dict[str, Any]:
     """
-    Internal. On a controller: set labels and taints. ``marks`` has the declared and the previous ones by node, and ``obstacles``
-    why a node must take no pods.
+    Internal. On a controller: set the labels and taints of Nodes. ``marks`` has the declared and the previous ones by node.
+    ``obstacles`` has the reason for each node that must not accept pods.
     """
     nodes.mark(_api(), marks, obstacles or {})
     return {}
 
 
 def observe(names: list[str], images: dict[str, str], owners: dict[str, list[str]], timeout_s: float) -> dict[str, Observation]:
-    """Internal. On a controller: what works on these nodes. ``k8s_core.node.cluster.canary`` has the details."""
+    """Internal. On a controller: check what works on these nodes. ``k8s_core.node.cluster.canary`` has the details."""
     return canary.observe(_api(), names, images, owners, timeout_s)
 
 
 def readiness(owners: list[str]) -> dict[str, Workload]:
-    """Internal. On a controller: how ready these workloads are."""
+    """Internal. On a controller: return how ready these workloads are."""
     return workloads.readiness(_api(), owners)
 
 
 def displaced(limits: dict[str, Limits]) -> dict[str, str]:
-    """Internal. On a controller: why these new limits of nodes would push running pods out."""
+    """Internal. On a controller: return why these new limits of nodes would push running pods out."""
     return workloads.displaced(_api(), limits)
 
 
 def unreleased(names: list[str]) -> dict[str, list[str]]:
-    """Internal. On a controller: the volumes of evicted pods that these nodes still use."""
+    """Internal. On a controller: return the volumes of drained pods that these nodes still use."""
     return nodes.unreleased(_api(), names)
 
 
 def start_times(names: list[str]) -> dict[str, float]:
-    """Internal. On a controller: when these kubelets started."""
+    """Internal. On a controller: return when these kubelets started."""
     return nodes.start_times(_api(), names)
 
 
@@ -219,17 +228,17 @@ def delete_stale_pods(name: str, ranges: list[str]) -> dict[str, list[str]]:
 
 
 def evict(names: list[str], force: bool, uids: list[str] | None = None) -> dict[str, list[Blocker]]:
-    """Internal. On a controller: cordon nodes and evict their pods. ``k8s_core.node.cluster.nodes`` has the details."""
+    """Internal. On a controller: cordon and drain nodes. ``k8s_core.node.cluster.nodes`` has the details."""
     return nodes.evict(_api(), names, force, uids)
 
 
 def unmanaged(names: list[str]) -> dict[str, list[Blocker]]:
-    """Internal. On a controller: the pods on these nodes that no controller would recreate."""
+    """Internal. On a controller: return the pods on these nodes that no Deployment or other owner would recreate."""
     return nodes.unmanaged(_api(), names)
 
 
 def cordon(names: list[str]) -> dict[str, Any]:
-    """Internal. On a controller: cordon nodes without evicting their pods."""
+    """Internal. On a controller: cordon nodes without draining them."""
     nodes.cordon(_api(), names)
     return {}
 

@@ -1,5 +1,6 @@
 """
-What the orchestrations of release 0.2.0 asked on the master while they rendered. Aliases that keep a site's own ones working.
+This module has the functions that the orchestrations of release 0.2.0 called on the master while they rendered. It keeps a site's
+own orchestrations working.
 
 ``cfg`` is the configuration of the cluster, as ``map.jinja`` has it.
 """
@@ -29,7 +30,7 @@ STANDALONE = Standalone(__opts__, __context__)
 
 
 def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, Any]:
-    """Deprecated. How a rollout goes over the controllers."""
+    """Deprecated. Return the plan of a rollout: its phases, their controllers, and the changes of etcd's members."""
     with STANDALONE.run(cfg, test) as run:
         Survey().attempt(run)
         if run.cluster.former:
@@ -37,13 +38,16 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
             endpoint.note_dependents(run)
         rollout = planning.rollout(cfg, run.cluster, scheduled)
     members = rollout.membership
+    ignore = [*cfg["rollout"]["ignore"]]
+    if rollout.etcd_full:
+        ignore.append("turn")
     return {
         "serving": rollout.serving,
         "installed": rollout.installed,
         "phases": [[phase.sls, phase.nodes] for phase in rollout.phases],
         "unsynced": run.cluster.unsynced,
         "mode": rollout.mode,
-        "ignore": [*cfg["rollout"]["ignore"], *["turn"] * rollout.etcd_full],
+        "ignore": ignore,
         "unknown": rollout.newcomers,
         "workers": run.cluster.has_workers,
         "membership": {
@@ -56,7 +60,8 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
 
 def exchange(cfg: Config, authority: str | list[str] | None, until: str | None = None) -> dict[str, Any]:
     """
-    Deprecated. What a rotation without overlap replaces (``names``), its question (``said``), and why it is refused (``fault``).
+    Deprecated. Preview a rotation without overlap. Returns the keys that it replaces (``names``), its confirmation prompt
+    (``said``), and why it is refused (``fault``).
     """
     with STANDALONE.run(cfg) as run:
         keys = eviction.inspect_rotation(run, authority, until)
@@ -64,7 +69,7 @@ def exchange(cfg: Config, authority: str | list[str] | None, until: str | None =
 
 
 def evict(cfg: Config, minion: str) -> dict[str, Any]:
-    """Deprecated. What ``exchange`` returns for an eviction, and whether etcd can be asked to remove the ``member``."""
+    """Deprecated. Preview an eviction like ``exchange``. ``member`` says whether etcd can be asked to remove the member."""
     with STANDALONE.run(cfg) as run:
         keys = eviction.inspect_eviction(run, minion)
     if keys.refusal:
@@ -74,51 +79,51 @@ def evict(cfg: Config, minion: str) -> dict[str, Any]:
 
 
 def seen(cfg: Config) -> dict[str, Any]:
-    """Deprecated. The arguments ``exists`` and ``mark`` of ``k8s_pki.managed``."""
+    """Deprecated. Return the arguments ``exists`` and ``mark`` of ``k8s_pki.managed``."""
     with STANDALONE.run(cfg) as run:
         return dict(zip(("exists", "mark"), certificates.cluster_existence(run), strict=True))
 
 
 def estranged(cfg: Config) -> str:
-    """Deprecated. Why the operator's kubeconfig would lead nowhere; "" if it would not."""
+    """Deprecated. Return an error if the endpoint in the admin kubeconfig does not resolve; "" otherwise."""
     return admin.unresolvable_endpoint_error(cfg)
 
 
 def coming(cfg: Config, force: bool = False) -> dict[str, Any]:
-    """Deprecated. The files that controllers would get from the master before a rollout."""
+    """Deprecated. Return the files that controllers would get from the master before a rollout."""
     return forecast.coming(cfg["pki"], force)
 
 
 def settled(cfg: Config) -> bool:
-    """Deprecated. Whether the master's cluster.json is complete."""
+    """Deprecated. Return whether the master's cluster.json is complete."""
     return cluster.is_complete(cfg, cluster.read(cfg["pki"]["directory"]))
 
 
 def accepted_first(cfg: Config) -> list[str]:
-    """Deprecated. The issuers of tokens, ordered so that a new one does not sign yet."""
+    """Deprecated. Return the issuers of tokens, ordered so that a new one does not sign yet."""
     with STANDALONE.run(cfg) as run:
         return apiserver.accepted_first(run)
 
 
 def encryption(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
-    """Deprecated. The master's part of ``k8s_encryption.plan``."""
+    """Deprecated. Return the master's part of ``k8s_encryption.plan``."""
     return apiserver.encryption_plan(cfg, answers)
 
 
 def ask(nodes: list[str], function: str) -> dict[str, Any]:
-    """Deprecated. What minions answer, each with its present pillar; None for no answer."""
+    """Deprecated. Call ``function`` on minions with their current pillar, and return each response, or None."""
     pillar.forget(__opts__, nodes)
     with STANDALONE.run({}) as run:
         return dict.fromkeys(nodes) | run.transport.call(nodes, function)
 
 
 def silence(node: str) -> str:
-    """Deprecated. The error for a minion that did not answer."""
+    """Deprecated. Return the error for a minion that did not respond."""
     return minion_keys.no_response(node, minion_keys.known(__opts__))
 
 
 def workers(cfg: Config, authorities: list[str]) -> list[str]:
-    """Deprecated. The workers that a rotation of these CAs updates."""
+    """Deprecated. Return the workers that a rotation of these CAs updates."""
     with STANDALONE.run(cfg) as run:
         minions = worker_steps.affected(run, authorities)[0]
     pillar.forget(__opts__, minions)
@@ -126,6 +131,6 @@ def workers(cfg: Config, authorities: list[str]) -> list[str]:
 
 
 def workers_by_hand(cfg: Config, authorities: list[str]) -> list[str]:
-    """Deprecated. The workers for which a rotation of these CAs waits."""
+    """Deprecated. Return the workers for which a rotation of these CAs waits."""
     with STANDALONE.run(cfg) as run:
         return worker_steps.affected(run, authorities)[1]

@@ -1,6 +1,4 @@
-"""
-Resource patterns of an encryption configuration. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module matches the resource patterns of an encryption configuration. It keeps callers of release 0.1.0 working."""
 
 import k8s_core
 

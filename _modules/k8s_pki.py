@@ -1,6 +1,4 @@
-"""
-The master's certificates. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module inspects the master's certificates. It keeps callers of release 0.1.0 working."""
 
 import k8s_core
 

@@ -1,6 +1,4 @@
-"""
-What a controller tells the others.
-"""
+"""This module publishes which CAs and keys a controller trusts, for the preflight of the other controllers."""
 
 import k8s_core
 
@@ -13,15 +11,15 @@ from k8s_core.system.loader import JOB
 
 def publish(components: Components | None = None) -> bool:
     """
-    Publish fingerprints of what this node's live generations trust to an etcd key, for the other controllers to read.
+    Write the fingerprints of the CAs and keys that this controller trusts to etcd, where the other controllers read them. Run
+    this if the preflight finds no such record for a running controller (docs/preflight.md).
 
     components
-        The configuration's ``components`` (dict of entries). If omitted, they are read from the pillar, and etcd is always
-        queried.
+        Leave this out on the command line. Other modules can pass the configuration's ``components``; etcd is then queried only
+        once an hour, unless something changes.
 
-    Makes one etcdctl call to read the key, and a second if it needs updating. With ``components``, it makes none for an hour
-    unless something changes. Returns True once the key is published, or False if this node has no live API server generation.
-    Raises CommandExecutionError with etcd's error.
+    Returns True once the record is published, or False if no API server is installed on this controller. If etcd returns an
+    error, the function fails with it.
 
     CLI Example:
 

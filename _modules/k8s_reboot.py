@@ -1,6 +1,4 @@
-"""
-What a controller does for the master in ``k8s_rollout.reboot``.
-"""
+"""This module runs a controller's steps of ``k8s_rollout.reboot``."""
 
 from typing import Any
 
@@ -17,24 +15,24 @@ from k8s_core.system.loader import JOB
 
 
 def status() -> BootStatus:
-    """Internal. The id of this boot, and whether a reboot is under way."""
+    """Internal. Return the boot ID, and whether a reboot is under way."""
     return reboot.status()
 
 
 def required() -> bool:
-    """Internal. Whether the system requires a reboot."""
+    """Internal. Return whether the system requires a reboot."""
     return reboot.is_required()
 
 
 def problems() -> list[str]:
-    """Internal. What the health check finds, apart from backups."""
+    """Internal. Return the problems that the health check finds, except those of backups."""
     return health.before_reboot(pillar.valid(JOB, fresh=True))
 
 
 def begin(boot_id: str, overrides: dict[str, Any]) -> bool:
     """
-    Internal. Drain this controller and reboot it, if it is still in the boot ``boot_id``. ``overrides`` is the pillar of this
-    run.
+    Internal. Shut this controller's components down gracefully and reboot it, unless its boot ID already differs from
+    ``boot_id``. ``overrides`` has the pillar overrides of this run.
     """
     reboot.reboot(JOB, boot_id, overrides)
     return True
@@ -47,7 +45,7 @@ def start() -> bool:
 
 
 def settle() -> bool:
-    """Internal. Wait until an API server that has just started admits what the others do."""
+    """Internal. Wait until an API server that has just started admits the same requests as the other API servers."""
     if api := pillar.components(JOB, fresh=True).get(API):
         admission.wait(api)
     return True

@@ -1,6 +1,4 @@
-"""
-What ``k8s_rollout.repair`` asks of a controller.
-"""
+"""This module runs a controller's steps of ``k8s_rollout.repair``."""
 
 import k8s_core
 
@@ -11,7 +9,10 @@ from k8s_core.system.loader import JOB
 
 
 def move_data_aside() -> list[str]:
-    """Internal. Stop this node's member of etcd if it is broken and the others have a quorum. Returns where its data are now."""
+    """
+    Internal. Stop this controller's etcd member and move its data aside, if it is broken and the other members have a quorum.
+    Returns the new paths of the data.
+    """
     return repair.move_data_aside(pillar.components(JOB, fresh=True)["etcd"])
 
 

@@ -1,6 +1,4 @@
-"""
-What an attacker may have left in a cluster.
-"""
+"""This module lists the objects through which an attacker may have kept access to a cluster."""
 
 import k8s_core
 
@@ -24,7 +22,7 @@ def listed(since: str = "") -> dict[str, list[str]]:
     inspect what pods run. Kubernetes deletes CertificateSigningRequests after an hour, but their certificates stay valid until
     they expire or you rotate the ``signer`` CA.
 
-    Raises FormulaError if this node's API server does not respond.
+    Fails if this controller's API server does not respond.
 
     CLI Example:
 

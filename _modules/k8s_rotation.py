@@ -1,6 +1,4 @@
-"""
-The rotation of CAs and of the service-account key, on the master.
-"""
+"""This module reports on rotations of CAs and of the service account key. It runs on the master."""
 
 import k8s_core
 
@@ -11,11 +9,11 @@ from k8s_core.model.config.types import Pki
 
 def status(directory: str) -> dict[str, str]:
     """
-    Return the current step of each rotation in progress, as {name: message}, or {} if there is none. If a step cannot be read,
-    the message says what to do.
+    Return the stage of each unfinished rotation of a CA or of the service account key, as {name: message}, or {} if there is
+    none. If a stage cannot be read, the message says what to do.
 
     directory
-        PKI directory on the master.
+        The master's ``pki:directory``.
 
     CLI Example:
 
@@ -27,7 +25,7 @@ def status(directory: str) -> dict[str, str]:
 
 
 def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> rotation.Plan:
-    """Deprecated. The steps of a rotation that are left, for the orchestration; see ``k8s_core.master.pki.rotation.plan``."""
+    """Deprecated. Return the remaining stages of a rotation; see ``k8s_core.master.pki.rotation.plan``."""
     return rotation.plan(pki, authority, until, overlap)
 
 

@@ -1,6 +1,4 @@
-"""
-Salt's own settings on this minion.
-"""
+"""This module checks Salt's own settings on this minion."""
 
 import k8s_core
 
@@ -14,8 +12,8 @@ def errors(only_unsafe: bool = False) -> list[str]:
     Return a message for each setting of this minion that is incompatible with the formula.
 
     only_unsafe
-        True: list only settings that would make a state run skip a safety check (default False). Every SLS checks these on a
-        minion.
+        True: list only settings that would make a state run skip a safety check (default False). Each of the formula's state
+        files checks these settings on a minion.
 
     CLI Example:
 

@@ -1,6 +1,4 @@
-"""
-The checks of a rehearsal by hand (``k8s_stage``). Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module checks a rehearsal that was set up with ``k8s_stage``. Its functions keep callers of release 0.1.0 working."""
 
 import k8s_core
 
@@ -12,7 +10,7 @@ from k8s_core.node.compat import stage
 def apiserver(api: Component, resources: list[str]) -> stage.Failure:
     """
     Deprecated. Check that ``api`` (from ``k8s_stage.dress``) reads all stored ``resources`` and accepts writes. Returns None, or
-    the failure: component and said.
+    a dictionary with the failed ``component`` and the message (``said``).
     """
     return stage.check_apiserver(api, resources)
 

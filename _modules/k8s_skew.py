@@ -1,6 +1,4 @@
-"""
-Version skew rules. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module checks the version skew rules. Its functions keep callers of release 0.1.0 working."""
 
 from collections.abc import Collection
 from typing import Any

@@ -1,6 +1,4 @@
-"""
-Snapshots of etcd on a controller. Aliases that keep callers of release 0.1.0 working.
-"""
+"""This module saves etcd snapshots on a controller. Its functions keep callers of release 0.1.0 working."""
 
 import k8s_core
 
@@ -13,7 +11,7 @@ from k8s_core.system.loader import JOB
 
 def save(row: Component | str, target: str, max_mib: int | None = None) -> str:
     """
-    Deprecated. Save a snapshot to the file ``target`` and return its path. Fails if the data exceed ``max_mib``. ``row`` is the
+    Deprecated. Save a snapshot to the file ``target`` and return its path. Fails if the data exceeds ``max_mib``. ``row`` is the
     component whose credentials are used: its name, or its entry in the components of ``k8s_config.load``.
     """
     return snapshot.save(functions.component(JOB, row), target, max_mib)

@@ -1,6 +1,7 @@
 """
-The sandbox of a rehearsal, step by step. A ``row`` is the name of a component, or its entry in the components of
-``k8s_config.load``. Aliases that keep callers of release 0.1.0 working.
+This module builds the sandbox of a rehearsal step by step. Its functions keep callers of release 0.1.0 working.
+
+A ``row`` is the name of a component, or its entry in the components of ``k8s_config.load``.
 """
 
 from typing import Any

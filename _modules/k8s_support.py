@@ -1,6 +1,4 @@
-"""
-What the master asks a controller for ``k8s_rollout.support``.
-"""
+"""This module collects a controller's part of ``k8s_rollout.support``."""
 
 from typing import Any
 
@@ -12,5 +10,8 @@ from k8s_core.system.loader import JOB
 
 
 def collect(homes: dict[str, str]) -> dict[str, Any]:
-    """Internal. Versions, recent journals without secrets, and what is missing. ``homes`` has the directory of each component."""
+    """
+    Internal. Return versions, recent journals without secrets, and what could not be collected. ``homes`` has the directory of
+    each component.
+    """
     return support.collect(JOB, homes)

@@ -1,6 +1,6 @@
 """
-What the master asks a controller before and after a change of Kubernetes' minor release. ``k8s_core.model.upgrade`` describes the
-results.
+This module runs a controller's steps before and after a change of Kubernetes' minor release. ``k8s_core.model.upgrade`` describes
+the results.
 """
 
 import k8s_core
@@ -14,14 +14,14 @@ from k8s_core.system.loader import JOB
 
 
 def usage() -> Usage:
-    """Internal. The deprecated APIs that this node's API server was asked for, and the releases of the kubelets."""
+    """Internal. Return the deprecated APIs that clients requested from the local API server, and the kubelets' releases."""
     pillar.refresh(JOB)
     return clients.collect(pillar.api_server(JOB))
 
 
 def migrate(test: bool = True) -> Migration:
     """
-    Internal. Migrate all stored objects to their storage version, through this node's API server. With ``test``, only list them.
+    Internal. Migrate all stored objects to their storage version, through the local API server. With ``test``, only list them.
     """
     pillar.refresh(JOB)
     return migration.migrate(pillar.api_server(JOB), test)

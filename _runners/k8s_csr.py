@@ -1,6 +1,4 @@
-"""
-CertificateSigningRequests, if the signer's key does not leave the master.
-"""
+"""This runner signs CertificateSigningRequests for clusters whose signer key stays on the master."""
 
 import contextlib
 import os

@@ -1,6 +1,4 @@
-"""
-The releases that controllers install.
-"""
+"""This runner pins the checksums of the releases that controllers and workers install."""
 
 import contextlib
 import dataclasses
@@ -53,24 +51,25 @@ def pin(
     **environments: Any,
 ) -> str | Record:
     """
-    Write the checksums of a release for the pillar, on the master. All nodes then install these files and no others.
+    Generate pillar entries that pin the checksums of a release. Once they are in the pillar, controllers and workers refuse a
+    download that differs (docs/air-gap.md).
 
     release
-        Of Kubernetes, for instance ``1.37.2`` (default: the declared one).
+        Kubernetes release, such as ``1.37.2`` (default: the release in the pillar).
     etcd
-        Release of etcd (default: the declared one; left out if the pillar names none).
+        etcd release (default: the release in the pillar; etcd is not pinned if the pillar names none).
     path
-        The file of the pillar to write (default: the rows are returned).
+        Pillar file to write on the master (default: print the entries).
     cluster
-        Its name. Needed only if the master has several.
+        Cluster name. Required only if the master manages several clusters.
     verify
         False: do not use ``cosign``, and pin the checksums that the mirror publishes, even over plain HTTP (default True).
     saltenv, pillarenv
-        The environments of the formula and of the pillar (default: each machine's own).
+        Salt environments of the formula and the pillar (default: each machine's own).
 
-    If ``cosign`` is installed, it verifies the signatures of dl.k8s.io. That takes each file, and the mirror has to have
-    ``FILE.sig`` and ``FILE.cert``. Without it the rows say "not verified". The exit status is 1 if a signature is not right;
-    nothing is written then.
+    If ``cosign`` is installed on the master, the command downloads each Kubernetes binary and verifies its signature. For that,
+    the mirror must serve ``FILE.sig`` and ``FILE.cert``, as dl.k8s.io does. Without ``cosign``, the entries are marked "not
+    verified". If a signature is invalid, the command writes nothing and exits with 1.
 
     CLI Example:
 

@@ -1,11 +1,11 @@
-"""Rollouts, as an operator starts them: a line for each step while it runs, and a table at the end."""
+"""This runner has the commands with which an operator deploys, inspects and repairs a cluster from the master."""
 
 import os
 import sys
 from typing import Annotated, Any, cast
 
 BESIDE = os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "_utils")
-if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was never synced has the core there only
+if BESIDE not in sys.path:  # Salt does not add it, and a master that was never synced has no other copy of the core
     sys.path.insert(0, BESIDE)
 
 import k8s_core
@@ -82,28 +82,29 @@ def deploy(
     remove: OptionalNames = None,
 ) -> Record:
     """
-    Roll out the control plane, then the declared workers. Prints a line for each node and step as it runs, then a summary table.
+    Roll out the pillar to the controllers, then to the workers. Prints a line for each machine and step, then a summary table.
 
     cluster
         Cluster name. Required only if the master manages several clusters (docs/multi-cluster.md). Every command that acts on one
         cluster takes ``cluster=NAME``.
     pillar
-        Pillar overrides for this run (dict), as for ``state.orchestrate``.
+        Values that override the stored pillar for this run only (dict; see the last example).
     test
         True: dry run; show what would change. False: apply changes even on minions configured with ``test: True``.
     saltenv, pillarenv
         Salt environments of the formula and the pillar, for the master and the controllers (default: each machine's own).
     confirm
-        True: like ``remove`` for all nodes that are no longer declared. Refused if the pillar declares no worker at all.
+        True: drain and remove all nodes that are no longer in the pillar. Refused if the pillar declares no worker at all. The
+        rollout itself needs no confirmation.
     remove
-        Nodes to drain and remove (list or comma-separated). They must no longer be declared. Undeclared nodes that you do not
-        name stay, with a warning.
+        Nodes to drain and remove (list or comma-separated). Delete them from the pillar first. A node that is no longer in the
+        pillar, and that you do not name here, stays in the cluster with a warning.
 
     Equivalent to ``state.orchestrate kubernetes_controller.orchestrate.deploy``. Returns the run's record and saves it as JSON in
     ``rollout:record_dir`` on the master. The record lists every certificate of the controllers and the master, with its days
     left. With ``--out=json``, the record goes to stdout and progress to stderr. Exits with 1 if the rollout fails or is stopped.
 
-    Ctrl-C stops the rollout once the nodes finish the current step. Closing the terminal does not stop it.
+    Ctrl-C stops the rollout once the machines finish the current step. Closing the terminal does not stop it.
 
     CLI Example:
 
@@ -114,9 +115,8 @@ def deploy(
         salt-run k8s_rollout.deploy remove=worker-3
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
-    options = {
-        name: value for name, value in (("confirm", confirm), ("remove", remove)) if value
-    }  # ``pillar`` may have the others
+    # Options that are not given here may be set in ``pillar``.
+    options = {name: value for name, value in (("confirm", confirm), ("remove", remove)) if value}
     return _run(Workflow.DEPLOY, cluster=cluster, pillar=pillar, test=test, saltenv=saltenv, pillarenv=pillarenv, **options)
 
 
@@ -178,7 +178,7 @@ def plan(cluster: KnownName = None, pillar: Overrides = None, **environments: An
 @RUNNER.command()
 def rehearse(cluster: KnownName = None, pillar: Overrides = None, **environments: Any) -> Record:
     """
-    Try a change on a copy of the data, and report which workloads it would harm. Rolls nothing out.
+    Try a change on a copy of etcd's data, and report which workloads it would harm. Rolls nothing out.
 
     pillar
         Changes to try on top of the stored pillar (dict): a release, or any setting of the control plane.
@@ -202,7 +202,8 @@ def rehearse(cluster: KnownName = None, pillar: Overrides = None, **environments
 @RUNNER.command(former_order=("force", "pillar", "test"))
 def renew(cluster: KnownName = None, force: Switch = False, **common: Any) -> Record:
     """
-    Renew the certificates that are due, and roll them out.
+    Renew the certificates that are due, and roll them out. This is a full ``deploy``: it also applies all pending pillar changes,
+    including those that drain nodes.
 
     force
         True: renew all leaf certificates, even those that are not due (default False).
@@ -222,13 +223,14 @@ def renew(cluster: KnownName = None, force: Switch = False, **common: Any) -> Re
 @RUNNER.command()
 def renew_leftovers(confirm: Token = None, force: Switch = False, **common: Any) -> Record:
     """
-    List the certificates and kubeconfigs that the former installer has left on the controllers, and renew those that are due.
+    After an adoption, list the certificates and kubeconfigs that the former installer has left on the controllers, and renew
+    those that are due (docs/adopt.md).
 
     confirm
-        The token that this command prints if it finds an identity that the adoption did not record. Until you confirm that, it
-        changes nothing, and exits with 1.
+        The token that this command prints if it finds a certificate whose identity the adoption did not record. Until you pass
+        the token, the command changes nothing, and exits with 1.
     force
-        True: also renew those that are not due (default False).
+        True: also renew the certificates that are not due (default False).
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
@@ -259,8 +261,8 @@ def rotate_ca(
     authority
         ``kubernetes``, ``signer``, ``etcd``, ``front-proxy``, a list of these, or ``all``.
     until
-        Stop after this step: ``trust`` or ``sign`` (default: run all steps). Run the command again to resume, as after an
-        interruption.
+        Pause after this stage: ``trust`` or ``sign`` (default: run all stages). Run the command again without ``until`` to
+        finish.
     overlap
         False: stop trusting the old CA as soon as the new one signs. Use this for an expired, lost or stolen CA. All controllers
         stop and start together, and certificates from the old CA are rejected.
@@ -274,9 +276,11 @@ def rotate_ca(
     If pods depend on the old ``kubernetes`` CA, the rotation pauses at ``sign``, lists them, and exits with 3. Restart them and
     run the same command again. With ``until=sign``, it only warns about them and exits with 0.
 
-    A rotation of ``kubernetes`` or ``signer`` also stops at ``sign`` for kubelets that the master cannot update, and prints the
-    commands that update them. It exits with 3 until they have followed. Only its first stop for workers of ``k8s_rollout.worker``
-    exits with 0, although the rotation is unfinished.
+    A rotation of ``kubernetes`` or ``signer`` also pauses at ``sign`` for kubelets that the master cannot update, and prints the
+    commands that update them. It exits with 3 until those kubelets are updated. As an exception, the first pause for workers that
+    you set up with ``k8s_rollout.worker`` exits with 0, although the rotation is unfinished.
+
+    If interrupted, run the same command to resume. See docs/ca-rotation.md.
 
     CLI Example:
 
@@ -385,11 +389,12 @@ def evict(minion: ExactName, confirm: Switch = False, since: PastTime = "", **co
     Lock out a controller or worker on which an attacker had root, and invalidate every cluster key that it held.
 
     minion
-        Minion ID or worker name. Remove a controller from ``kubernetes_controller:controllers`` first.
+        Minion ID or worker name. Remove the machine from ``controllers`` or ``workers`` in the pillar first (docs/eviction.md).
     confirm
         True: evict the machine. Otherwise the command shows what would happen, changes nothing, and exits with 1.
     since
-        Limit the final list to objects created or changed at or after this time (UTC), such as ``2026-12-17``.
+        In the list of privileged objects that the command prints at the end, show only those created or changed at or after this
+        time (UTC), such as ``2026-12-17``.
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
@@ -411,7 +416,8 @@ def evict(minion: ExactName, confirm: Switch = False, since: PastTime = "", **co
 @RUNNER.command()
 def worker(name: ExactName, address: Address, server: Url = "", **common: Any) -> Record:
     """
-    Generate the files that a worker needs to join, in one directory on the master, and print where to install them.
+    Generate the files for a worker that you install yourself, in one directory on the master, and print where to install them.
+    Workers that the pillar declares do not need this command.
 
     name
         Node name. For a minion, use its minion ID.
@@ -487,9 +493,11 @@ def drill(file: OptionalName = None, identity: Name = "", signer: Name = "", **c
     Test a backup: start an API server on it in a sandbox on one controller, and read all encrypted data with the backup's keys.
 
     file
-        A name from ``backups``, or a path on the master (default: the newest complete backup, from the destination if possible).
+        A name that ``k8s_rollout.backups`` lists, or a path on the master (default: the newest complete backup, from the
+        destination if possible).
     identity, signer
-        See ``restore``. The identity never leaves the master.
+        The path of the private key that decrypts the backup, and the signer to trust; see ``restore``. The private key never
+        leaves the master.
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
@@ -520,18 +528,20 @@ def extract(
     Write objects from a backup to a file for ``kubectl apply``. A controller reads them in a sandbox; the cluster is not changed.
 
     file
-        A name from ``backups``, or the path on the master of a backup or snapshot.
+        A name that ``k8s_rollout.backups`` lists, or the path on the master of a backup or snapshot.
     namespace, kind, name
-        What to extract; at least one of them. Each is a list or comma-separated. A kind has any name that kubectl takes.
+        The objects to extract. Give at least one of these filters, each as a list or comma-separated. Write a kind in any form
+        that kubectl accepts.
     output
         A new file on the master, which only its owner can read (default: ``extract-STAMP.yaml`` in ``backups:sets``).
     identity, signer
-        See ``restore``. The identity never leaves the master.
+        The path of the private key that decrypts the backup, and the signer to trust; see ``restore``. The private key never
+        leaves the master.
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``.
 
     Prints what was extracted and what was left out (docs/backup.md), but never the content of an object. Exits with 1 if nothing
-    matches, or if an object cannot be read; the file then has the others.
+    matches, or if an object cannot be read. In the second case, the file still has the readable objects.
 
     CLI Example:
 
@@ -559,7 +569,7 @@ def unpack(
     directory
         Target directory, which must not exist yet. Delete it afterwards: it contains the cluster's keys.
     identity, signer
-        See ``restore``.
+        The path of the private key that decrypts the backup, and the signer to trust; see ``restore``.
     saltenv, pillarenv
         Ignored: this command reads neither the pillar nor the formula's defaults.
 
@@ -590,24 +600,24 @@ def restore(
     **options: Any,
 ) -> Record:
     """
-    Restore all etcd members from a snapshot. Their current data is moved aside.
+    Restore all etcd members from a backup or snapshot (docs/restore.md). Their current data is moved aside.
 
     file
-        A name from ``backups``, or the path on the master of a backup, an etcdctl snapshot or a copy of ``member/snap/db``. The
-        file may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
+        A name that ``k8s_rollout.backups`` lists, or the path on the master of a backup, an etcdctl snapshot or a copy of
+        ``member/snap/db``. The file may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
     confirm
-        The token that a run without ``confirm`` prints. That run restores nothing. If a controller is installed, it tests the
-        snapshot there, beside the running cluster. It shows what would be lost, and exits with 0 unless a check fails. The token
-        expires after an hour.
+        The token from a preview, which is a run without ``confirm``. The preview restores nothing. It tests the snapshot beside
+        the running cluster if a controller is installed, shows what would be lost, and exits with 0 unless a check fails. The
+        token expires after an hour.
     former
         Instead of ``file``: the name of an earlier restore. Brings back the data that it moved aside.
     identity
         Path on the master of the private key that decrypts the file.
     signer
-        The signer of the keys in the backup, if neither this master nor the identity file knows it. ``none`` accepts unsigned
-        keys.
-    options
-        ``from``, instead of ``file``: the controller whose data all members get, if the others have lost theirs.
+        Names the key with which a master signed the backup's keys and pillar. Required only if neither this master nor the
+        identity file knows that key; the refusal then prints the value to check. ``none`` accepts an unsigned backup.
+    from
+        Instead of ``file``: the controller whose etcd data all members get, if the other controllers have lost their data.
     cluster, pillar, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
@@ -691,22 +701,23 @@ def reboot(
     **common: Any,
 ) -> Record:
     """
-    Drain and reboot the controllers and then the declared workers, one at a time, and wait for each to become ready again.
+    Reboot the controllers and then the declared workers, one at a time, and wait for each to become ready again. A machine that
+    runs a kubelet is drained first.
 
     nodes
         Minion IDs or globs such as ``'worker-*'`` (list or comma-separated; default: all controllers and declared workers).
     confirm
         True: reboot. Otherwise the command shows what it would do, changes nothing, and exits with 1.
     if_required
-        True: reboot only the nodes whose operating system requires it.
+        True: reboot only the machines whose operating system requires it.
     sls
-        Your own SLS files to apply to each node before it reboots, for example to upgrade packages.
+        Your own Salt state files to apply to each machine before it reboots, for example to upgrade packages.
     timeout_s
-        Seconds to wait for each machine to boot, and again for its node to work as before (default 900).
+        Seconds to wait for each machine to boot, and then again for it to work as before (default 900).
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
-    Stops at the first node that does not come back. Run the same command to resume from that node.
+    Stops at the first machine that does not come back. Run the same command to resume from that machine.
 
     CLI Example:
 
@@ -729,24 +740,27 @@ def adopt(
     **common: Any,
 ) -> Record:
     """
-    Take over a control plane that kubeadm or another installer runs, one controller at a time (docs/adopt.md).
+    Adopt a running control plane from kubeadm or another installer, one controller at a time (docs/adopt.md).
 
     nodes
-        Minion IDs of all controllers (list or comma-separated). Without ``confirm``: print a pillar for them and what it would
-        change. This needs no pillar, and only sends them the formula's modules.
+        Minion IDs of all controllers (list or comma-separated). Without ``confirm``, the command prints a pillar for these
+        controllers, and what adopting them would change. This step needs no pillar, and only copies the formula's modules to
+        them.
     confirm
-        True: import the keys, take a backup, rehearse, and take over. Otherwise the command compares the pillar with what runs,
-        changes nothing, and exits with 1.
+        True: import the keys, take a backup, rehearse, and take over the components. Otherwise, without ``nodes``, the command
+        compares the pillar with the running control plane, changes nothing, and exits with 1.
     path
         With ``nodes``: write the pillar to this new file.
     until
-        ``rehearsal``, or a controller: pause after it.
+        Pause after the rehearsal (``rehearsal``), or after the controller with this minion ID.
     finish
-        True: end the way back, and move the old manifests and the CA keys off the controllers.
+        True: finish the adoption, which moves the old manifests and the CA keys off the controllers. After that, the adoption can
+        no longer be abandoned.
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
-    Run the same command to resume. Until it is finished, ``k8s_rollout.abandon adoption`` goes back.
+    If interrupted, run the same command to resume. Until the adoption is finished, ``k8s_rollout.abandon adoption`` returns the
+    control plane to the former installer.
 
     CLI Example:
 
@@ -788,7 +802,7 @@ def adopt(
 @RUNNER.command()
 def abandon(operation: Annotated[str | None, _one_of(*Kind)] = None, confirm: Switch = False, **common: Any) -> Record:
     """
-    Give up an unfinished operation safely (docs/operations.md).
+    Abandon an unfinished operation, such as an interrupted restore. docs/operations.md lists the effect for each operation.
 
     operation
         ``restore``, ``eviction``, ``repair``, ``members``, ``reboot``, ``adoption``, ``rotation``, ``encryption`` or
@@ -798,8 +812,8 @@ def abandon(operation: Annotated[str | None, _one_of(*Kind)] = None, confirm: Sw
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 
-    It starts what the operation has stopped, and deletes no data and no key. An operation whose new keys are in use already can
-    only be finished.
+    The command starts the components that the operation has stopped, and deletes no data and no key. If an operation's new keys
+    are already in use, you cannot abandon it, and have to finish it.
 
     CLI Example:
 
@@ -845,7 +859,9 @@ def support(path: OutputPath = None, cluster: KnownName = None, **environments: 
 
         salt-run k8s_rollout.support
     """
-    place = os.path.abspath(path) + "/" * arguments.is_directory(path) if path else ""
+    place = os.path.abspath(path) if path else ""
+    if path and arguments.is_directory(path):
+        place += "/"
     prepared = _prepare(Workflow.SUPPORT, cluster, test=True, path=place, timeout_s=60, **environments)
     return RUNNER.answer(execution.query(*prepared))
 
@@ -972,15 +988,15 @@ def scheduled(
     Run a scheduled task now, as the timers of ``tools/configure-master`` do (docs/schedule.md).
 
     task
-        ``renewal`` or ``drill`` (default: each task whose time has passed since it last succeeded).
+        ``renewal`` or ``drill`` (default: each task that has been due since it last succeeded).
     cluster
         Cluster name (default: all clusters, each in its own process and with its own time limit).
     test, saltenv, pillarenv
         See ``deploy``.
 
-    Unlike ``renew``, it honours ``rollout:mode: manual``, and waits for minions to reconnect. It never bootstraps a cluster,
-    drains a node, or finishes a rollout that was stopped. Status and metrics report a failure until a later run succeeds. Exits
-    with 1 if a run fails.
+    Unlike ``renew``, a scheduled renewal honours ``rollout:mode: manual``, and waits for minions to reconnect. It never
+    bootstraps a cluster, drains a node, or finishes a rollout that was stopped. If a task fails, the command exits with 1, and
+    status and metrics report the failure until a later run succeeds.
 
     CLI Example:
 
@@ -1004,7 +1020,11 @@ def _prepare(
     pillarenv: str | None = None,
     **values: Any,
 ) -> tuple[Request, Declaration]:
-    """Raises ConfigError for a wrong ``pillar``, before anything is touched."""
+    """
+    Return the request and the declaration for a workflow, and sync the master unless this is a dry run.
+
+    Raises ConfigError for an invalid ``pillar``, before anything is changed.
+    """
     overrides, declaration = pillar or {}, RUNNER.declaration(saltenv, pillarenv)
     if workflow is not Workflow.REHEARSE:
         request.validate_overrides(overrides)
@@ -1026,6 +1046,6 @@ def _prepare(
 def _record_dir(cluster: str | None, **environments: Any) -> str:
     try:
         return RUNNER.declaration(**environments).record_dir(cluster)
-    except rendering.Unrendered as exc:  # records can be read all the same
+    except rendering.Unrendered as exc:  # records stay readable if the pillar does not render
         log_ignored(exc)
         return RECORD_DIR

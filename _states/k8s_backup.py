@@ -1,6 +1,4 @@
-"""
-Backups on the master, and the way back from one.
-"""
+"""These states create and restore backups on the master."""
 
 from dataclasses import replace
 from typing import Any
@@ -24,27 +22,27 @@ STANDALONE = Standalone(__opts__, __context__)
 
 def made(name: str, cfg: Config) -> dict[str, Any]:
     """
-    Deprecated. Ensure that a new set is on the master: a snapshot of etcd, the master's certificates, the pillar, the releases.
+    Deprecated. Create a backup on the master, with an etcd snapshot, the master's certificates, the pillar and the releases.
 
     name
-        The directory of sets.
+        The directory of the backups.
     cfg
         The cluster's resolved configuration (dict).
 
-    Controllers that are down are a warning. It fails if the master does not have the keys that the controllers use.
+    A controller that is down causes a warning. The state fails if the master lacks the keys that the controllers use.
     """
     with STANDALONE.run(cfg) as run:
-        run.request = replace(run.request, cluster=__pillar__.get(clusters.CLUSTER))  # whose pillar goes into the set
+        run.request = replace(run.request, cluster=__pillar__.get(clusters.CLUSTER))  # selects the pillar to back up
         survey = Survey(required=False).attempt(run)
         return (backup.WriteBackup().attempt(run) if survey.passed else survey).as_state(name)
 
 
 def unpacked(name: str, pki: Pki) -> dict[str, Any]:
     """
-    Deprecated. Ensure that the master has the certificates of a cluster. A new master gets those of a set.
+    Deprecated. Ensure that the master has the certificates of a cluster. A new master gets them from a backup.
 
     name
-        Path of the set; "" if something else is to be restored, for which the master has to have certificates already.
+        Path of the backup, or "" for a restore from another source. In that case, the master must already have the certificates.
     pki
         The key ``pki`` of the cluster's configuration (dict).
     """
@@ -53,10 +51,10 @@ def unpacked(name: str, pki: Pki) -> dict[str, Any]:
 
 def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
     """
-    Deprecated. Ensure that all controllers have a snapshot and that one of them has tried it. What serves is not touched.
+    Deprecated. Copy a snapshot to all controllers, and test it on one of them. The running cluster is not changed.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     cfg
         The cluster's resolved configuration (dict).
     source
@@ -67,10 +65,10 @@ def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
 
 def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
     """
-    Deprecated. Ensure that all members of etcd have the data of a snapshot that was tried; the present ones are moved aside.
+    Deprecated. Restore all etcd members from a snapshot that ``tried`` has tested. Their current data is moved aside.
 
     name
-        What the operator confirms: the name that ``tried`` gave.
+        The confirmation token that ``tried`` printed.
     cfg, source
         See ``tried``.
 

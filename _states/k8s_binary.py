@@ -1,6 +1,4 @@
-"""
-Install released binaries by checksum.
-"""
+"""These states download, verify, link and remove released binaries."""
 
 from salt.exceptions import CommandExecutionError
 
@@ -25,7 +23,7 @@ def reachable(name: str, rows: list[Download]) -> Outcome:
     rows
         The entries of the configuration's ``downloads`` that come from it.
 
-    Nothing is asked when all files are in place, nor in test mode.
+    The mirror is not contacted if all files are in place, or in test mode.
 
     .. code-block:: yaml
 
@@ -41,22 +39,24 @@ def reachable(name: str, rows: list[Download]) -> Outcome:
         return {"comment": f"{name}: nothing to download."}
     if error := wanted["unsupported"] or not JOB.test and mirror.unreachable(wanted):
         return {"result": False, "comment": error}
-    return {"comment": f"{name}: not asked in test mode." if JOB.test else f"{name} answers."}
+    return {"comment": f"{name}: not asked in test mode." if JOB.test else f"{name} responds."}
 
 
 @state()
 def installed(name: str, row: Download) -> Outcome:
     """
-    Ensure that the files of one download are in place, and are what was published or pinned.
+    Ensure that the files of one download are in place, and match the pinned or published checksum.
 
     name
         The file in the directory; only for display.
     row
         An entry of the configuration's ``downloads`` (see ``binaries.install``).
 
-    Nothing is fetched when the files are in place. A test run asks the mirror for the checksum only. Files that only root
-    can read, as after a umask, are made readable again. ``linked`` moves the links later, but a file in the place of one is an
-    error at once. So is a directory in which another account could replace the files, unless it can be given to root.
+    Nothing is downloaded if the files are in place. A test run fetches only the checksum. Files that only root can read, for
+    example because of a umask, are made readable again.
+
+    The state fails if a regular file is where ``linked`` will later put a link. It also fails if another account could replace
+    the files in their directory, unless that directory can be given to root.
 
     .. code-block:: yaml
 
@@ -88,7 +88,7 @@ def installed(name: str, row: Download) -> Outcome:
 @state()
 def linked(name: str, row: Download) -> Outcome:
     """
-    Ensure that the links to the tools point to the declared release as soon as it runs on this node.
+    Ensure that the links to the tools point to the declared release as soon as it runs on this controller.
 
     name
         The directory of the release; only for display.
@@ -119,7 +119,7 @@ def linked(name: str, row: Download) -> Outcome:
 @state()
 def unlinked(name: str, rows: list[Download]) -> Outcome:
     """
-    Ensure that no link leads to the formula's releases, and that the files which an adoption moved aside for them are back.
+    Remove the links to the formula's releases, and put back the files that an adoption moved aside for those links.
 
     name
         The ID of the state; not used.
@@ -166,7 +166,7 @@ def pruned(name: str, row: Releases) -> Outcome:
 @state()
 def removed(name: str, rows: list[Download]) -> Outcome:
     """
-    Ensure that all releases that the formula fetched are removed from this node, with the links to them.
+    Ensure that all releases that the formula fetched are removed from this controller, with the links to them.
 
     name
         The ID of the state; not used.

@@ -1,6 +1,4 @@
-"""
-What the master knows of the cluster as a whole.
-"""
+"""This state records the cluster's identity on the master."""
 
 from typing import Any
 
@@ -17,7 +15,7 @@ STANDALONE = Standalone(__opts__, __context__)
 
 def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
     """
-    Deprecated. Ensure that the master knows, and hands out, that the cluster exists, its members, and whose data it has.
+    Deprecated. Ensure that the master has and delivers the cluster mark, which records the cluster's identity and members.
 
     name
         The directory of certificates on the master.
@@ -26,7 +24,7 @@ def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
     changed
         Whether this run has changed members of etcd, which may have other ids now (default False).
 
-    With that mark no controller ever bootstraps an empty cluster in the place of this one. The controllers are asked; a mark
-    that says all is left as it is.
+    The cluster mark keeps controllers from bootstrapping an empty cluster in place of this one. The state gets the facts from the
+    controllers, and leaves a complete cluster mark unchanged.
     """
     return STANDALONE.state(name, RecordCluster(members_changed=changed), cfg)

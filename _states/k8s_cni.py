@@ -1,6 +1,4 @@
-"""
-The standard CNI plugins of a node.
-"""
+"""This state installs the standard CNI plugins on a node."""
 
 import k8s_core
 

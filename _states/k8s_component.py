@@ -1,6 +1,4 @@
-"""
-Run the components of the control plane from generations. The steps are in ``k8s_core.node.rollout.promotion``.
-"""
+"""These states run the control plane's components from generations. The steps are in ``k8s_core.node.rollout.promotion``."""
 
 from salt.exceptions import CommandExecutionError
 
@@ -44,15 +42,15 @@ def running(name: str, component: Component) -> Outcome:
 @state()
 def renewed(name: str, components: Components) -> Outcome:
     """
-    Ensure that no component runs with a certificate that expires within 30 days, if the pillar has its renewal.
+    Ensure that no component runs with a certificate that expires within 30 days, if the pillar has a renewed one.
 
     name
         The ID of the state; not used.
     components
         The configuration's ``components``.
 
-    This follows a rollout that was refused or rolled back. Release, flags and all other files stay as they are live. The change
-    is rehearsed, gated and rolled back like any other. With ``rollout:mode: manual`` nothing is changed.
+    This state runs after a rollout was refused or rolled back. It keeps the live release, flags and other files. The change is
+    rehearsed, gated and rolled back like any other. With ``rollout:mode: manual`` nothing is changed.
 
     .. code-block:: yaml
 
@@ -86,8 +84,8 @@ def switched(name: str, component: Component) -> Outcome:
     component
         Its entry in the configuration's ``components``.
 
-    For a change that all controllers have to make together. When all are stopped, ``k8s_component.start`` starts them, and
-    ``running`` checks that they serve.
+    Use this for a change that all controllers have to make together. When the components are stopped everywhere,
+    ``k8s_component.start`` starts them, and ``running`` checks that they serve.
 
     .. code-block:: yaml
 
@@ -107,7 +105,7 @@ def switched(name: str, component: Component) -> Outcome:
 @state("{name}")
 def removed(name: str, component: Component) -> Outcome:
     """
-    Ensure that a component is stopped, and that everything the formula made of it is removed.
+    Ensure that a component is stopped, and that everything the formula installed for it is removed.
 
     name
         The component, for instance ``kube-scheduler``.
@@ -142,7 +140,7 @@ def reverted(name: str, component: Component) -> Outcome:
     component
         Its entry in the configuration's ``components``.
 
-    It changes under the restart lock. If the static pod or unit does not serve, the formula's generation is started again.
+    The state takes the restart lock. If the static pod or unit does not serve, the formula's generation is started again.
 
     .. code-block:: yaml
 
@@ -152,5 +150,5 @@ def reverted(name: str, component: Component) -> Outcome:
             - component: {{ cfg.components["kube-scheduler"] | json }}
     """
     if not (changes := takeover.revert(component, JOB.test)):
-        return {"comment": f"{name} has nothing to go back to."}
+        return {"comment": f"{name} has no unfinished adoption to abandon."}
     return {"changes": changes, "comment": f"{name} {'would run' if JOB.test else 'runs'} as before the adoption."}

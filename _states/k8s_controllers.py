@@ -1,6 +1,4 @@
-"""
-What an orchestration checks on the controllers, before it changes anything and after it handed something out.
-"""
+"""These states let an orchestration check the controllers, before it changes anything and after it has delivered files."""
 
 from typing import Any
 
@@ -21,15 +19,15 @@ STANDALONE = Standalone(__opts__, __context__)
 
 def agreed(name: str, controllers: dict[str, str]) -> dict[str, Any]:
     """
-    Deprecated. Ensure that every controller has the formula's modules, answers, and finds its pillar in order; nothing else is
-    changed.
+    Deprecated. Ensure that every controller responds, and has the formula's modules and a valid pillar. Nothing else changes.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     controllers
         Minion id to address, as the master's own pillar declares them.
 
-    Only controllers with other modules than the master are synced. A test run syncs none, and passes over those without modules.
+    Only controllers whose modules differ from the master's are synced. A test run syncs nothing, and skips controllers that have
+    no modules.
     """
     return STANDALONE.state(name, nodes.CheckControllers(name), {"controllers": controllers})
 
@@ -39,14 +37,14 @@ def rejected(name: str) -> dict[str, Any]:
     Deprecated. Ensure that the master rejects the key of a minion, which then gets no pillar, no job and no file.
 
     name
-        Its id.
+        The minion ID.
     """
     return STANDALONE.state(name, RejectMinion(name, name), {})
 
 
 def delivered(name: str, controllers: list[str], key: str, file_tree: str = "") -> dict[str, Any]:
     """
-    Deprecated. Ensure that every controller has received what the master handed out. Waits for a moment, and changes nothing.
+    Deprecated. Check that every controller has received its certificates and keys from the master, waiting briefly if needed.
 
     name
         The directory of certificates on the master.
@@ -57,8 +55,9 @@ def delivered(name: str, controllers: list[str], key: str, file_tree: str = "") 
     file_tree
         The root_dir of file_tree (default: ``name``).
 
-    Only fingerprints travel. The master's pillar cache, if it has one, is emptied for them before they are asked. A test
-    run cannot judge files that a real one would make or remove before, nor controllers with other modules of the formula.
+    Only fingerprints are transferred. If the master has a pillar cache, the controllers' entries are cleared first. A test run
+    cannot check files that a real run would have created or removed, nor controllers with another version of the formula's
+    modules.
     """
     pki = {"directory": name, "pillar": key, "file_tree": file_tree}
     return STANDALONE.state(name, AwaitCertificates(), {"controllers": controllers, "pki": pki})
@@ -66,13 +65,13 @@ def delivered(name: str, controllers: list[str], key: str, file_tree: str = "") 
 
 def compared(name: str, controllers: list[str]) -> dict[str, Any]:
     """
-    Deprecated. Tell for which components each controller has something to do, by what it said at the start. ``rolled`` leaves out
-    the others.
+    Deprecated. Report which components are due on each controller, according to the survey at the start of the run. ``rolled``
+    skips the other components.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     controllers
-        Minion ids (list). One that did not say gets everything.
+        Minion IDs (list). If a controller did not report, all of its components count as due.
     """
     with STANDALONE.run({}) as run:
         due = {node: ", ".join(status["due"]) or "nothing" for node, status in run.cluster.nodes.items()}
@@ -81,12 +80,12 @@ def compared(name: str, controllers: list[str]) -> dict[str, Any]:
 
 def rolled(name: str, node: str, sls: list[str], pillar: dict[str, Any]) -> dict[str, Any]:
     """
-    Deprecated. Ensure that a controller has applied some SLS, unless it said at the start that they have nothing to do there.
+    Deprecated. Apply SLS files to a controller, unless the survey at the start of the run found nothing for them to do.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     node
-        Its minion id.
+        The controller's minion ID.
     sls, pillar
         As for ``salt.state``.
     """

@@ -1,6 +1,4 @@
-"""
-Ensure that stored objects are encrypted as the live configuration says.
-"""
+"""This state re-encrypts stored objects with the live encryption configuration."""
 
 import k8s_core
 

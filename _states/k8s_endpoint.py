@@ -1,6 +1,4 @@
-"""
-Run HAProxy and keepalived for the address that the controllers share. The steps are in ``k8s_core.node.rollout.balancer``.
-"""
+"""This state runs HAProxy and keepalived for the shared address. The steps are in ``k8s_core.node.rollout.balancer``."""
 
 from typing import Any
 
@@ -20,12 +18,12 @@ def running(name: str, api: Component, words: dict[str, Any]) -> Outcome:
     name
         The ID of the state; not used.
     api
-        This node's API server.
+        The entry of kube-apiserver in the configuration's ``components``.
     words
         The values (dict) for the templates in ``files/endpoint``.
 
-    Each program checks its configuration first. A new one is reloaded, under the restart lock; a new unit needs a restart. If the
-    generation does not pass its gate, it is rolled back. It is not tried again until ``k8s_component.retry endpoint``.
+    Each program validates its new configuration first, and then reloads it under the restart lock. A changed unit needs a
+    restart. A generation that fails its gate is rolled back, and is not tried again until ``k8s_component.retry endpoint``.
 
     .. code-block:: yaml
 

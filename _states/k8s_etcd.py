@@ -1,7 +1,4 @@
-"""
-The members of etcd follow the declared controllers. ``k8s_component.running`` lets a member join. Its data are backed up
-on schedule.
-"""
+"""These states remove and defragment etcd members, and install scheduled backups. ``k8s_component.running`` adds members."""
 
 import k8s_core
 
@@ -19,17 +16,18 @@ from k8s_core.system.loader import JOB, Outcome, state
 @state()
 def settled(name: str, component: Component, release: bool = False) -> Outcome:
     """
-    Ensure that no controller that left, or lost its data, is a member of etcd.
+    Remove the etcd members of controllers that are no longer declared, or that have lost their data.
 
     name
         The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
     release
-        Remove members that still respond, too: no API server names them any more (default False: those that are gone).
+        True: also remove members that still respond, because no API server uses them any more (default False: only members that
+        are down).
 
-    One member after another leaves, each under the restart lock, and only while that does not put the quorum at risk. A member
-    that the cluster never had as a controller is left alone.
+    Members are removed one at a time, under the restart lock, and only if that does not put the quorum at risk. A member that
+    never belonged to a controller is left alone.
 
     .. code-block:: yaml
 
@@ -52,7 +50,7 @@ def writable(name: str, component: Component) -> Outcome:
     component
         etcd's entry in the configuration's ``components``.
 
-    While members have yet to get a greater quota that is declared, nothing is done. If that is not enough it is an error.
+    The state does nothing while a larger declared quota has not reached all members. It fails if that quota is too small as well.
 
     .. code-block:: yaml
 
@@ -74,15 +72,15 @@ def writable(name: str, component: Component) -> Outcome:
 @state("etcd")
 def defragmented(name: str, component: Component) -> Outcome:
     """
-    Ensure that this node's member of etcd frees the space that its data do not use.
+    Defragment this controller's etcd member, to free the space that its data does not use.
 
     name
         The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
-    The member blocks meanwhile, so it holds the restart lock, and another one leads. A full etcd is compacted first, and accepts
-    writes again once the last member has free space.
+    A member serves no requests meanwhile, so the state takes the restart lock and moves the leadership to another member. A full
+    etcd is compacted first, and accepts writes again once the last member has free space.
 
     .. code-block:: yaml
 
@@ -101,14 +99,14 @@ def defragmented(name: str, component: Component) -> Outcome:
 @state()
 def dispensable(name: str, component: Component) -> Outcome:
     """
-    Check that the cluster can do without this node's member of etcd, before anything is stopped here.
+    Check that the cluster can do without this controller's etcd member, before anything is stopped here.
 
     name
         The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
-    If its loss would cost the quorum it is an error, except with ``rollout:ignore: [quorum]``.
+    The state fails if etcd would lose its quorum without the member, except with ``rollout:ignore: [quorum]``.
 
     .. code-block:: yaml
 
@@ -117,20 +115,20 @@ def dispensable(name: str, component: Component) -> Outcome:
             - component: {{ cfg.components["etcd"] | json }}
     """
     is_member = departure.own_member(component)
-    return {"comment": "The other members have a quorum." if is_member else "No other node counts on a member here."}
+    return {"comment": "The other members have a quorum." if is_member else "No other controller depends on an etcd member here."}
 
 
 @state()
 def left(name: str, component: Component) -> Outcome:
     """
-    Ensure that this node's member has left etcd, before the node is cleaned.
+    Ensure that this controller's member has left etcd, before the controller is uninstalled.
 
     name
         The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
-    If its loss would cost the quorum it is an error, except with ``rollout:ignore: [quorum]``.
+    The state fails if etcd would lose its quorum without the member, except with ``rollout:ignore: [quorum]``.
 
     .. code-block:: yaml
 
@@ -139,14 +137,15 @@ def left(name: str, component: Component) -> Outcome:
             - component: {{ cfg.components["etcd"] | json }}
     """
     if not (change := (departure.own_member if JOB.test else departure.leave)(component)):
-        return {"comment": "This node has no member of etcd that others count on."}
+        return {"comment": "This controller has no etcd member that other controllers depend on."}
     return {"changes": {change.member: str(change)}, "comment": str(change)}
 
 
 @state()
 def backup_program(name: str, recipients: list[str], destination: str = "") -> Outcome:
     """
-    Ensure that kubernetes-backup.service has its program. If age or rclone could not do their part, it fails and changes nothing.
+    Ensure that kubernetes-backup.service has its program. If age or rclone would not work with these settings, the state fails
+    and changes nothing.
 
     name
         The configuration's ``conf_dir``.
@@ -172,7 +171,7 @@ def backup_program(name: str, recipients: list[str], destination: str = "") -> O
 @state()
 def backup_unit_loaded(name: str) -> Outcome:
     """
-    Ensure that systemd has read the present file of a unit. Salt reloads it only for the unit that it starts, which is the timer.
+    Ensure that systemd has read the current file of a unit. Salt checks that only for the timer, which it starts.
 
     name
         The service of scheduled backups.

@@ -1,6 +1,4 @@
-"""
-The gate as a state, for orchestration and for anyone's own SLS.
-"""
+"""This state checks a controller's health, in an orchestration or in a site's own SLS."""
 
 from salt.exceptions import CommandExecutionError
 
@@ -24,24 +22,26 @@ def ready(
     endpoint: Endpoint | None = None,
 ) -> Outcome:
     """
-    Check that the components of this node serve. Changes nothing.
+    Check that the components of this controller serve. Changes nothing.
 
     name
         The ID of the state; not used.
     components
         The configuration's ``components``.
     timeout_s
-        How long to wait for each, in seconds (default 75: a client that lost its API server retries after at most 60 s; in
-        test mode each is checked once).
+        Seconds to wait for each component (default 75, because a client that lost its API server retries after at most 60 s).
+        Test mode checks each component once.
     mended_before
-        True: earlier steps of the same run start again what does not serve. Then a test run cannot know whether it would
-        serve by now, and returns None instead of False (default False).
+        True: earlier steps of the same run restart the components that do not serve. A test run cannot know whether that would
+        help, and returns None instead of False (default False).
     endpoint
         The configuration's ``endpoint`` (dict). If it is managed, its address has to respond and have exactly one
         holder (default: none).
 
-    The members of a managed etcd must be those that the pillar declares, vote, and hold the same data; the servers of an
-    external one must be of one cluster. No step repairs a lasting problem there.
+    The members of a managed etcd must match the pillar, be voting members, and hold the same data. The servers of an external
+    etcd must belong to one cluster. No earlier step fixes a lasting problem of this kind, so it fails a test run, too.
+
+    For the record of a rollout, the result also has ``certificates``, in the format of ``k8s_certificate.expiry``.
 
     The result tells, for the record of a rollout, how long the certificates last (``certificates``, as
     ``k8s_certificate.expiry`` returns it).

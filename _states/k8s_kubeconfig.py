@@ -1,6 +1,4 @@
-"""
-Manage kubeconfigs.
-"""
+"""This state manages kubeconfig files."""
 
 from typing import Any
 
@@ -42,13 +40,13 @@ def managed(
     embed
         True (default): the file holds the credentials. False: it names their paths.
     mode, owner, group
-        Of the file: mode as an octal string (default "0600"), owner and group as they are when not given.
+        The file's mode as an octal string (default "0600"), and its owner and group (default: unchanged).
     keep
-        The directory of certificates below which a file with another content is kept before it is overwritten; the five
-        latest stay (default: it is not kept).
+        The PKI directory in which to archive the previous file before it is overwritten. The five newest versions are kept
+        (default: archive nothing).
     mended_before
-        True: an earlier step of the same run makes credentials that are missing, so a test run cannot know what follows
-        from them (default False).
+        True: an earlier step of the same run creates missing credentials, so a test run returns None instead of failing for them
+        (default False).
 
     .. code-block:: yaml
 

@@ -1,6 +1,4 @@
-"""
-Objects that the cluster needs from its installer.
-"""
+"""These states maintain the Kubernetes objects that a cluster needs from its installer."""
 
 from typing import Any
 
@@ -22,7 +20,7 @@ from k8s_core.system.loader import JOB, Outcome, state
 @state()
 def applied(name: str, api: Instance, document: dict[str, Any]) -> Outcome:
     """
-    Ensure that the cluster has ``document``, through this node's own API server.
+    Ensure that the cluster has ``document``, through this controller's own API server.
 
     name
         The ID of the state; not used.
@@ -52,7 +50,7 @@ def applied(name: str, api: Instance, document: dict[str, Any]) -> Outcome:
 @state()
 def cluster_info(name: str, api: Instance) -> Outcome:
     """
-    Ensure that the ConfigMap ``kube-public/cluster-info`` has the CAs of this node's API server, if it exists.
+    Ensure that the ConfigMap ``kube-public/cluster-info`` has the CAs of this controller's API server, if it exists.
 
     name
         The ID of the state; not used.
@@ -84,9 +82,9 @@ def _failure(subject: str, error: Exception) -> Outcome:
 
 
 def _not_knowable(exc: Exception) -> str:
-    """Return why an error of a test run proves nothing, as an earlier step of a real run may prevent it; "" if it does."""
+    """Return why a test run's error is inconclusive, because an earlier step of a real run may prevent it; otherwise ""."""
     if isinstance(exc, OSError) or isinstance(exc, apiserver.ApiError) and exc.status == apiserver.NO_ANSWER:
-        return "no API server answers here"
+        return "no API server responds here"
     api = pillar.components(JOB).get("kube-apiserver")
     with suppress(CommandExecutionError, OSError):
         return "the API server is to change" if api and difference.differences(api) else ""

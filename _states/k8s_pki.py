@@ -1,6 +1,4 @@
-"""
-The certificates of a cluster, on the master.
-"""
+"""These states manage a cluster's CAs, keys and certificates on the master."""
 
 from typing import Any
 
@@ -33,21 +31,24 @@ def managed(
     masterless: bool = False,
 ) -> dict[str, Any]:
     """
-    Ensure that the CAs, keys and certificates of a cluster exist as declared, and that each minion has its share, no more.
+    Ensure that a cluster's CAs, keys and certificates exist as declared, and that each host directory has exactly the files that
+    its minion needs.
 
     name
-        The directory on the master.
+        The master's ``pki:directory``.
     pki
         The key ``pki`` of the cluster's resolved configuration.
     force
         Renew every leaf certificate now, each with a new key (default False: those that are due).
     exists
-        What shows that the cluster is there already, in words that go on after "but", for instance ``kube-apiserver is
-        live on controller-1`` (default: nothing does). Then a directory without any CA or key is an error: it was lost.
+        Evidence that the cluster already exists, worded to follow "but" in an error, such as
+        ``kube-apiserver is live on controller-1`` (default: none). With evidence, a directory without any CA or key is an error,
+        because its content was lost.
     dropped
-        Encryption keys that the pillar does not name are in use nowhere, so shares lose them (default False).
+        True: no controller uses the encryption keys that the pillar no longer names, so remove them from the host directories
+        (default False).
     mark
-        The mark to hand out, which says whether the cluster exists (dict; default: the present one stays).
+        The cluster mark to deliver, which says whether the cluster exists (dict; default: keep the current one).
     masterless
         This machine is a controller that makes its own certificates (default False).
 
@@ -70,22 +71,24 @@ def managed(
 
 def taken_back(name: str) -> dict[str, Any]:
     """
-    Deprecated. Ensure that the master's files are those of before this run, as far as only the pillar asked for others. What it
-    asked for is withdrawn. No controller may have begun to run with it.
+    Deprecated. Undo the changes that this run made to the master's files only because the pillar had changed. Use this only if no
+    controller has started to use the new files.
 
     name
-        The directory on the master.
+        The master's ``pki:directory``.
     """
     with STANDALONE.run({"pki": {"directory": name}}) as run:
-        return (run.undo.pop().attempt(run) if run.undo else Result("The pillar had changed none.")).as_state(name)
+        return (run.undo.pop().attempt(run) if run.undo else Result("The pillar had changed no certificate or key.")).as_state(
+            name
+        )
 
 
 def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[str, Any]:
     """
-    Ensure that the rotation of CAs, or of the service-account key, stands at ``step`` or beyond it.
+    Ensure that the rotation of CAs, or of the service-account key, has reached at least the stage ``step``.
 
     name
-        The directory on the master.
+        The master's ``pki:directory``.
     pki
         The key ``pki`` of the cluster's resolved configuration.
     authorities
@@ -93,7 +96,7 @@ def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[st
     step
         ``trust``, ``sign``, ``drop``, or ``end`` when the last one is rolled out.
 
-    Only the master's files change; a rollout after each step brings it to the controllers. What is replaced is kept.
+    Only the master's files change, so roll out after each stage. Replaced files are archived.
 
     .. code-block:: yaml
 
@@ -109,31 +112,30 @@ def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[st
 
 def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> dict[str, Any]:
     """
-    Deprecated. Ensure that a rotation of CAs stays at ``sign``, where both CAs are trusted, until it is run again. Tells who has
-    to follow.
+    Deprecated. Pause a CA rotation at ``sign``, where both CAs are trusted, and list the workers that need an update by hand.
 
     name
-        The directory on the master.
+        The master's ``pki:directory``.
     pki
         The key ``pki`` of the cluster's resolved configuration.
     authorities
         Names of CAs (list).
     workers
-        Workers (list) that are no minions of this master, which cannot update them.
+        Workers (list) that the master cannot update, because they are not its minions.
     """
     return STANDALONE.state(name, unreached.AwaitNodes(name, authorities, workers), {"pki": pki})
 
 
 def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
     """
-    Deprecated. Tell how workers come back that an exchange of CAs without overlap cut off. Changes nothing.
+    Deprecated. Report how to reconnect the workers that a CA rotation without overlap has cut off. Changes nothing.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     pki
         The key ``pki`` of the cluster's resolved configuration.
     workers
-        Workers (list) that are no minions of this master, which cannot update them.
+        Workers (list) that the master cannot update, because they are not its minions.
     """
     return STANDALONE.state(name, unreached.ReportCutOff(name, (), workers), {"pki": pki})
 
@@ -143,14 +145,14 @@ def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
     Ensure that CAs, or the service-account key, are replaced on the master without overlap: the old ones are not trusted.
 
     name
-        The directory on the master.
+        The master's ``pki:directory``.
     pki
         The key ``pki`` of the cluster's resolved configuration.
     authorities
         Names of CAs, or ``service-account`` (list).
 
-    Only the master's files change. What runs with the old ones has to stop everywhere before anything starts with these;
-    ``rotated`` with the step ``end`` says that this is done.
+    Only the master's files change. All components that use the old keys must stop before any starts with the new keys.
+    Afterwards, apply ``rotated`` with the step ``end``.
 
     .. code-block:: yaml
 
@@ -168,7 +170,7 @@ def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, 
     Deprecated. Ensure that the master has what a machine needs to join as a worker.
 
     name
-        Its name as a node; of a minion its id.
+        The worker's Node name. For a minion, use its minion ID.
     cfg
         The cluster's resolved configuration.
     address
@@ -181,10 +183,10 @@ def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, 
 
 def withdrawn(name: str, pki: Pki) -> dict[str, Any]:
     """
-    Deprecated. Ensure that the master has no files for a worker, so that renewals and rotations pass it over. They are kept.
+    Deprecated. Archive a worker's files on the master, so that renewals and rotations skip the worker.
 
     name
-        Its name as a node.
+        The worker's Node name.
     pki
         The key ``pki`` of the cluster's resolved configuration.
     """

@@ -1,6 +1,4 @@
-"""
-Check a node's declaration as a whole before anything is prepared or touched.
-"""
+"""This state checks a controller's whole configuration before anything is prepared or changed."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -19,7 +17,7 @@ from k8s_core.system.loader import JOB, Outcome, state
 @state()
 def passed(name: str, components: Components, notes: Sequence[str] = (), shared: Mapping[str, Any] | None = None) -> Outcome:
     """
-    Check that what the pillar declares for this node fits together. Changes nothing.
+    Check that the configuration which the pillar declares for this controller can work. Changes nothing.
 
     name
         The ID of the state; not used.
@@ -28,7 +26,7 @@ def passed(name: str, components: Components, notes: Sequence[str] = (), shared:
     notes
         Further messages for the operator (default: none).
     shared
-        What ``k8s_core.node.preflight.address.refusals`` takes on the shared address (default: there is none).
+        The arguments of ``k8s_core.node.preflight.address.refusals`` (default: there is no shared address to check).
 
     Nothing may run in a component's place that this formula did not start, unless the operator says to adopt it. Every
     certificate, key and file must be there and fit its use, each binary must accept its flags, feature gates and plugins,
@@ -50,7 +48,8 @@ def passed(name: str, components: Components, notes: Sequence[str] = (), shared:
     errors += [finding.detail for finding in findings if finding.cause is not Cause.RISKY and not finding.uncertain]
     errors += directories.untrusted_homes(components)
     errors += address.refusals(**shared) if shared else []
-    outcome, unknown = {"warnings": warnings} if warnings else {}, ["Not known yet: " + "; ".join(unknowable)] * bool(unknowable)
+    outcome = {"warnings": warnings} if warnings else {}
+    unknown = ["Not known yet: " + "; ".join(unknowable)] if unknowable else []
     if errors:
         return {**outcome, "result": False, "comment": "\n".join([*dict.fromkeys(errors), *unknown, "Nothing was touched."])}
     if unknown:

@@ -1,6 +1,4 @@
-"""
-The remotes to which a controller uploads its scheduled backups.
-"""
+"""This state configures the rclone remotes to which a controller uploads its scheduled backups."""
 
 import k8s_core
 

@@ -1,6 +1,4 @@
-"""
-Rehearse the prepared generations of a node before any of them is promoted.
-"""
+"""This state rehearses a controller's new generations before any of them is promoted."""
 
 from salt.exceptions import CommandExecutionError
 
@@ -19,19 +17,20 @@ from k8s_core.system.loader import JOB, Outcome, state
 @state()
 def passed(name: str, components: Components, preview: bool = False) -> Outcome:
     """
-    Ensure that the declared generations of this node passed their rehearsal together; what runs is not touched.
+    Ensure that this controller's declared generations have passed a rehearsal together. The live components are not changed.
 
     name
         The ID of the state; not used.
     components
         The configuration's ``components``.
     preview
-        True: rehearse even what has passed already, or the live generations if nothing differs. A rollout rehearses again.
+        True: also rehearse generations that have already passed, or the live ones if nothing differs. A preview does not replace
+        the rehearsal of a later rollout.
 
-    What differs from what is live is prepared and started for seconds in a sandbox: a network namespace with
-    the node's addresses and no way out, on a copy of the real data. If nothing of the node is live yet there is
-    nothing to protect, and nothing is rehearsed. The state fails if the change would harm workloads, and returns
-    the result of that check as ``workloads``.
+    The changed generations are prepared, and run for some seconds in a sandbox on a copy of etcd's data. The sandbox is an
+    isolated network namespace with the controller's addresses. A controller without live components has nothing to protect, and
+    skips the rehearsal. The state fails if the change would harm workloads, and returns the result of that check as
+    ``workloads``.
 
     .. code-block:: yaml
 

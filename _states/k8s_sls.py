@@ -1,5 +1,5 @@
 """
-Apply an SLS from within a run, so that it renders with the modules that this run has synced, and flush what a run has written.
+These states apply an SLS from within a run, so that it renders with freshly synced modules, and flush a run's writes to disk.
 """
 
 from typing import Any
@@ -28,8 +28,9 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     mods
         SLS to apply (list of str, default the name).
     again
-        True: it is the SLS that this run is in already. Default False: it is a step of something larger, such as a rotation,
-        which needs all of it. So nothing of it is left to the operator, as a scheduled run otherwise does.
+        True: the run is applying its own SLS again, so its arguments are passed on. False (default): the SLS is a step of a
+        larger operation, such as a rotation. It is then applied in full, even where a scheduled run would leave changes to the
+        operator.
 
     The pillar of this run is handed on, one-run values included. In an orchestration, the states of the SLS are listed, too.
 
@@ -41,7 +42,7 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     """
     mods, keys = mods or [name], (*HANDED_ON, *(request.ARGUMENTS if again else ()))
     pillar = {key: __pillar__.get(key) for key in keys if key in __pillar__}
-    pillar["kubernetes_controller_synced"] = True  # a second round would be endless
+    pillar["kubernetes_controller_synced"] = True  # prevents an endless loop of syncs
     environment = {"pillarenv": __opts__.get("pillarenv"), "orchestration_jid": globals().get("__orchestration_jid__")}
     if not __opts__.get("lock_saltenv"):
         environment["saltenv"] = globals().get("__env__", "base")  # which Salt gives each state
@@ -51,7 +52,7 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     ordered = sorted(result.states(response).items(), key=lambda item: item[1].get("__run_num__", 0))
     states = [(Tag.parse(key), state) for key, state in ordered]
     failed = [state for _, state in states if state["result"] is False]
-    causes = [state for state in failed if state.get("__state_ran__", True)] or failed  # others only name what they require
+    causes = [state for state in failed if state.get("__state_ran__", True)] or failed  # the others had a failed requisite
     changes = {tag.id: state["changes"] for tag, state in states if state["changes"] and tag.function != "step"}
     ret = {
         "name": name,
@@ -62,7 +63,7 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     if __opts__.get("__role") == "master":
         lows = [{"state": tag.module, "fun": tag.function, "__id__": tag.id, "name": tag.name} for tag, _ in states]
         return ret | {"sub_state_run": [{**state, "low": low} for low, (_, state) in zip(lows, states, strict=True)]}
-    # The name of a state says what should be, so a failure is headed by the last word of its SLS.
+    # A state's name describes the desired result, which would mislead as the heading of an error. Use the SLS name's last part.
     errors = [f"{str(state.get('__sls__') or state['name']).rpartition('.')[2]}: {state['comment']}" for state in causes]
     return ret | ({"comment": "\n".join(errors)} if errors else {})
 

@@ -1,6 +1,4 @@
-"""
-What a rollout does for the workers that joined by ``k8s_rollout.worker``.
-"""
+"""This state renews the certificates of workers that were set up with ``k8s_rollout.worker``."""
 
 from typing import Any
 
@@ -20,11 +18,11 @@ def renewed(name: str, cfg: Config) -> dict[str, Any]:
     Deprecated. Ensure that kubelets serve the certificates that the master has for them. No kubelet restarts.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     cfg
         The cluster's configuration.
 
-    Workers that are minions get their certificate. A warning names all others that need one, and those that did not answer. No
-    worker makes a rollout fail.
+    Workers that are minions receive their certificate. A warning names the other workers that need one, and the minions that did
+    not respond. A worker never makes this state fail.
     """
     return STANDALONE.state(name, RenewWorkers(), cfg)

@@ -1,6 +1,4 @@
-"""
-The master's workflows, for ``state.orchestrate``.
-"""
+"""This state runs the master's workflows from ``state.orchestrate``."""
 
 from typing import Any
 
@@ -27,7 +25,7 @@ def run(name: str, workflow: str) -> dict[str, Any]:
     Run a workflow on the master, as ``salt-run k8s_rollout.WORKFLOW`` does: under the run lock, and with a record.
 
     name
-        A sentence.
+        The ID of the state; only for display.
     workflow
         The name of an SLS in ``kubernetes_controller/orchestrate``, which documents its arguments.
 
@@ -53,7 +51,7 @@ def run(name: str, workflow: str) -> dict[str, Any]:
 
 
 def _declaration(typed: dict[str, Any]) -> Declaration:
-    """Minions get only an environment that the caller chose. Otherwise each keeps its own."""
+    """Return the run's Declaration. It names an environment only if the caller chose one; otherwise each minion keeps its own."""
     saltenv, pillarenv = __opts__.get("saltenv"), __opts__.get("pillarenv")
     if pillarenv and not typed.get("pillarenv") and pillarenv == salt.config.master_config(__opts__["conf_file"])["pillarenv"]:
         pillarenv = None
@@ -61,10 +59,11 @@ def _declaration(typed: dict[str, Any]) -> Declaration:
 
 
 def _request(workflow: str, declaration: Declaration, positional: list[Any], typed: dict[str, Any]) -> Request:
+    """Build the Request from the orchestration's pillar and its command line (``positional`` and the keywords in ``typed``)."""
     if workflow not in (names := [name for name in Workflow if name not in request.RUNNER_ONLY]):
         raise ConfigError([f"workflow: expected one of {', '.join(names)}."])
     overrides = typed["pillar"] if isinstance(typed.get("pillar"), dict) else {}
-    # Without the stored values, the run sees the present pillar after a wait for the lock.
+    # Keep only the overrides, so that a run which has waited for the lock reads the stored pillar as it is then.
     once = request.differences({key: __pillar__.get(key) for key in pillar.KEYS if key in __pillar__}, declaration.stored)
     if str(typed.get("mods") or next(iter(positional), "")).startswith(f"{PILLAR}."):  # a site's own SLS has its own keys
         arguments.parse({"pillar": arguments.overrides}, {"pillar": overrides})

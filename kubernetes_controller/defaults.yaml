@@ -1,6 +1,6 @@
-# The defaults that are documents, or differ between components. _utils/k8s_core/model/config/sections.py declares each key with
-# any other default, and docs/pillar-keys.md lists them all. docs/pillar.md says how the pillar is merged over the defaults, and
-# what the words in braces stand for.
+# This file has the defaults that are whole documents, or that differ between components. The other defaults are in
+# _utils/k8s_core/model/config/sections.py, and docs/pillar-keys.md lists all keys. docs/pillar.md explains how the pillar is
+# merged over the defaults, and what the placeholders in braces stand for.
 version: 1.1.1 # of the formula; after a change, run tools/stamp-version
 
 apiserver:
@@ -14,9 +14,10 @@ apiserver:
     audit-log-maxsize: 100 # MiB per file
     audit-log-path: "{log_dir}/kube-apiserver/audit.log"
     audit-policy-file: "{live}/audit-policy.yaml"
-    authentication-config: "{live}/authentication.yaml" # excludes the flag anonymous-auth, and with jwt oidc-*
+    # kube-apiserver does not accept oidc-* flags together with this file, nor anonymous-auth if the file has `anonymous`.
+    authentication-config: "{live}/authentication.yaml"
     authorization-mode: [Node, RBAC]
-    bind-address: "{address}" # 0.0.0.0: all addresses; the gate then asks the controller's address
+    bind-address: "{address}" # with 0.0.0.0 (all addresses), the gate checks the controller's address
     client-ca-file: "{live}/client-ca.crt"
     enable-admission-plugins: [NodeRestriction] # in addition to those that Kubernetes enables by itself
     encryption-provider-config: "{live}/encryption.yaml"
@@ -25,13 +26,13 @@ apiserver:
     etcd-certfile: "{live}/etcd-client.crt"
     etcd-keyfile: "{live}/etcd-client.key"
     etcd-servers: "{etcd_servers}" # see etcd:servers
-    goaway-chance: 0.001 # 0 to 0.02: how often a client must connect again, so that load spreads
+    goaway-chance: 0.001 # 0 to 0.02: the fraction of requests after which a client must reconnect, which spreads the load
     kubelet-certificate-authority: "{live}/kubelet-ca.crt"
     kubelet-client-certificate: "{live}/kubelet-client.crt"
     kubelet-client-key: "{live}/kubelet-client.key"
     kubelet-preferred-address-types: [InternalIP, Hostname, ExternalIP]
     profiling: false
-    proxy-client-cert-file: "{live}/front-proxy-client.crt" # the formula also uses it to ask the API server
+    proxy-client-cert-file: "{live}/front-proxy-client.crt" # also authenticates the formula's own API requests
     proxy-client-key-file: "{live}/front-proxy-client.key"
     requestheader-allowed-names: [front-proxy-client]
     requestheader-client-ca-file: "{live}/front-proxy-ca.crt"
@@ -40,15 +41,15 @@ apiserver:
     requestheader-username-headers: X-Remote-User
     secure-port: "{port}" # set apiserver:port instead
     service-account-extend-token-expiration: false
-    # One, or a list: the first one signs, all are accepted. To replace one: docs/networking.md.
+    # One issuer or a list. New tokens name the first, and all are accepted. To replace an issuer, see docs/networking.md.
     service-account-issuer: "https://kubernetes.default.svc.{domain}"
     service-account-key-file: "{live}/service-account.pub"
-    service-account-max-token-expiration: 24h # upstream has 136 years
+    service-account-max-token-expiration: 24h # without this flag, Kubernetes allows 136 years
     service-account-signing-key-file: "{live}/service-account.key"
     service-cluster-ip-range: "{service_cidr}" # set cluster:service_cidr instead
-    shutdown-delay-duration: 3s # at least (fall x inter) + 2 s of the load balancer
+    shutdown-delay-duration: 3s # at least 2 s more than the load balancer needs to notice a failure (fall x inter)
     shutdown-send-retry-after: true # without it each restart takes 60 s more
-    shutdown-watch-termination-grace-period: 1ms # ends watches at once; 0 would keep a closed port for 2 s
+    shutdown-watch-termination-grace-period: 1ms # ends watches at once; with 0, the port would be closed 2 s longer
     tls-cert-file: "{live}/tls.crt"
     tls-cipher-suites: &ciphers # of TLS 1.2; those of 1.3 cannot be chosen
       - TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
@@ -59,10 +60,10 @@ apiserver:
       - TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256
     tls-min-version: VersionTLS12 # or VersionTLS13
     tls-private-key-file: "{live}/tls.key"
-  # One row per file of the generation. A row says where its content comes from: pki (names in the pillar's
-  # certificate material, several are joined), yaml or text (here), encryption (below), kubeconfig, or pillar (a key).
-  # reload: the component takes a new content up by itself and the gate can prove it; any other change is a restart.
-  # fits: of several certificates only the one that belongs to this key (one that signs must be one).
+  # Each entry is a file of the generation, and names one source of its content: pki (names of certificates or keys, which are
+  # concatenated), yaml or text (written here), encryption (the key `encryption` below), kubeconfig, or pillar (a pillar key).
+  # reload: the component rereads the file by itself, and the gate can verify that. A change of any other file causes a restart.
+  # fits: keep only the certificate that matches this key, because a file used for signing must have exactly one certificate.
   files:
     ca.crt: {pki: [kubernetes-ca.crt]} # what the gate verifies the API server against
     client-ca.crt: {pki: [kubernetes-ca.crt, signer-ca.crt]}
@@ -88,7 +89,7 @@ apiserver:
         anonymous:
           enabled: true
           conditions: [{path: /livez}, {path: /readyz}, {path: /healthz}]
-    # What the audit log records. The first matching rule counts.
+    # The policy decides what the audit log records. The first matching rule applies.
     audit-policy.yaml:
       yaml:
         apiVersion: audit.k8s.io/v1
@@ -97,7 +98,7 @@ apiserver:
         omitManagedFields: true
         rules:
           - {level: None, nonResourceURLs: ["/healthz*", "/livez*", "/readyz*", /metrics]}
-          - level: Metadata # by WebSocket each of these is a `get`
+          - level: Metadata # not limited by verb, because over WebSocket each of these requests is a `get`
             resources: [{group: "", resources: ["*/exec", "*/attach", "*/portforward", "*/proxy", pods/ephemeralcontainers]}]
           - level: Metadata
             resources:
@@ -111,7 +112,7 @@ apiserver:
             resources: *leases
           - {level: None, userGroups: ["system:nodes"], namespaces: [kube-node-lease], resources: *leases}
           - {level: Metadata, namespaces: [kube-system, kube-node-lease], resources: *leases}
-          - {level: None, resources: *leases} # of everybody else's leaders, who write every two seconds
+          - {level: None, resources: *leases} # all other leases, which their leaders renew every two seconds
           - level: None
             verbs: [watch, list, get]
             userGroups: ["system:nodes", "system:serviceaccounts:kube-system"]
@@ -125,7 +126,7 @@ apiserver:
               - {group: certificates.k8s.io}
               - {group: admissionregistration.k8s.io}
           - {level: Metadata}
-  # What is checked before anything is prepared: key fits certificate, signed by authority, usage, names, dates.
+  # The preflight checks each of these certificates for its key, CA, usage, names and validity dates.
   pairs:
     tls.crt: {key: tls.key, authority: ca.crt, usage: serverAuth, sans: ["{address}", "{endpoint_host}", "{endpoint_address}"]}
     kubelet-client.crt: {key: kubelet-client.key, authority: ca.crt, usage: clientAuth}
@@ -139,11 +140,11 @@ apiserver:
       Documentation: https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/
       Wants: network-online.target
       After: [network-online.target, etcd.service]
-      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it exits
     Service:
       Type: notify # the API server and etcd report to systemd that they are up; the others do not
       LimitNOFILE: 65536 # open files
-      # chown: when the API server begins a new audit log, it gives it the owner of the old one.
+      # The API server needs chown, because it gives a new audit log the owner of the previous log.
       SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"]
       TimeoutStartSec: 90 # seconds
       TimeoutStopSec: 75 # seconds; at least shutdown-delay-duration + 15, or + 65 without send-retry-after
@@ -158,7 +159,7 @@ controller_manager:
     allocate-node-cidrs: true
     authentication-kubeconfig: "{live}/kubeconfig"
     authorization-kubeconfig: "{live}/kubeconfig"
-    bind-address: "{address}" # the health checks follow it
+    bind-address: "{address}" # the health checks use this address, too
     client-ca-file: "{live}/client-ca.crt"
     cluster-cidr: "{pod_cidr}"
     cluster-name: "{cluster_name}"
@@ -173,7 +174,7 @@ controller_manager:
     secure-port: "{port}" # set controller_manager:port instead
     service-account-private-key-file: "{live}/service-account.key"
     service-cluster-ip-range: "{service_cidr}"
-    terminated-pod-gc-threshold: 12500 # terminated pods that may stay
+    terminated-pod-gc-threshold: 12500 # how many terminated pods are kept
     # If you set these two to null, and also tls.crt and tls.key in `files`, the controller manager makes its own certificate,
     # which the gate does not verify.
     tls-cert-file: "{live}/tls.crt"
@@ -192,12 +193,12 @@ controller_manager:
     service-account.key: {pki: [service-account.key]}
     kubeconfig:
       kubeconfig:
-        server: "{api_server}" # the node's own API server, which is never older than this component
+        server: "{api_server}" # the controller's own API server, which is never older than this component
         user: system:kube-controller-manager
         authority: [kubernetes-ca.crt]
         certificate: controller-manager.crt
         key: controller-manager.key
-        embed: true # false: the kubeconfig names files beside it
+        embed: true # false: the credentials are separate files beside the kubeconfig
   pairs:
     tls.crt: {key: tls.key, authority: ca.crt, usage: serverAuth}
     signer.crt: {key: signer.key}
@@ -209,7 +210,7 @@ controller_manager:
       Documentation: https://kubernetes.io/docs/reference/command-line-tools-reference/kube-controller-manager/
       Wants: network-online.target
       After: [network-online.target, kube-apiserver.service]
-      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it exits
     Service:
       Type: exec
       TimeoutStopSec: 30 # seconds
@@ -265,7 +266,7 @@ scheduler:
       Documentation: https://kubernetes.io/docs/reference/command-line-tools-reference/kube-scheduler/
       Wants: network-online.target
       After: [network-online.target, kube-apiserver.service]
-      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it exits
     Service:
       Type: exec
       TimeoutStopSec: 30 # seconds
@@ -277,7 +278,8 @@ etcd:
   settings:
     name: "{id}"
     data-dir: "{data_dir}"
-    # initial-*: read at the first start of a member, never part of a generation; the formula decides on the state.
+    # etcd reads the initial-* flags only at a member's first start, so they are not part of a generation. The formula sets
+    # initial-cluster-state itself.
     initial-advertise-peer-urls: "{etcd_peer_url}"
     initial-cluster: "{etcd_initial_cluster}"
     initial-cluster-token: "{cluster_name}"
@@ -292,7 +294,7 @@ etcd:
     peer-trusted-ca-file: "{live}/etcd-ca.crt"
     peer-cert-file: "{live}/peer.crt"
     peer-key-file: "{live}/peer.key"
-    cipher-suites: *ciphers # of TLS 1.2; null with tls-min-version: TLS1.3
+    cipher-suites: *ciphers # for TLS 1.2; set this to null if tls-min-version is TLS1.3
     tls-min-version: TLS1.2
   files:
     etcd-ca.crt: {pki: [etcd-ca.crt]}
@@ -311,19 +313,20 @@ etcd:
       Documentation: https://etcd.io/docs/
       Wants: network-online.target
       After: network-online.target
-      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
-      JobRunningTimeoutSec: 90 # systemctl and the API server's unit wait no longer for it; etcd itself goes on starting
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it exits
+      JobRunningTimeoutSec: 90 # how long systemctl and the API server's unit wait for etcd, which keeps starting after that
     Service:
       Type: notify
       LimitNOFILE: 65536 # open files
       OOMScoreAdjust: -999 # the last of the components to be killed
       SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"] # enable-log-rotation calls chown
-      TimeoutStartSec: infinity # a new member is ready only after the leader's snapshot, and a restart begins that again
+      # A new member is ready only when it has received the leader's snapshot, and a restart would start that transfer over.
+      TimeoutStartSec: infinity
       TimeoutStopSec: 30 # seconds
   probe: {path: "/health?exclude=NOSPACE"}
 
-# What the units of all components have in common; each component's own unit is merged over it.
-# No ProcSubset: it hides net.core.somaxconn, and Go then limits each listen queue to 128 connections.
+# These options apply to the units of all components. Each component's own `unit` is merged over them.
+# ProcSubset is not set, because it hides net.core.somaxconn, and Go then limits each listen queue to 128 connections.
 unit:
   Service:
     ExecStart: /bin/sh {live}/start
@@ -332,7 +335,7 @@ unit:
     Restart: always
     RestartSec: 1 # seconds
     OOMScoreAdjust: -998 # if memory is short, the kernel kills the highest first; guaranteed pods have -997
-    # The following options limit what the processes can do, see systemd.exec(5). The formula also closes the directories of
+    # The following options limit what the processes can do, see systemd.exec(5). The formula also hides the directories of
     # the other components (InaccessiblePaths), except those that a flag names.
     CapabilityBoundingSet: "" # a port below 1024 needs CAP_NET_BIND_SERVICE here and in AmbientCapabilities
     LimitCORE: 0 # a core dump has the keys of the process in it
@@ -349,7 +352,7 @@ unit:
     ProtectKernelModules: true
     ProtectKernelTunables: true
     ProtectProc: invisible
-    ProtectSystem: strict # they can write to their `directories` only, and to ReadWritePaths
+    ProtectSystem: strict # a component can write only to its `directories` and to ReadWritePaths
     RemoveIPC: true
     RestrictAddressFamilies: AF_INET AF_INET6 AF_UNIX
     RestrictNamespaces: true
@@ -392,22 +395,22 @@ pki:
         - "{endpoint_address}"
     # Kubelets know the API server by this name; objects:kubelet-client-binding gives it its rights.
     apiserver-kubelet-client: {authority: kubernetes, usage: [clientAuth], common_name: kube-apiserver-kubelet-client}
-    # With an address that nobody has, etcd takes this certificate from clients, and refuses it between members.
+    # No machine has the address 0.0.0.0, so etcd accepts this certificate from a client, but not from a peer.
     apiserver-etcd-client: {authority: etcd, usage: [clientAuth], common_name: kube-apiserver, sans: [0.0.0.0]}
     front-proxy-client: {authority: front-proxy, usage: [clientAuth], common_name: front-proxy-client}
     controller-manager: {authority: kubernetes, usage: [clientAuth], common_name: "system:kube-controller-manager"}
-    # Clients of the API server trust this CA: a pair with a name or address of the node would pass as the API server's there.
+    # Clients of the API server trust this CA, so the certificate must not name the controller or its address.
     controller-manager-server:
       authority: kubernetes
       usage: [serverAuth]
       common_name: kube-controller-manager
-      sans: [kube-controller-manager] # with a name or address of the node, clients could take it for the API server
+      sans: [kube-controller-manager] # with the controller's name or address, it could impersonate the API server
     scheduler: {authority: kubernetes, usage: [clientAuth], common_name: "system:kube-scheduler"}
     scheduler-server:
       authority: kubernetes
       usage: [serverAuth]
       common_name: kube-scheduler
-      sans: [kube-scheduler] # with a name or address of the node, clients could take it for the API server
+      sans: [kube-scheduler] # with the controller's name or address, it could impersonate the API server
     etcd-server:
       authority: etcd
       usage: [serverAuth, clientAuth]
@@ -426,10 +429,10 @@ pki:
       days_valid: 30
       for: master
 
-# What a node with a kubelet gets, beside its certificate and the CAs.
+# Each node gets these files, in addition to its certificate and the CAs.
 worker:
   containerd:
-    version: 2 # which containerd 1.6 to 2 reads
+    version: 2 # the format that both containerd 1.6 and containerd 2 read
     plugins:
       io.containerd.grpc.v1.cri:
         cni: {bin_dir: /opt/cni/bin} # where pod networks put their plugins; Debian has /usr/lib/cni
@@ -450,7 +453,8 @@ worker:
       apiVersion: kubelet.config.k8s.io/v1beta1
       kind: KubeletConfiguration
       authentication: {anonymous: {enabled: false}, x509: {clientCAFile: /etc/kubernetes/client-ca.crt}}
-      # An API server that has just started knows no roles yet, and refuses everybody. By default, that counts for 30 s.
+      # An API server that has just started has not loaded the roles yet, and denies everybody. By default, the kubelet caches a
+      # denial for 30 s.
       authorization: {mode: Webhook, webhook: {cacheUnauthorizedTTL: 2s}}
       clusterDNS: ["{dns_ip}"]
       clusterDomain: "{domain}"
@@ -514,7 +518,8 @@ worker:
       [Install]
       WantedBy=multi-user.target
 
-# Objects that the cluster gets from any node that finds them different; applied with the API server's own front proxy.
+# Any controller that finds one of these objects missing or different applies it. The controller authenticates with its API
+# server's front proxy certificate.
 objects:
   # What the API server may do on kubelets (logs, exec, metrics).
   kubelet-client-role:

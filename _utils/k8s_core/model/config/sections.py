@@ -1,10 +1,10 @@
 """
-Every key of the pillar, as ``name: Annotated[type, kind, default]`` with its description in a ``#:`` comment. After a change, run
-``docs/tools/pillar.py``, which writes the reference and the JSON Schema.
+This module declares every pillar key, as ``name: Annotated[type, kind, default]`` with its description in a ``#:`` comment. After
+a change, run ``docs/tools/pillar.py``, which generates the reference and the JSON Schema.
 
-The kind reads what people write; ``bool``, ``str``, a ``Literal`` and a section imply theirs. Defaults that are documents, or
-differ between components or CAs, are in ``defaults.yaml``. Errors of several keys together are in ``consistency``. The values are
-plain dictionaries, because they travel through Jinja and JSON.
+The kind is the parser of the key's value (see ``kinds``); ``bool``, ``str``, a ``Literal`` and a section need no explicit kind.
+Defaults that are documents, or differ between components or CAs, are in ``defaults.yaml``. Checks that involve several keys are
+in ``consistency``. The values are plain dictionaries, because they pass through Jinja and JSON.
 """
 
 from typing import Annotated, Any, Literal, TypedDict, get_args
@@ -44,150 +44,193 @@ overrides = Many(choice(*get_args(Override), noun="override"), optional=True)
 
 
 class Cluster(TypedDict):
-    #: In kubeconfigs, `--cluster-name` and etcd's token. A change restarts the controller manager.
+    #: The cluster's name in kubeconfigs, in the controller manager's `--cluster-name`, and in etcd's initial cluster token. A
+    #: change restarts the controller manager.
     name: Annotated[str, values.cluster_name, "kubernetes"]
-    #: DNS domain, also in the issuer of tokens. Change it with `k8s_rollout.rotate_issuer`.
+    #: The cluster's DNS domain. It is part of the default issuer of service account tokens, so follow docs/networking.md to
+    #: change it.
     domain: Annotated[str, values.domain, "cluster.local"]
-    #: Addresses of pods; for dual stack two ranges, the controllers' IP family first. It may grow, or get a second family. Other
-    #: changes are refused.
+    #: The address range of pods. For dual stack, write two ranges, starting with the controllers' IP family. In a running
+    #: cluster, you can enlarge the range or add the second family. Other changes are refused.
     pod_cidr: Annotated[str, values.ranges(), "10.200.0.0/16"]
-    #: Addresses of Services, written as `pod_cidr`. Its first address is in the API server's certificate. It may only get a
-    #: second family.
+    #: The address range of Services, or two ranges for dual stack, starting with the controllers' IP family. Its first address is
+    #: in the API server's certificate. In a running cluster, you can add the second family. For other changes, follow
+    #: docs/networking.md.
     service_cidr: Annotated[str, values.ranges(values.LEAST_SERVICES), "10.32.0.0/16"]
-    dns_ip: Annotated[str, optional(values.address), ""]  #: Where pods find DNS. Empty: the tenth address of `service_cidr`.
+    #: The address of the DNS server that kubelets give to pods. Empty: the tenth address of `service_cidr`.
+    dns_ip: Annotated[str, optional(values.address), ""]
 
 
 class Endpoint(TypedDict):
-    #: Name or address of the load balancer, with or without `:PORT`. Empty: `address`.
+    #: The DNS name or address of the API's load balancer, with or without `:PORT`. Empty: the value of `endpoint:address`.
     host: Annotated[str, optional(values.host), ""]
     port: Annotated[int, port, 6443]  #: The load balancer's port.
-    managed: Annotated[bool, False]  #: `true`: each controller runs HAProxy, and keepalived gives `address` to one of them.
-    address: Annotated[str, optional(values.address), ""]  #: A free address in the controllers' network. Only with `managed`.
+    #: `true`: the formula provides the load balancer. Each controller runs HAProxy, and keepalived assigns `endpoint:address` to
+    #: one controller at a time.
+    managed: Annotated[bool, False]
+    #: The virtual IP address that the controllers share: a free address in their network. It is required with `managed: true`,
+    #: and refused otherwise.
+    address: Annotated[str, optional(values.address), ""]
 
 
 class Binaries(TypedDict):
-    #: What to download. Put others into `release_dir/RELEASE/bin/` yourself.
+    #: The Kubernetes binaries that controllers download. If you leave out a component's binary, put it into `RELEASE/bin/` below
+    #: `release_dir` yourself.
     names: Annotated[list[str], Many(values.file_name, distinct=True), [API, MANAGER, SCHEDULER, "kubectl"]]
-    #: Has `/vRELEASE/bin/linux/ARCH/NAME`. An `http://` mirror needs a pin for each file.
+    #: The base URL of the downloads, which must serve `/vRELEASE/bin/linux/ARCH/NAME`. With an `http://` mirror, each file needs
+    #: an entry in `checksums`.
     mirror: Annotated[str, values.mirror, "https://dl.k8s.io"]
-    #: Pins, as `NAME: sha256:HEX`, `sha512:HEX`, bare hex or `{amd64: HEX, arm64: HEX}`. Without one, the mirror's checksum
-    #: counts. `salt-run k8s_release.pin` writes them.
+    #: Pinned checksums by file name, each as `sha256:HEX`, `sha512:HEX`, bare hex or `{amd64: HEX, arm64: HEX}`. A file without
+    #: an entry is checked against the checksum that the mirror publishes. `salt-run k8s_release.pin` generates the entries.
     checksums: Annotated[dict[str, str | dict[str, str]], Table(compounds.checksum), {}]
-    #: File on the nodes with the only CAs to trust for mirrors, etcd's too. Empty: the system's.
+    #: The path of a file, on each controller and worker, with the only CAs to trust for downloads, including etcd's. Empty: trust
+    #: the system's CAs.
     ca: Annotated[str, optional(values.path), ""]
-    algorithm: Annotated[Literal["sha256", "sha512"], "sha256"]  #: Which of the mirror's checksums counts.
-    timeout_s: Annotated[int, whole_seconds, 60]  #: How long the mirror may be silent.
+    #: Which of the mirror's checksum files to use: `sha256` or `sha512`.
+    algorithm: Annotated[Literal["sha256", "sha512"], "sha256"]
+    timeout_s: Annotated[int, whole_seconds, 60]  #: A download times out if the mirror sends nothing for this long.
 
 
 class Preflight(TypedDict):
     max_clock_skew_s: Annotated[int, whole_seconds, 5]  #: How much the clocks of two controllers may differ.
-    min_free_mib: Annotated[int, mebibytes, 200]  #: Free space for the components' files, data, logs and binaries.
-    #: Memory for a rehearsal, beside twice the size of etcd's data. 0: not checked.
+    #: The free disk space required wherever the components' files, data, logs and binaries are stored.
+    min_free_mib: Annotated[int, mebibytes, 200]
+    #: The available memory required for a rehearsal, in addition to twice the size of etcd's data. 0 turns the check off.
     min_available_memory_mib: Annotated[int, mebibytes, 1024]
 
 
 class Lock(TypedDict):
     key: Annotated[str, values.etcd_key, "/kubernetes_controller/turn"]  #: The lock's key in etcd.
-    timeout_s: Annotated[float, timeout, 900]  #: How long to wait for the lock.
-    ttl_s: Annotated[int, whole_seconds, 15]  #: When the lock of a node that is cut off expires.
-    #: How long to wait, with the lock, until the other controllers are ready.
+    timeout_s: Annotated[float, timeout, 900]  #: How long a controller waits for the lock.
+    #: How long it takes for the lock to expire if its holder loses the connection to etcd.
+    ttl_s: Annotated[int, whole_seconds, 15]
+    #: How long the holder of the lock waits for the other controllers to be ready before it gives up.
     neighbours_timeout_s: Annotated[float, seconds, 60]
-    #: How long a restarted API server keeps the lock: at least `rise × inter − 1` of your load balancer.
+    #: How long a controller keeps the lock after its API server has restarted, so that your load balancer uses that server again
+    #: before the next one restarts. Set at least the interval of the balancer's health check, times the successes that it needs,
+    #: minus 1 second (in HAProxy, `rise × inter − 1`).
     settle_s: Annotated[float, seconds, 0]
 
 
 class Rehearsal(TypedDict):
-    enabled: Annotated[bool, True]  #: `false`: only the gate protects what runs.
-    data: Annotated[Literal["snapshot", "empty"], "snapshot"]  #: On a copy of etcd's data, or on an empty etcd.
-    directory: Annotated[str, optional(directory), ""]  #: Where the copy is, preferably not on etcd's disk. Empty: in memory.
-    max_mib: Annotated[int, mebibytes, 2560]  #: With more data in etcd, the run fails and copies nothing.
-    memory_max_mib: Annotated[int, mebibytes, 0]  #: Memory limit, with the copy. 0: 2048 plus four times the size of the data.
-    timeout_s: Annotated[float, timeout, 120]  #: When a rehearsal fails. The check of the workloads has as long again.
-    window_s: Annotated[float, seconds, 6]  #: How long everything must keep running once it is ready.
+    #: `false`: skip the rehearsal. A change is then first tested by the gate, when it is already live.
+    enabled: Annotated[bool, True]
+    #: `snapshot`: rehearse on a copy of etcd's data. `empty`: rehearse on an empty etcd.
+    data: Annotated[Literal["snapshot", "empty"], "snapshot"]
+    #: The directory on each controller for the copy of etcd's data, preferably not on etcd's disk. Empty: keep the copy in
+    #: memory.
+    directory: Annotated[str, optional(directory), ""]
+    #: The size of the largest etcd database that a rehearsal copies. With a larger database, the run fails before copying.
+    max_mib: Annotated[int, mebibytes, 2560]
+    #: The memory limit of a rehearsal, including a copy of etcd's data in memory. 0: 2048 MiB plus four times the size of the
+    #: data.
+    memory_max_mib: Annotated[int, mebibytes, 0]
+    #: How long the rehearsed components may take to start and pass their checks. The check of the workloads has a separate limit
+    #: of the same length.
+    timeout_s: Annotated[float, timeout, 120]
+    window_s: Annotated[float, seconds, 6]  #: How long the rehearsed components must keep running after they are ready.
 
 
 class Gate(TypedDict):
-    timeout_s: Annotated[float, timeout, 150]  #: How long to wait for a healthy component.
-    interval_s: Annotated[float, timeout, 0.3]  #: Between two checks.
-    consecutive: Annotated[int, number("answers", 1), 3]  #: Checks that must pass in a row.
-    window_s: Annotated[float, seconds, 1]  #: The least time between the first and the last of them.
+    timeout_s: Annotated[float, timeout, 150]  #: How long to wait for a component to become healthy before the gate fails.
+    interval_s: Annotated[float, timeout, 0.3]  #: The pause between two health checks.
+    consecutive: Annotated[int, number("answers", 1), 3]  #: How many health checks must pass in a row.
+    #: The minimum time between the first and the last of the health checks that pass in a row.
+    window_s: Annotated[float, seconds, 1]
 
 
 class Snapshots(TypedDict):
-    directory: Annotated[str, directory, "/var/backups/kubernetes_controller"]  #: Created with mode 0700 if missing.
-    keep: Annotated[int, number(), 3]  #: How many stay. 0: none is taken.
+    #: The directory on each controller for the snapshots. It is created with mode 0700 if it is missing.
+    directory: Annotated[str, directory, "/var/backups/kubernetes_controller"]
+    keep: Annotated[int, number(), 3]  #: How many snapshots each controller keeps. 0: take no snapshots.
 
 
 class ComponentRollout(TypedDict):
-    """The part of ``rollout`` that is copied into each component."""
+    """Holds the keys of ``rollout`` that are copied into each component."""
 
-    #: `automatic`: every state run rolls out. `manual`: a highstate only prepares, rehearses and reports. `renewals`: as
-    #: `manual`, but renewed certificates are rolled out.
+    #: What a highstate or `state.apply` does with a pending change. `automatic`: roll it out. `manual`: only prepare, rehearse
+    #: and report it. `renewals`: like `manual`, but roll out renewed certificates. `salt-run k8s_rollout.deploy` rolls out in
+    #: every mode. For scheduled renewals, see docs/schedule.md.
     mode: Annotated[Mode, "automatic"]
-    #: Replace a component or a declared node's kubelet that the formula did not start, if its unit has the same name.
-    #: For one run only.
+    #: `true`: take over a component, or a declared node's kubelet, that the formula did not start. Its systemd unit must have the
+    #: name that the formula uses. For one run only.
     adopt: Annotated[bool, False]
-    found: Annotated[bool, False]  #: Without a master: bootstrap a new cluster, on all controllers at once. For one run only.
-    #: Controllers whose etcd data are lost for good. An empty data directory could also be a missing mount. For one run only.
+    #: `true`: allow controllers without a master to bootstrap a new cluster. Apply it on all controllers at once
+    #: (docs/masterless.md). For one run only.
+    found: Annotated[bool, False]
+    #: The controllers whose etcd data is permanently lost, and whose members are to be replaced. You have to name them, because
+    #: an empty data directory could also be a missing mount. For one run only.
     replace: Annotated[list[str], Many(values.minion, optional=True), []]
-    #: `kubernetes_controller.clean` deletes data and keys, and does not move them aside. For one run only.
+    #: `true`: uninstalling a controller (`kubernetes_controller.clean`) deletes its data and keys instead of moving them aside.
+    #: For one run only.
     delete_data: Annotated[bool, False]
-    #: Drop or replace a key that is in use. What it encrypted is lost. For one run only.
+    #: `true`: allow removing or replacing an encryption key that is in use. Objects encrypted with that key become unreadable.
+    #: For one run only.
     drop_encryption_keys: Annotated[bool, False]
-    ignore: Annotated[list[Override], overrides, []]  #: Refusals to override. For one run only.
-    keep_generations: Annotated[int, number(least=1), 5]  #: For each component, the live and the last good one included.
-    preflight: Preflight  #: What is checked before anything is touched.
-    turn: Lock  #: The restart lock. Only the node that holds it may restart something that serves.
-    rehearsal: Rehearsal  #: New generations first run beside the live ones, in a network namespace.
-    gate: Gate  #: The health check after a start, reload or restart.
-    snapshots: Snapshots  #: Of etcd. Each node takes one before it changes to another release.
+    #: The names of the safety checks to override, as listed in docs/overrides.md. For one run only.
+    ignore: Annotated[list[Override], overrides, []]
+    #: How many generations to keep of each component, including the live and the good one.
+    keep_generations: Annotated[int, number(least=1), 5]
+    preflight: Preflight  #: Limits for the checks that run before anything is changed (docs/preflight.md).
+    turn: Lock  #: The restart lock in etcd. Only the controller that holds it may restart a serving component.
+    rehearsal: Rehearsal  #: The rehearsal, which tests a change in a sandbox beside the live components (docs/rehearsal.md).
+    gate: Gate  #: The gate, which is the health check after a component starts, reloads or restarts.
+    snapshots: Snapshots  #: The etcd snapshots that each controller takes before it changes to another release.
 
 
 class Rollout(ComponentRollout):
-    #: Releases of Kubernetes and of etcd. Older ones that no generation uses are removed.
+    #: How many downloaded releases of Kubernetes, and of etcd, each machine keeps. Older releases are removed unless a generation
+    #: uses them.
     keep_releases: Annotated[int, number(), 3]
-    #: On the master, owned by its user: the records of the newest 100 rollouts.
+    #: The directory on the master with the records of the newest 100 rollouts. The master's user must own it.
     record_dir: Annotated[str, directory, "/var/log/kubernetes_controller"]
 
 
 class Backups(TypedDict):
-    #: When a controller takes a backup, as systemd's `OnCalendar`. Empty: never.
+    #: When a controller takes a backup, in the syntax of systemd's `OnCalendar`, such as `"02:00"`. Empty: no scheduled backups.
     schedule: Annotated[str, optional(values.calendar), ""]
-    #: On the controller that takes it. Created with mode 0700 if missing.
+    #: The directory in which a controller stores the scheduled backups that it takes. It is created with mode 0700 if it is
+    #: missing.
     directory: Annotated[str, directory, "/var/backups/kubernetes_controller/scheduled"]
-    keep: Annotated[int, number(least=1), 14]  #: Backups in each place. The last complete one and the last proven one stay, too.
-    #: Public keys to encrypt to; the master needs `age`. Without any, scheduled backups are plain snapshots without keys.
+    #: How many backups to keep in each location: on a controller, on the master and at the destination. The newest complete
+    #: backup, and the newest that passed a drill, are kept as well.
+    keep: Annotated[int, number(least=1), 14]
+    #: The age or SSH public keys to encrypt backups to. Install `age` on the master. Without recipients, the master's backups are
+    #: not encrypted, and scheduled backups are plain etcd snapshots without the cluster's keys.
     recipients: Annotated[list[str], recipients, []]
-    #: Runs as root with each scheduled backup as `$1`. If it fails, the next controller tries.
+    #: A shell command that the controller runs as root after each scheduled backup, with the backup's path as `$1`. If the
+    #: command fails, the backup counts as failed, and the next controller takes one.
     command: Annotated[str, optional(values.text), ""]
-    #: Where backups are copied, verified and pruned: a directory that master and controllers have mounted, or `REMOTE:PATH`. The
-    #: master needs `rclone`.
+    #: Where backups are uploaded, verified and pruned: a directory that the master and all controllers have mounted, or
+    #: `REMOTE:PATH` with a name from `remotes`. It requires `recipients`, and `rclone` on the master.
     destination: Annotated[str, optional(values.destination), ""]
-    # The configuration has their names only: the options have credentials.
-    #: rclone's remotes, such as `offsite: {type: s3, provider: AWS}`.
+    # The resolved configuration has only the names of the remotes, because their options contain credentials.
+    #: The options of each rclone remote, by its name, such as `offsite: {type: s3, provider: AWS}`.
     remotes: Annotated[dict[str, dict[str, Any]], Table(compounds.remote, values.remote_name), {}]
-    #: A scheduled backup that takes longer fails. Its upload and `command` count, too.
-    timeout_s: Annotated[int, whole_seconds, 3600]
-    #: Health fails if the newest backup is older. With 0, the age follows from `schedule`.
+    timeout_s: Annotated[int, whole_seconds, 3600]  #: The time limit of a scheduled backup, including its upload and `command`.
+    #: The health check fails if the newest backup is older than this. 0: derive the limit from `schedule`.
     max_age_h: Annotated[int, number("hours"), 0]
-    max_proven_age_h: Annotated[int, number("hours"), 0]  #: The same for the newest one that passed a drill. 0: any age passes.
-    #: On the master, owned by its user: the backups of `k8s_rollout.backup`.
+    #: The health check fails if the newest backup that passed a drill is older than this. 0: no limit.
+    max_proven_age_h: Annotated[int, number("hours"), 0]
+    #: The directory on the master for its own backups, such as those of `k8s_rollout.backup`. The master's user must own it.
     sets: Annotated[str, directory, "/srv/kubernetes_controller/backups"]
 
 
 class Kubeconfig(TypedDict, total=False):
     server: str  #: URL of the API server.
     user: str  #: Name of the user entry.
-    authority: Annotated[list[str], materials]  #: The CAs to trust, named as for `pki`.
-    certificate: Annotated[str, values.material]  #: The client certificate.
-    key: Annotated[str, values.material]  #: Its key.
+    authority: Annotated[list[str], materials]  #: The names of the CAs to trust, such as `kubernetes-ca.crt`.
+    certificate: Annotated[str, values.material]  #: The name of the client certificate, such as `scheduler.crt`.
+    key: Annotated[str, values.material]  #: The name of the client certificate's key, such as `scheduler.key`.
     cluster: str  #: Name of the cluster entry. Default: `kubernetes`.
-    embed: bool  #: `false`: the kubeconfig names files beside it.
+    embed: bool  #: `false`: write the CAs, certificate and key to separate files beside the kubeconfig. Default: `true`.
 
 
 class EncryptionRule(TypedDict):
-    resources: Annotated[list[str], compounds.resources]  #: What is encrypted: `secrets`, `deployments.apps`, `*.apps` or `*.*`.
-    providers: Annotated[list[dict[str, Any]], compounds.providers]  #: The first one writes, and all read.
+    #: The resources to encrypt, such as `secrets`, `deployments.apps`, `*.apps` or `*.*`.
+    resources: Annotated[list[str], compounds.resources]
+    #: The encryption providers. The first one encrypts new data, and all of them can decrypt.
+    providers: Annotated[list[dict[str, Any]], compounds.providers]
 
 
 RULE = section(EncryptionRule, compounds.Rule, required=("resources", "providers"))
@@ -195,30 +238,39 @@ KUBECONFIG = section(Kubeconfig, Entry, required=("server", "user", "authority",
 
 
 class File(TypedDict, total=False):
-    """A file of a generation. In a component, ``yaml`` replaces ``config``, and ``encryption`` has the rules, not ``true``."""
+    """
+    Describes a file of a generation.
 
-    pki: Annotated[list[str], materials]  #: Source: names of certificates, CAs or keys, joined in this order.
+    In a resolved component, ``yaml`` replaces ``config``, and ``encryption`` holds the rules instead of ``true``.
+    """
+
+    #: Source: the names of certificates, CAs or keys, such as `kubernetes-ca.crt`. They are concatenated in this order.
+    pki: Annotated[list[str], materials]
     yaml: Annotated[Any, compounds.yaml]  #: Source: the content as YAML, merged over the default. Not for secrets.
     text: str  #: Source: the content as text. Not for secrets.
-    config: Annotated[bool, values.true]  #: Source: `scheduler:config`.
-    encryption: Annotated[list[EncryptionRule], values.true]  #: Source: the EncryptionConfiguration that `encryption` describes.
-    kubeconfig: Annotated[Kubeconfig, KUBECONFIG]  #: Source: a kubeconfig.
-    pillar: str  #: Source: the pillar key of a text, such as `my_secrets:webhook`. For secrets.
-    reload: bool  #: `true` if the component reads new content by itself. Otherwise a change restarts it.
-    mode: Annotated[str, values.mode]  #: Default: `"0640"`.
-    fits: Annotated[str, values.material]  #: Take only the certificate that belongs to this key.
+    config: Annotated[bool, values.true]  #: Source: the content of `scheduler:config`. Only for the scheduler.
+    #: Source: the EncryptionConfiguration that is built from the general key `encryption`.
+    encryption: Annotated[list[EncryptionRule], values.true]
+    #: Source: a kubeconfig that the formula builds from a server URL and the names of credentials.
+    kubeconfig: Annotated[Kubeconfig, KUBECONFIG]
+    pillar: str  #: Source: the pillar key whose text is the content, such as `my_secrets:webhook`. Use this for secrets.
+    reload: bool  #: `true` if the component rereads this file by itself. Otherwise a change of the file restarts the component.
+    mode: Annotated[str, values.mode]  #: The file's permissions. Default: `"0640"`.
+    #: The name of a private key. If `pki` yields several certificates, only the one that matches this key is written.
+    fits: Annotated[str, values.material]
 
 
 class Pair(TypedDict, total=False):
-    key: str  #: The file with its key.
-    authority: str  #: The file with the CA that signed it.
-    usage: Usage  #: What it must allow.
-    sans: Annotated[list[str], sans]  #: Names and addresses that it must be valid for.
+    key: str  #: The entry of `files` that has the certificate's private key.
+    authority: str  #: The entry of `files` that has the CA which signed the certificate.
+    usage: Usage  #: The extended key usage that the certificate must allow.
+    sans: Annotated[list[str], sans]  #: The DNS names and addresses that the certificate must be valid for.
 
 
 class Probe(TypedDict, total=False):
-    path: Annotated[str, values.probe_path]  #: What the gate requests. Only status 200 passes.
-    #: The lease that a leader must renew; `""` for none. `{lease}` is the one that its configuration names.
+    path: Annotated[str, values.probe_path]  #: The URL path that the health check requests. Only status 200 passes.
+    #: The leader election Lease that a leader must keep renewing, or `""` to check none. `{lease}` stands for the Lease that the
+    #: component is configured to use.
     lease: Annotated[str, values.lease]
     by_flags: bool  # in a component: the lease was derived from the flags
 
@@ -229,32 +281,44 @@ SERVER_PROBE, LEADER_PROBE = section(Probe, without=["lease", "by_flags"]), sect
 
 
 class ComponentSection(TypedDict):
-    #: System account, created if missing. The component's files move to a new one. A change restarts the component.
+    #: The system account that runs the component, created if it is missing. A change gives the component's files to the new
+    #: account, and restarts the component.
     user: Annotated[str, values.account]
     group: Annotated[str, values.account]  #: The only group that may read the component's files. A change restarts the component.
-    #: Any flag that the release has. A list is joined by commas, a dictionary as `k=v`. A change restarts the component.
+    #: The component's command-line flags, as `name: value` (docs/flags.md). A list is joined by commas, a dictionary is written
+    #: as `k=v`, and `null` removes a flag. A change restarts the component.
     settings: Annotated[dict[str, Any], Flags()]
-    #: Files that flags name as `{live}/NAME`. Each has exactly one source.
+    #: The component's configuration files, certificates and keys, by file name. Flags refer to them as `{live}/NAME`.
     files: Annotated[dict[str, File], Table(FILE, values.generation_file)]
-    #: Certificates among `files` that the preflight checks, also for expiry. A change restarts nothing.
+    #: The certificates in `files` that the preflight checks for their key, CA, usage, names and expiry. A change restarts
+    #: nothing.
     pairs: Annotated[dict[str, Pair], Table(PAIR)]
-    #: Where the component may write, as `path: mode`. Its account owns them and its own files. A new path restarts it.
+    #: The directories that the component may write to, as `path: mode`. The component's account owns these directories and the
+    #: component's own files in them. A new path restarts the component.
     directories: Annotated[dict[str, str], Table(values.mode)]
-    #: Its systemd unit, merged over the common `unit`. `[]` or `null` leaves an option out. A change restarts the component.
+    #: Options of the component's systemd unit, by section, merged over the general key `unit`. `[]` or `null` removes an option.
+    #: A change restarts the component.
     unit: Annotated[Unit, compounds.unit]
 
 
 class ApiServer(ComponentSection):
-    enabled: Annotated[bool, True]  #: `false`: do not run it. If it runs already, each rollout says how to stop it.
-    port: Annotated[int, port, 6443]  #: A change restarts all three components.
-    probe: Annotated[Probe, SERVER_PROBE]  #: The health check.
+    #: `false`: do not install or manage the component. If it already runs, it is not stopped, and each rollout prints how to stop
+    #: it.
+    enabled: Annotated[bool, True]
+    #: The API server's HTTPS port. To change it, follow docs/networking.md. A change restarts the API server, the controller
+    #: manager and the scheduler.
+    port: Annotated[int, port, 6443]
+    probe: Annotated[Probe, SERVER_PROBE]  #: How the component's health is checked.
 
 
 class ControllerManager(ComponentSection):
-    enabled: Annotated[bool, True]  #: `false`: do not run it. If it runs already, each rollout says how to stop it.
-    conf_dir: Annotated[str, directory]  #: Where its generations are. After a change, the next rollout needs `rollout:adopt`.
-    port: Annotated[int, port]  #: Its secure port. A change restarts the component.
-    probe: Annotated[Probe, LEADER_PROBE]  #: The health check.
+    #: `false`: do not install or manage the component. If it already runs, it is not stopped, and each rollout prints how to stop
+    #: it.
+    enabled: Annotated[bool, True]
+    #: The directory of the component's generations. After a change, the next rollout needs `rollout:adopt`.
+    conf_dir: Annotated[str, directory]
+    port: Annotated[int, port]  #: The component's HTTPS port. A change restarts the component.
+    probe: Annotated[Probe, LEADER_PROBE]  #: How the component's health is checked.
 
 
 class Scheduler(ControllerManager):
@@ -263,85 +327,106 @@ class Scheduler(ControllerManager):
 
 
 class Etcd(ComponentSection):
-    #: `true`: each controller runs a member. Only then do `conf_dir` and the keys after it count.
+    #: `true`: the formula runs an etcd member on each controller. `false`: you run an external etcd, and list it in `servers`.
     managed: Annotated[bool, False]
-    #: URLs of your own etcd. Required unless it is managed. A change restarts the API servers.
+    #: The client URLs of etcd. They are required for an external etcd, and default to the controllers' members for a managed one.
+    #: A change restarts the API servers.
     servers: Annotated[list[str], Many(values.https_url("https://10.8.0.101:2379"), optional=True), []]
-    #: 3.6 or 3.7. Its tools are downloaded for an external etcd, too. A change restarts the component.
+    #: The etcd release, 3.6.x or 3.7.x. A change restarts a managed etcd. With an external etcd, controllers still download this
+    #: release for its tools.
     release: Annotated[str, values.release, "3.7.3"]
-    #: Has `/vRELEASE/etcd-vRELEASE-linux-ARCH.tar.gz`.
+    #: The base URL of etcd's downloads, which must serve `/vRELEASE/etcd-vRELEASE-linux-ARCH.tar.gz`.
     mirror: Annotated[str, values.mirror, "https://github.com/etcd-io/etcd/releases/download"]
-    #: Pins, as `etcd-v3.7.3-linux-amd64.tar.gz: sha256:HEX`. Otherwise the mirror's `SHA256SUMS` counts.
+    #: Pinned checksums by archive name, such as `etcd-v3.7.3-linux-amd64.tar.gz: sha256:HEX`. An archive without an entry is
+    #: checked against the mirror's `SHA256SUMS`.
     checksums: Annotated[dict[str, str], Table(values.word), {}]
-    release_dir: Annotated[str, directory, "/opt/etcd"]  #: Has `RELEASE/bin/`.
-    #: Where its generations are. After a change, the next rollout needs `rollout:adopt`.
+    #: The directory in which controllers keep etcd's binaries, below `RELEASE/bin/`.
+    release_dir: Annotated[str, directory, "/opt/etcd"]
+    #: The directory of a managed etcd's generations. After a change, the next rollout needs `rollout:adopt`.
     conf_dir: Annotated[str, directory, "/var/lib/kubernetes-etcd"]
-    #: Its data. A new path does not move them, and is refused if it has none.
+    #: The data directory of a managed etcd. If you change the path, the formula does not move the data, and refuses a new
+    #: directory that has none.
     data_dir: Annotated[str, directory, "/var/lib/etcd"]
-    client_port: Annotated[int, port, 2379]  #: A change is refused while etcd runs: see `docs/networking.md`.
-    peer_port: Annotated[int, port, 2380]  #: As `client_port`.
-    probe: Annotated[Probe, SERVER_PROBE]  #: The health check.
+    #: The client port of a managed etcd. To change it in a running cluster, follow docs/networking.md.
+    client_port: Annotated[int, port, 2379]
+    #: The peer port of a managed etcd. To change it in a running cluster, follow docs/networking.md.
+    peer_port: Annotated[int, port, 2380]
+    probe: Annotated[Probe, SERVER_PROBE]  #: How the component's health is checked.
 
 
 class Authority(TypedDict, total=False):
-    managed: Annotated[bool, True]  #: `true`: the master creates the CA and its certificates. `false`: you bring them.
-    common_name: str  #: Of a new CA. A rotation with overlap keeps the name that it has.
-    days_valid: Annotated[int, days, 3650]  #: Lifetime of a new CA.
-    enabled: Annotated[bool, True]  #: `false`: nobody signs CertificateSigningRequests.
-    #: `false`: its key stays on the master, and `salt-run k8s_csr.sign` signs approved requests.
+    #: `true`: the master creates the CA and issues its certificates. `false`: you supply your own in `brought/` below
+    #: `pki:directory`.
+    managed: Annotated[bool, True]
+    common_name: str  #: The common name of a newly created CA. A rotation with overlap keeps the name of the existing CA.
+    days_valid: Annotated[int, days, 3650]  #: The lifetime of a newly created CA.
+    enabled: Annotated[bool, True]  #: `false`: use no signer CA, so CertificateSigningRequests are not signed.
+    #: `true`: the controller managers get the signer's key, and sign approved requests. `false`: the key stays on the master,
+    #: where `salt-run k8s_csr.sign` signs them.
     key_on_nodes: Annotated[bool, True]
 
 
 OF_SIGNER = ["enabled", "key_on_nodes"]
 AUTHORITIES = {
-    "kubernetes": section(Authority, without=OF_SIGNER, doc="Of the API servers and their clients."),
-    "signer": section(Authority, doc="Signs CertificateSigningRequests."),
-    "etcd": section(Authority, without=OF_SIGNER, doc="Of etcd. You bring that of an external etcd in any case."),
-    "front-proxy": section(Authority, without=OF_SIGNER, doc="Of the aggregation layer."),
+    "kubernetes": section(Authority, without=OF_SIGNER, doc="The CA of the API servers and their clients."),
+    "signer": section(Authority, doc="The CA that signs CertificateSigningRequests."),
+    "etcd": section(Authority, without=OF_SIGNER, doc="The CA of etcd. For an external etcd, you always supply it yourself."),
+    "front-proxy": section(Authority, without=OF_SIGNER, doc="The CA of the API aggregation layer."),
 }
 
 
 class ServiceAccountKey(TypedDict):
-    managed: Annotated[bool, True]  #: `false`: you bring `service-account.key` and `service-account.pub`.
+    #: `false`: you supply your own `service-account.key` and `service-account.pub` in `brought/` below `pki:directory`.
+    managed: Annotated[bool, True]
 
 
 class EncryptionKeys(TypedDict):
-    managed: Annotated[bool, True]  #: `false`: you bring them.
+    managed: Annotated[bool, True]  #: `false`: you supply your own encryption keys in `brought/` below `pki:directory`.
 
 
 class KeyType(TypedDict):
-    algorithm: Annotated[Literal["ec", "rsa"], "ec"]  #: Of new keys. Existing ones stay.
-    key_size_bits: Annotated[int, number("bits"), 256]  #: 256, 384 or 521 for `ec`; 2048, 3072 or 4096 for `rsa`.
+    #: The algorithm of new private keys: `ec` or `rsa`. A change does not replace existing keys.
+    algorithm: Annotated[Literal["ec", "rsa"], "ec"]
+    #: The size of new private keys: 256, 384 or 521 for `ec`; 2048, 3072 or 4096 for `rsa`.
+    key_size_bits: Annotated[int, number("bits"), 256]
 
 
 class PkiSettings(KeyType):
-    #: On the master: the `root_dir` of the external pillar `file_tree`.
+    #: The directory on the master with the cluster's CAs, keys and certificates. Salt's external pillar `file_tree` delivers them
+    #: to minions, so this must be its `root_dir`, unless you set `pki:file_tree`.
     directory: Annotated[str, directory, "/srv/kubernetes_controller/pki"]
-    #: That `root_dir`, if it is another directory. The master creates links there.
+    #: The `root_dir` of Salt's external pillar `file_tree`, if it differs from `pki:directory`. The master creates links there to
+    #: each minion's files.
     file_tree: Annotated[str, optional(values.path), ""]
-    pillar: Annotated[str, values.pillar_key, "kubernetes_controller_pki"]  #: The pillar key under which minions get their files.
-    #: Your names for files that you bring, such as `kubernetes-ca.crt: ca.pem`.
+    #: The top-level pillar key under which each minion receives its certificates and keys.
+    pillar: Annotated[str, values.pillar_key, "kubernetes_controller_pki"]
+    #: Maps the formula's file names to the names of your own certificates and keys, such as `kubernetes-ca.crt: ca.pem`.
     files: Annotated[dict[str, str], Table(values.file_name), {}]
-    days_valid: Annotated[int, days, 365]  #: Lifetime of new certificates, but never beyond that of their CA.
-    #: A certificate is renewed so long before it expires; at most a third of its lifetime.
+    days_valid: Annotated[int, days, 365]  #: The lifetime of new certificates. No certificate is valid for longer than its CA.
+    #: A certificate is due for renewal this long before it expires, or in the last third of its lifetime if that is shorter.
     days_remaining: Annotated[int, number("days"), 90]
-    days_warning: Annotated[int, number("days"), 14]  #: Health fails so long before a certificate expires.
-    authorities: Annotated[dict[str, Authority], Section(AUTHORITIES)]  #: The CAs. One that exists is never changed: rotate it.
-    service_account: ServiceAccountKey  #: The token key.
-    encryption: EncryptionKeys  #: The keys that `encryption` names.
+    #: The health check fails if a certificate expires within this time. A short-lived certificate fails it only in the last sixth
+    #: of its lifetime.
+    days_warning: Annotated[int, number("days"), 14]
+    #: The cluster's four CAs. Editing these keys never replaces an existing CA; a rotation does (docs/ca-rotation.md).
+    authorities: Annotated[dict[str, Authority], Section(AUTHORITIES)]
+    service_account: ServiceAccountKey  #: The key that signs service account tokens.
+    encryption: EncryptionKeys  #: The keys for encryption at rest, whose names are in the general key `encryption`.
 
 
 DeclaredCertificate = TypedDict(  # ``for`` is a keyword
     "DeclaredCertificate",
     {
-        "authority": Annotated[str, choice(*AUTHORITIES)],  #: The CA that signs it.
-        "usage": Annotated[list[Usage], Many(choice(*get_args(Usage)), required=True)],  #: What it allows.
-        "common_name": str,  #: The user, for a client.
-        "organization": str,  #: The group, for a client.
-        "sans": Annotated[list[str], sans],  #: Names and addresses. Your list replaces the default one.
+        "authority": Annotated[str, choice(*AUTHORITIES)],  #: The CA that signs the certificate.
+        "usage": Annotated[list[Usage], Many(choice(*get_args(Usage)), required=True)],  #: The certificate's extended key usages.
+        "common_name": str,  #: The subject's common name. In a client certificate, this is the Kubernetes user.
+        "organization": str,  #: The subject's organization. In a client certificate, this is the Kubernetes group.
+        #: The DNS names and addresses that the certificate is valid for. Your list replaces the default list.
+        "sans": Annotated[list[str], sans],
         "extra_sans": Annotated[list[str], sans],  #: Names and addresses in addition to `sans`, like kubeadm's `certSANs`.
-        "for": Literal["master"],  #: `master`: one certificate on the master, not one for each controller.
-        "days_valid": Annotated[int, days],  #: Default: `pki:days_valid`.
+        #: `master`: issue one certificate that stays on the master, instead of one for each controller.
+        "for": Literal["master"],
+        "days_valid": Annotated[int, days],  #: The certificate's lifetime. Default: `pki:days_valid`.
     },
     total=False,
 )
@@ -349,69 +434,84 @@ CERTIFICATE = section(DeclaredCertificate, Entry, required=("authority", "usage"
 
 
 class DeclaredPki(PkiSettings):
-    #: `files` name them `NAME.crt` and `NAME.key`. A changed one gets a new key.
+    #: The certificates that the master issues, by name. A component's `files` refer to them as `NAME.crt` and `NAME.key`. If you
+    #: change an entry, the certificate is issued again with a new key.
     certificates: Annotated[dict[str, DeclaredCertificate], Table(CERTIFICATE)]
 
 
 class DeclaredAdmin(TypedDict):
-    #: Its path; `{directory}` is `pki:directory`. `""`: no kubeconfig.
+    #: The path of the admin kubeconfig. `{directory}` stands for `pki:directory`. Empty: write no kubeconfig.
     kubeconfig: Annotated[str, values.admin_file, "{directory}/admin/kubeconfig"]
-    #: Empty: the endpoint, or else the first controller.
+    #: The API URL in the admin kubeconfig. Empty: the `endpoint` if there is one, otherwise the first controller.
     server: Annotated[str, optional(values.https_url("https://10.8.0.101:6443")), ""]
 
 
 class Runtime(TypedDict):
-    #: Of containerd, 2.2 or newer, which the formula downloads with runc. Empty: the distribution's package. Another minor
-    #: release drains the node.
+    #: The containerd release, 2.2 or newer, which the formula downloads together with runc. Empty: use the distribution's
+    #: package. A change of the minor release drains the node.
     release: Annotated[str, optional(values.release), ""]
-    runc_release: Annotated[str, values.release, "1.5.3"]  #: Of the runc that comes with `release`.
-    #: Has `/vRELEASE/containerd-RELEASE-linux-ARCH.tar.gz`.
+    #: The runc release to download. It applies only if `runtime:release` is set.
+    runc_release: Annotated[str, values.release, "1.5.3"]
+    #: The base URL of containerd's downloads, which must serve `/vRELEASE/containerd-RELEASE-linux-ARCH.tar.gz`.
     mirror: Annotated[str, values.mirror, "https://github.com/containerd/containerd/releases/download"]
-    #: Has `/vRELEASE/runc.ARCH`.
+    #: The base URL of runc's downloads, which must serve `/vRELEASE/runc.ARCH`.
     runc_mirror: Annotated[str, values.mirror, "https://github.com/opencontainers/runc/releases/download"]
-    #: `true`: also manage a containerd that was there before, and replace its configuration. That drains the node.
+    #: `true`: take over a containerd that the formula did not install, and replace its configuration. The takeover drains the
+    #: node.
     adopt: Annotated[bool, False]
 
 
 class Registry(TypedDict, total=False):
-    #: Where its images are pulled from, in this order. A mirror's CA and login are in the entry of its own host.
+    #: The mirrors to pull this registry's images from, tried in this order. If a mirror needs a CA or login, give the mirror's
+    #: host its own entry in `registries`.
     mirrors: Annotated[list[str], node_values.mirrors]
-    fallback: bool  #: `false`: do not try the registry itself after its mirrors.
-    ca: Annotated[str | dict[str, str], node_values.authority]  #: Trusted for this host, beside the system's CAs.
+    fallback: bool  #: `false`: do not try the registry itself if its mirrors fail. Default: `true`.
+    ca: Annotated[str | dict[str, str], node_values.authority]  #: A CA to trust for this host, in addition to the system's CAs.
     skip_verify: bool  #: `true`: accept any certificate of this host.
-    username: Annotated[str, node_values.username]  #: The login for this host, which all pods on the node can use for pulls.
-    password: Annotated[dict[str, str], node_values.secret]  #: Of that login.
+    #: The user name for this host. Every pod on the node can pull images with this login.
+    username: Annotated[str, node_values.username]
+    #: The password for `username`, as a reference to the pillar key that holds it.
+    password: Annotated[dict[str, str], node_values.secret]
 
 
 class Proxy(TypedDict):
-    url: Annotated[str, optional(node_values.proxy_url), ""]  #: Of the HTTP proxy. Empty: none.
-    #: What is reached directly, beside the loopback, the API, and the cluster's ranges and domain.
+    url: Annotated[str, optional(node_values.proxy_url), ""]  #: The URL of the HTTP proxy. Empty: use no proxy.
+    #: More hosts, domains and ranges to reach without the proxy. The loopback, the API, and the cluster's ranges and domain are
+    #: always reached directly.
     no_proxy: Annotated[list[str], node_values.no_proxy, []]
-    username: Annotated[str, optional(node_values.username), ""]  #: The proxy's login.
-    password: Annotated[str | dict[str, str], optional(node_values.secret), ""]  #: Of that login, as `{pillar: KEY}`.
+    username: Annotated[str, optional(node_values.username), ""]  #: The user name for the proxy.
+    #: The password for the proxy, as a reference to a key of the master's pillar: `{pillar: KEY}`.
+    password: Annotated[str | dict[str, str], optional(node_values.secret), ""]
 
 
 REGISTRY = section(Registry, node_values.ShortEntry)
 
 
 class NodeSettings(TypedDict):
-    """What ``worker`` sets for all nodes, and a pool for its own."""
+    """Holds the settings that ``worker`` declares for all nodes, and that a pool can override for its own nodes."""
 
-    #: They go to `/etc/kubernetes`. `{id}` and `{address}` are the Node's; `{server}` is the API. A change restarts kubelets.
+    #: The content of each node's files in `/etc/kubernetes`, such as `kubelet.yaml`, and of its systemd units (`NAME.service`),
+    #: by file name. `{id}` stands for the Node's name, `{address}` for its address, and `{server}` for the API's URL. A change
+    #: restarts the kubelets.
     files: Annotated[dict[str, str | dict[str, Any]], Table(compounds.content, values.worker_file)]
-    flags: Annotated[dict[str, Any], Flags(), {}]  #: More flags of the kubelet, written as a component's `settings`.
-    runtime: Runtime  #: Which containerd runs.
-    #: `/etc/containerd/config.toml`, as YAML or text, where the formula manages containerd. A change restarts it, but no pod.
+    #: Additional command-line flags of the kubelet, written like a component's `settings`.
+    flags: Annotated[dict[str, Any], Flags(), {}]
+    runtime: Runtime  #: Which containerd the nodes run, and where it is downloaded from (docs/runtime.md).
+    #: The content of `/etc/containerd/config.toml`, as YAML or as TOML text, on nodes whose containerd the formula manages. A
+    #: change restarts containerd. Pods keep running, unless the setting needs a drain (docs/node-changes.md).
     containerd: Annotated[str | dict[str, Any], compounds.content]
     sandbox_image: Annotated[str, optional(node_values.image), ""]  #: The pause image of all pods. Empty: containerd's default.
-    #: Mirrors, CAs and logins, by the registry's host. The mirrors of `"*"` serve all that have none of their own.
+    #: Mirrors, CAs and logins of image registries, by the registry's host. The mirrors of the entry `"*"` apply to every registry
+    #: that has none of its own.
     registries: Annotated[dict[str, Registry], node_values.Registries(REGISTRY, node_values.registry), {}]
-    proxy: Annotated[Proxy, section(Proxy, node_values.Short)]  #: The proxy through which containerd pulls. A URL is enough.
+    #: The HTTP proxy through which containerd pulls images. You can write just its URL instead of a dictionary.
+    proxy: Annotated[Proxy, section(Proxy, node_values.Short)]
 
 
 class Pool(NodeSettings):
-    labels: Annotated[dict[str, str], node_values.labels]  #: Of its Nodes.
-    taints: Annotated[list[str], node_values.taints]  #: Of its Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    labels: Annotated[dict[str, str], node_values.labels]  #: The labels of the pool's Nodes.
+    #: The taints of the pool's Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    taints: Annotated[list[str], node_values.taints]
 
 
 IN_FILES = {
@@ -422,19 +522,26 @@ IN_POOLS = dict.fromkeys(("labels", "taints"), "Write it into an entry of `pools
 
 
 class Worker(NodeSettings):
-    #: `true`: each controller gets a kubelet and kube-proxy, so that API servers reach Services. Its Node is tainted.
+    #: `true`: each controller also runs a kubelet and kube-proxy, so that API servers can reach Services. A taint keeps ordinary
+    #: pods off these Nodes.
     on_controllers: Annotated[bool, False]
-    release: Annotated[str, optional(values.release), ""]  #: Of kubelet and kube-proxy. Empty: that of the API servers.
-    release_dir: Annotated[str, directory, "/opt/kubernetes-node"]  #: Has `RELEASE/bin/`.
-    #: Where workers reach the API. Empty: `admin:server`.
+    #: The Kubernetes release of kubelet and kube-proxy. Empty: the API servers' release.
+    release: Annotated[str, optional(values.release), ""]
+    #: The directory in which nodes keep their binaries, with kubelet and kube-proxy below `RELEASE/bin/`.
+    release_dir: Annotated[str, directory, "/opt/kubernetes-node"]
+    #: The URL at which workers reach the API. Empty: the URL in the admin kubeconfig (see `admin:server`).
     server: Annotated[str, optional(values.https_url("https://10.8.0.100:6443")), ""]
-    #: How many workers change at once, after the first of each pool has passed; or a share such as `25%`, of at most 50.
+    #: How many workers are changed at once, after the first worker of each pool has passed alone. Write a number, or a percentage
+    #: of all workers such as `25%`. A percentage gives at most 50 workers.
     batch_size: Annotated[int | str, node_values.batch_size, 1]
-    #: How long to wait for pods and volumes to leave a node, and then for the replacements to be ready, before the run stops.
+    #: How long a drain waits for pods and volumes to leave a node, and then for the replacement pods to be ready. If the drain
+    #: times out, the run stops.
     drain_timeout_s: Annotated[float, timeout, 600]
-    #: How long to wait for a changed node to be `Ready`, and then to work as before, before it is rolled back.
+    #: How long to wait for a changed node to be `Ready`, and then to work as it did before. If the wait times out, the node is
+    #: rolled back.
     ready_timeout_s: Annotated[float, timeout, 120]
-    #: How long a worker may take to install packages, to download binaries, or to apply the SLS of `reboot`.
+    #: How long a worker may take to install packages, to download binaries, or to apply the `sls` that you pass to
+    #: `k8s_rollout.reboot`.
     install_timeout_s: Annotated[float, timeout, 3600]
 
 
@@ -445,13 +552,16 @@ POOL = section(
 
 
 class DeclaredWorker(TypedDict, total=False):
-    #: Where API servers reach its kubelet. For dual stack, a list that also has its address of the other IP family.
+    #: The address at which API servers reach the node's kubelet. For dual stack, write a list, with the address of the other IP
+    #: family second.
     address: Annotated[str, node_values.addresses]
-    pool: Annotated[str, node_values.pool]  #: Its entry in `pools`.
-    node_name: Annotated[str, node_values.node_name]  #: The name of its Node. Default: the minion ID.
-    #: Of its Node, beside those of its pool, of which `null` removes one. Those of others stay.
+    pool: Annotated[str, node_values.pool]  #: The entry of `pools` that the node belongs to.
+    node_name: Annotated[str, node_values.node_name]  #: The name of the Node object. Default: the minion ID.
+    #: The Node's labels, in addition to its pool's. `null` removes a label of the pool. Labels that the formula did not set are
+    #: left alone.
     labels: Annotated[dict[str, str | None], node_values.own_labels]
-    taints: Annotated[list[str], node_values.taints]  #: Beside those of its pool, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    #: The Node's taints, in addition to its pool's, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    taints: Annotated[list[str], node_values.taints]
 
 
 WORKER = section(
@@ -460,61 +570,79 @@ WORKER = section(
 
 
 class Shared(TypedDict):
-    """The keys that have the same type in every form of the configuration."""
+    """Holds the keys that have the same type in every form of the configuration."""
 
-    #: The Kubernetes release, 1.35 to 1.37. Always set it: without it, a cluster keeps the one that runs, and a new one gets the
-    #: formula's default. Change it by one minor release at a time.
+    #: The Kubernetes release, 1.35 to 1.37. Always set it: otherwise an existing cluster keeps the release that it runs, and a
+    #: new cluster gets the formula's default. Change it by one minor release at a time.
     release: Annotated[str, values.release, "1.37.2"]
-    #: Required: `minion ID: IP address`, in the order of a rollout. They are also the members of a managed etcd.
+    #: Required. The control plane machines, as `minion ID: IP address`, in the order of a rollout. With a managed etcd, each
+    #: controller also runs a member.
     controllers: Annotated[dict[str, str], Table(values.address), {}]
-    #: The interface that has the controller's address. If you name none, the formula finds it.
+    #: The network interface that has the controller's address. If you leave this key out, the formula finds the interface by that
+    #: address.
     interface: Annotated[str, values.word, "tap0"]
-    #: Where the API server's generations are. After a change, the next rollout needs `rollout:adopt`.
+    #: The directory of the API server's generations. After a change, the next rollout needs `rollout:adopt`.
     conf_dir: Annotated[str, directory, "/var/lib/kubernetes"]
-    #: Gets links to the release that runs. A file in the place of one is an error, unless it is an external etcd's program.
+    #: The directory in which controllers get links to the binaries of the running release, such as `kubectl`. A regular file in
+    #: the place of a link is an error, except that an external etcd's programs are left alone.
     bin_dir: Annotated[str, directory, "/usr/local/bin"]
-    release_dir: Annotated[str, directory, "/opt/kubernetes"]  #: Has `RELEASE/bin/`. A change restarts the components.
-    log_dir: Annotated[str, directory, "/var/log/kubernetes"]  #: The audit log is below it. A change restarts the API server.
-    cluster: Cluster  #: Name and networks.
-    #: Where clients reach the API. It goes into certificates and kubeconfigs, by a reload.
+    #: The directory in which controllers keep Kubernetes' binaries, below `RELEASE/bin/`. A change restarts the Kubernetes
+    #: components.
+    release_dir: Annotated[str, directory, "/opt/kubernetes"]
+    #: The log directory on controllers. The audit log is in its subdirectory `kube-apiserver`. A change restarts the API server.
+    log_dir: Annotated[str, directory, "/var/log/kubernetes"]
+    cluster: Cluster  #: The cluster's name, DNS domain and address ranges.
+    #: The load balancer or shared address at which clients reach the API (docs/endpoint.md). It is written into kubeconfigs and
+    #: into the API servers' certificates, which they reload without a restart.
     endpoint: Annotated[Endpoint, section(Endpoint, compounds.Endpoint)]
-    binaries: Binaries  #: Downloads of Kubernetes.
-    rollout: Rollout  #: Checks, timeouts and overrides.
-    backups: Backups  #: Backups. A change restarts nothing.
-    apiserver: ApiServer  #: kube-apiserver.
-    controller_manager: ControllerManager  #: kube-controller-manager.
-    scheduler: Scheduler  #: kube-scheduler.
-    etcd: Etcd  #: A managed etcd, or your own.
-    #: systemd options of all components. A list is one line for each entry. A change restarts them all.
+    binaries: Binaries  #: Where Kubernetes' binaries are downloaded from, and how they are verified (docs/air-gap.md).
+    #: The checks, timeouts and overrides of a rollout. Pass a key that is marked "for one run only" on the command line, instead
+    #: of storing it in the pillar (docs/overrides.md).
+    rollout: Rollout
+    backups: Backups  #: When backups are taken, and where they are kept (docs/backup.md). A change restarts no component.
+    apiserver: ApiServer  #: The configuration of kube-apiserver.
+    controller_manager: ControllerManager  #: The configuration of kube-controller-manager.
+    scheduler: Scheduler  #: The configuration of kube-scheduler.
+    #: The configuration of an etcd that the formula manages, or of the connection to your own (docs/external-etcd.md).
+    etcd: Etcd
+    #: Options for the systemd units of all components, by section: `Unit`, `Service` or `Install`. A list repeats the option for
+    #: each item. A change restarts all components.
     unit: Annotated[Unit, compounds.unit]
-    #: The `resources` of an EncryptionConfiguration, with only the names of keys: the master creates them. A key cannot be
-    #: renamed. A change restarts the API server.
+    #: What is encrypted at rest, written like the `resources` of an EncryptionConfiguration (docs/encryption.md). List only the
+    #: names of the keys, because the master creates the keys themselves. A key cannot be renamed. A change restarts the API
+    #: server.
     encryption: Annotated[list[EncryptionRule], Many(RULE, separator="")]
-    #: The machines that run pods: `minion ID: IP address`, or an entry with labels and taints, in the order of a rollout.
+    #: The machines that run pods, in the order of a rollout. Write `minion ID: IP address`, or give the minion ID a dictionary
+    #: with its address, pool, labels and taints.
     workers: Annotated[dict[str, DeclaredWorker], Table(WORKER), {}]
-    #: What all nodes with a kubelet have in common.
+    #: Settings for all nodes, that is, all machines that run a kubelet (docs/workers.md). The machines themselves are listed in
+    #: `workers`.
     worker: Annotated[Worker, section(Worker, elsewhere=IN_FILES | IN_POOLS)]
-    #: Groups of nodes, each with labels, taints, and settings that are merged over `worker`. The Nodes of
-    #: `worker:on_controllers` are in the pool `controllers`.
+    #: Named groups of nodes, each with labels, taints, and settings that are merged over `worker`. The nodes that
+    #: `worker:on_controllers` adds are in the pool `controllers`.
     pools: Annotated[dict[str, Pool], Table(POOL, node_values.pool), {}]
-    #: Objects that the formula keeps in the cluster by server-side apply. It leaves other fields alone, but a list must have as
-    #: many items as here. `null` stops that, and deletes nothing.
+    #: Kubernetes objects that the formula maintains in the cluster by server-side apply, each under a name that you choose.
+    #: Fields that you do not declare are left alone. If you set an entry to `null`, the formula stops maintaining the object, but
+    #: does not delete it.
     objects: Annotated[dict[str, dict[str, Any]], Table(compounds.kubernetes_object)]
-    #: Keys whose notes no command prints, such as `cluster:pod_cidr`. An adoption lists those that the cluster runs with.
+    #: Pillar keys, such as `cluster:pod_cidr`, for which commands no longer print notes about a valid but unusual value. The
+    #: pillar that an adoption generates lists the keys for which the cluster already has such a value.
     accepted_notes: Annotated[list[str], Many(values.word, optional=True), []]
-    unsaid: list[str]  # the keys of the releases that the pillar leaves to the formula
+    unsaid: list[str]  # the release keys that the pillar does not set
 
 
 class Declared(Shared):
-    """The pillar merged over the defaults."""
+    """Holds the pillar merged over the defaults."""
 
-    pki: DeclaredPki  #: Certificates. The master keeps them, and gives each minion its own.
-    admin: DeclaredAdmin  #: The operator's kubeconfig on the master, with mode 0600.
+    #: The cluster's CAs, keys and certificates (docs/certificates.md). The master keeps them, and gives each minion only the
+    #: files that it needs.
+    pki: DeclaredPki
+    admin: DeclaredAdmin  #: The admin kubeconfig, which is written on the master with mode 0600 (docs/access.md).
 
 
 TABLE = section(Declared, without=["unsaid"])
 
 
 def homes(cfg: Shared) -> dict[ComponentKey, str]:
-    """Return the directory of each component's generations, also of one that is switched off."""
+    """Return the directory of each component's generations, including the components that are disabled."""
     return {key: cfg["conf_dir"] if key == "apiserver" else cfg[key]["conf_dir"] for key in CONTROL_PLANE}
