@@ -220,7 +220,6 @@ def components(areas: Mapping[str, Section]) -> tuple[str, set[str]]:
         for name, by_component in rows_by_name.items()
         if len(by_component) > 1 and len({row.doc for row in by_component.values()}) == 1
     }
-    shared.pop("conf_dir", None)  # listed for each component, because the API server's is a general key
     lines = []
     for by_component in shared.values():
         others = ", ".join(f"`{key}`" for key in CONTROL_PLANE if key not in by_component)

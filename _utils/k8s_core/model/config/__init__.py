@@ -1,6 +1,7 @@
 """
-From the pillar to the configuration of a node or of the cluster. ``resolve`` and all that it calls do no I/O.
+This package turns the pillar into the configuration of a controller or of the cluster.
 
-``resolve`` is the way through: ``normalise`` reads the keys that ``sections`` declares, ``merge`` lays them over the defaults,
-``consistency`` compares keys with each other, and ``components``, ``certificates`` and ``downloads`` are what comes out.
+``resolve`` is the entry point, and does no I/O. It calls ``normalise`` to parse the keys that ``sections`` declares, ``merge`` to
+merge them over the defaults, and ``consistency`` to compare them with each other. ``components``, ``certificates`` and
+``downloads`` then build the result.
 """

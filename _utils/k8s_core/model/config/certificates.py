@@ -1,8 +1,9 @@
 """
-Certificate material: what the components refer to, what the master makes of it, and what it hands out to each minion.
+This module determines which certificates and keys the components use, which of them the master creates, and which files each
+minion receives.
 
-Material has the names of the pillar's tables, such as ``kubernetes-ca.crt``; ``pki:files`` gives them others on disk. ``cfg`` is
-the merged configuration everywhere.
+"Material" is any CA, certificate or key. The pillar refers to it by names such as ``kubernetes-ca.crt``, which ``pki:files`` can
+map to other file names. ``cfg`` is always the merged configuration.
 """
 
 import posixpath
@@ -16,11 +17,11 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, ComponentKey, li
 from k8s_core.model.config.sections import Authority, Declared, DeclaredCertificate, PkiSettings, Shared
 from k8s_core.model.config.types import AnyConfig, Certificate, Delivery, Pki
 
-MARK = "cluster.json"  # which says that the cluster exists (model/bootstrap.py)
+MARK = "cluster.json"  # the cluster mark, which records that the cluster exists (model/bootstrap.py)
 NAME = re.compile(r"(\*\.)?\w([\w.-]*\w)?")  # DNS has no underscore, but programs take it
 SIGNER_KEY = "signer-ca.key"  # the only key of a CA that controllers can have
 LONGEST_NAME = 64  # of a subject: ub-common-name of X.520
-# What a file is used as. In the place of a SERVER_AUTHORITY, clients can trust the server's self-signed certificate.
+# These are the uses of a file. A SERVER_AUTHORITY may also be the server's self-signed certificate instead of a CA.
 AUTHORITY, SERVER_AUTHORITY, CERTIFICATE = "authority", "server authority", "certificate"
 PUBLIC_KEY, PRIVATE_KEY, SECRET = "public key", "private key", "secret"
 KEY_NAME = re.compile(r"key(s|file|pair)?($|[-_.])")  # not keycloak-ca.pem
@@ -39,12 +40,16 @@ def signs(cfg: AnyConfig) -> bool:
 
 
 def file_name(cfg: AnyConfig, reference: str) -> str:
-    """Return the name that material has as a file."""
+    """Return the file name of the material that the pillar calls ``reference``."""
     return cfg["pki"]["files"].get(reference, reference)
 
 
 def of_row(cfg: AnyConfig, row: Mapping[str, Any]) -> list[str]:
-    """Return the names of material that a row of a component's ``files`` refers to, without what the signer does not give."""
+    """
+    Return the names of the material that an entry of a component's ``files`` refers to.
+
+    A disabled signer CA is left out, and so is the signer's key if it stays on the master.
+    """
     if "pki" in row:
         names = [*row["pki"], *listed(row.get("fits", []))]
         return [name for name in names if _authority(cfg, name).get("enabled", True) and (name != SIGNER_KEY or signs(cfg))]
@@ -70,10 +75,10 @@ def used(cfg: AnyConfig) -> set[str]:
 
 def kinds(cfg: Declared) -> dict[str, list[str]]:
     """
-    Return what each file of the shares is used as: {name of the file: kinds}. ``pki:files`` can give one file several uses.
+    Return the uses of each file in the host directories, as {file name: kinds}. ``pki:files`` can give one file several uses.
 
-    Other material than the formula's is a certificate if its name, or the file or flag that it ends up in, says so and no flag
-    reads a key from it. Anything else has no kind.
+    Material that the formula does not know counts as a certificate if its own name, or that of its file or flag, suggests one,
+    and no flag reads a key from it. Otherwise it has no kind.
     """
     uses: dict[str, list[str]] = {}
     for key in filter(lambda key: runs(cfg, key), CONTROL_PLANE):
@@ -109,7 +114,7 @@ def _kind(cfg: Declared, reference: str, uses: list[str]) -> str:
 
 
 def made(cfg: Declared) -> dict[str, DeclaredCertificate]:
-    """Return the rows of the pillar's ``pki:certificates`` that the master makes: the CA is managed, and something uses them."""
+    """Return the entries of ``pki:certificates`` that the master issues: those that are in use and have a managed CA."""
     wanted = used(cfg)
     return {
         name: row
@@ -148,11 +153,11 @@ def rows(cfg: Declared) -> list[Certificate]:
 
 def deliveries(cfg: Declared) -> list[Delivery]:
     """
-    Return a row for each file that is copied to a controller's share: CAs and shared keys that the master made, what was brought,
-    and the mark that the cluster exists.
+    Return a row for each file that is copied to a controller's host directory: the master's CAs and shared keys, the operator's
+    own certificates, and the cluster mark.
 
-    ``beside`` names what stands beside a CA during its rotation: all of it is handed out, in one file. The master itself
-    (``minion`` is None) has a share, too: the CA for the operator's kubeconfig.
+    ``beside`` names the next and the former CA of a rotation, which are delivered in one file with the current CA. The master
+    itself (``minion`` is None) gets a file too: the CA for the admin kubeconfig.
     """
     pki, certificates, wanted = cfg["pki"], made(cfg), sorted(used(cfg))
     result: list[Delivery] = []
@@ -169,7 +174,7 @@ def deliveries(cfg: Declared) -> list[Delivery]:
 
 
 def by_hand(cfg: AnyConfig) -> list[str]:
-    """Return the names of the files that the operator himself puts into a minion's share, for rows with ``pillar:``."""
+    """Return the names of the files that the operator puts into a host directory, for ``files`` with the source ``pillar``."""
     references = [row.get("pillar", "") for key in CONTROL_PLANE for row in cfg[key]["files"].values()]
     return sorted(
         {name for place, _, name in (reference.partition(":") for reference in references) if place == cfg["pki"]["pillar"]}
@@ -182,7 +187,7 @@ def _share(pki: PkiSettings, minion: str) -> str:
 
 
 def _delivery(cfg: AnyConfig, reference: str, minion: str | None, target: str) -> Delivery:
-    """Return the row of a file that the master made, or that the operator brought: for this minion, or for all."""
+    """Return the row of one file, whose source is either the master's own material or the operator's in ``brought/``."""
     directory, name = cfg["pki"]["directory"], posixpath.basename(target)
     row: Delivery = {"minion": minion, "name": name, "target": target, "sources": []}
     if _authority(cfg, reference).get("managed"):
@@ -210,26 +215,26 @@ def _is_managed_secret(cfg: AnyConfig, reference: str) -> bool:
 
 
 def switched_off(cfg: Shared) -> dict[ComponentKey, str]:
-    """Return where the generations of each component are that the pillar switches off: {its key: path}."""
+    """Return the directory of generations of each component that the pillar disables, by the component's key."""
     return {key: home for key, home in sections.homes(cfg).items() if not runs(cfg, key)}
 
 
 def notes(cfg: AnyConfig, exists: Callable[[str], bool]) -> list[str]:
-    """Return a sentence for each component that the formula started here, and that goes on although it is switched off."""
+    """Return a warning for each component that the pillar disables, but that is still installed on this controller."""
     warnings = []
     for key, home in switched_off(cfg).items():
         if exists(f"{home}/live"):
             name, switch = CONTROL_PLANE[key], f"{PILLAR}:{key}:{'managed' if key == 'etcd' else 'enabled'}"
             warnings.append(
-                f"{switch} is false, but this node still has the {name} that the formula installed ({home}). Nothing renews its "
-                "certificates, and it fails when they expire. If it is in use, set this key to true again. Otherwise run "
-                f"`systemctl disable --now {name}`, and move {home} away."
+                f"{switch} is false, but this controller still has the {name} that the formula installed ({home}). Nothing "
+                "renews its certificates, and it fails when they expire. If it is in use, set this key to true again. "
+                f"Otherwise run `systemctl disable --now {name}`, and move {home} away."
             )
     return warnings
 
 
 def misnamed(cfg: Declared) -> list[str]:
-    """Find names of certificate material that mean nothing, or two things: in ``pki:files`` and in ``encryption``."""
+    """Return an error for each unknown name in ``pki:files``, and each key in ``encryption`` whose name is already taken."""
     pki, keys = cfg["pki"], set(encryption_keys(cfg["encryption"]))
     known = {f"{name}.{part}" for name in pki["certificates"] for part in ("crt", "key")}
     known |= {f"{name}-ca.{part}" for name in pki["authorities"] for part in ("crt", "key")}
@@ -246,7 +251,7 @@ def misnamed(cfg: Declared) -> list[str]:
 
 
 def faults(pki: Pki, declared: Mapping[str, DeclaredCertificate]) -> list[str]:
-    """Find each CA and certificate that cannot be made as it is named."""
+    """Return an error for each CA or certificate with an invalid subject or SAN, or with the same file as another one."""
     errors: list[str] = []
     paths: dict[str, str] = {}
     for row in pki["certificates"]:
@@ -256,7 +261,7 @@ def faults(pki: Pki, declared: Mapping[str, DeclaredCertificate]) -> list[str]:
         errors += _subject(row, here, declared[row["name"]].get("extra_sans", []))
     for name, authority in pki["authorities"].items():
         errors += _subject(authority, f"{PILLAR}:pki:authorities:{name}")
-    return list(dict.fromkeys(errors))  # what is wrong with a row is wrong on each node
+    return list(dict.fromkeys(errors))  # an entry has the same errors for each controller
 
 
 def _subject(row: Mapping[str, Any], here: str, extra_sans: Collection[str] = ()) -> Iterator[str]:

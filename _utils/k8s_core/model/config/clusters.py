@@ -1,7 +1,7 @@
 """
-Several clusters on one master: which of them a run is for, and where the master keeps what is that cluster's.
+This module selects the cluster of a run on a master with several clusters, and sets that cluster's directories.
 
-All else has the configuration of one cluster, and knows of no other.
+The rest of the formula works on the configuration of one cluster, and knows of no other.
 """
 
 import copy
@@ -14,12 +14,12 @@ from k8s_core.model import masking
 from k8s_core.model.config import normalise, remotes
 from k8s_core.model.config.schema import PILLAR, PREFIX, listed
 
-LOCAL = re.compile(r"https?://(localhost|127\.|\[::1\])")  # another etcd on each machine
+LOCAL = re.compile(r"https?://(localhost|127\.|\[::1\])")  # such a URL names a different etcd on each machine
 CLUSTERS = "kubernetes_controller_clusters"  # of the master's pillar: {name: the pillar of that cluster's minions}
 CLUSTER = "kubernetes_controller_cluster"  # of the pillar of a run: the name
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 ROOT_DIR = "/srv/kubernetes_controller/pki"
-PLACES = {  # of a cluster with a name, if its pillar says nothing else
+PLACES = {  # the default directories of a named cluster
     "pki": {"directory": "/srv/kubernetes_controller/clusters/{name}/pki", "file_tree": ROOT_DIR},
     "backups": {"sets": "/srv/kubernetes_controller/clusters/{name}/backups"},
     "rollout": {"record_dir": "/var/log/kubernetes_controller/{name}"},
@@ -30,7 +30,7 @@ OWN = (("pki", "directory"), *BACKUPS, ("rollout", "record_dir"), ("admin", "kub
 
 def names(pillar: Mapping[str, Any]) -> list[str]:
     """
-    Return the names of the clusters that the master's pillar has, in its order; [] for a single one without a name.
+    Return the names of the clusters in the master's pillar, in their order there; [] for a single unnamed cluster.
 
     pillar
         The pillar of the master's own id.
@@ -45,14 +45,15 @@ def declared(
     Return what the master's pillar declares for one cluster, as its minions have it below ``kubernetes_controller``, normalised.
 
     pillar
-        The pillar of the master's own id, or that of a run. If clusters have names, ``kubernetes_controller`` itself has only
-        what counts for this run.
+        The pillar of the master's own ID, or of a run. With named clusters, its top-level ``kubernetes_controller`` has only the
+        overrides of this run.
     name
         Which cluster (default: the one that the pillar of the run names). Needed only if there are several.
     is_deployed
-        Tells whether a ``pki:directory`` has a cluster. One that was never deployed cannot block one that was.
+        Tells whether the cluster in a ``pki:directory`` has been deployed. A conflict with an undeployed cluster does not block a
+        deployed one.
 
-    Raises ConfigError if it is not clear which one is meant, or if another one has something of it.
+    Raises ConfigError if it is not clear which cluster is meant, or if it shares a controller, path or etcd prefix with another.
     """
     named, once = _named(pillar), normalise.form(pillar.get(PILLAR))
     name = str(name or pillar.get(CLUSTER) or (next(iter(named)) if len(named) == 1 else ""))
@@ -103,7 +104,7 @@ def pillar_of(pillar: Mapping[str, Any], name: str | None) -> Any:
 
 
 def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-    """Return what is declared for each cluster, its places on the master included."""
+    """Return the declaration of each cluster by its name, merged over its default directories on the master."""
     given, clusters = pillar.get(CLUSTERS) or {}, {}
     if not isinstance(given, dict):
         raise ConfigError([f"{CLUSTERS}: expected a dictionary of clusters by their names."])
@@ -135,7 +136,7 @@ def _merged(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, A
 
 
 def _unknown(name: str, known: list[str]) -> str:
-    """Return a sentence on a name that leads to no cluster, or is missing."""
+    """Return the error for an unknown or missing cluster name."""
     if not known:
         return f"There is no cluster {name!r}: this master has a single one, without a name ({CLUSTERS} names several)."
     problem = f"There is no cluster {name!r}" if name else "Name the cluster that you mean"
@@ -144,7 +145,7 @@ def _unknown(name: str, known: list[str]) -> str:
 
 
 def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
-    """Yield a sentence for each thing that this cluster has in common with another one, and may not."""
+    """Yield an error for each controller, path or etcd prefix that this cluster shares with another cluster."""
     mine = named[name]
     if not mine:
         yield f"{CLUSTERS}:{name}: no key {PILLAR}. Include the pillar SLS of its minions there (docs/multi-cluster.md)."
@@ -169,13 +170,13 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
 
 
 def _locations(declared: dict[str, Any], keys: Iterable[tuple[str, str]]) -> set[object]:
-    """Return the places that these keys name: as they are written, and in a form that does not depend on that."""
+    """Return the locations that these keys name, both as written and in a canonical form."""
     places = [str(place) for section, key in keys if (place := _section(declared, section).get(key))]
     return {*places, *(remotes.location(place, _section(_section(declared, "backups"), "remotes")) for place in places)}
 
 
 def _keyspace(declared: dict[str, Any]) -> set[tuple[str, str]]:
-    """Return where a cluster has its objects in an external etcd, as (server, prefix), if no placeholder says it."""
+    """Return each (server, prefix) of a cluster's objects in an external etcd. Local URLs and placeholders are skipped."""
     etcd, settings = _section(declared, "etcd"), _section(_section(declared, "apiserver"), "settings")
     servers = [] if etcd.get("managed") is True else listed(etcd.get("servers") or [])
     prefix = "/" + str(settings.get("etcd-prefix") or PREFIX).strip("/")
@@ -187,6 +188,6 @@ def _keyspace(declared: dict[str, Any]) -> set[tuple[str, str]]:
 
 
 def _section(declared: dict[str, Any], key: str) -> dict[str, Any]:
-    """Return a part of a pillar; {} if it is not what it should be, which is told when its own cluster is rolled out."""
+    """Return a section of a pillar, or {} if it is not a dictionary. The rollout of its own cluster reports that error."""
     section = declared.get(key)
     return section if isinstance(section, dict) else {}

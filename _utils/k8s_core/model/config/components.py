@@ -1,4 +1,4 @@
-"""The components of a node, each with everything that its states need."""
+"""This module builds the components of a controller, each with everything that its states need."""
 
 import re
 from collections.abc import Mapping
@@ -11,17 +11,17 @@ from k8s_core.model.config.types import Common, Component, Components, InRehears
 from k8s_core.model.formats import systemd
 from k8s_core.model.paths import holds
 
-# What a member of etcd without data reads at its first start (node/etcd/members.py writes it).
+# An etcd member without data reads its variables from this file at its first start (node/etcd/members.py writes it).
 FIRST_START_FILE = "/run/kubernetes-controller-first-start.env"
-# Flags of etcd that only a member without data reads (https://etcd.io/docs/v3.6/op-guide/configuration/): they are no part of a
-# generation. ``state`` says what a member without data does while nothing allows it to start: it ends.
+# Only a member without data reads these flags (https://etcd.io/docs/v3.6/op-guide/configuration/), so they are not part of a
+# generation. NEVER_EMPTY makes such a member exit, unless FIRST_START_FILE allows it to start.
 FIRST_START = ("initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state", "initial-cluster-token")
 NEVER_EMPTY = {"Environment": "ETCD_INITIAL_CLUSTER_STATE=existing", "EnvironmentFile": f"-{FIRST_START_FILE}"}
 
 
 def of_node(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
     """
-    Return the components that ``minion`` runs, by name, and the errors that show only in them.
+    Return the components that ``minion`` runs, by name, and the errors found while building them.
 
     minion
         Id of a controller.
@@ -40,7 +40,7 @@ def of_node(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Co
 
 
 def _common(cfg: Declared, minion: str) -> Common:
-    """Return what all components of a node have in common."""
+    """Return the fields that all components of a controller share."""
     rollout, pki, etcd, address = cfg["rollout"], cfg["pki"], cfg["etcd"], cfg["controllers"][minion]
     api: Instance = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
     return {
@@ -79,7 +79,8 @@ def _component(
         unit["Service"] |= {option: [*listed(unit["Service"].get(option, [])), ours] for option, ours in NEVER_EMPTY.items()}
     directories, directory_errors = _directories(declared["directories"], words, f"{here}:directories")
     writable = listed(unit["Service"].get("ReadWritePaths", []))
-    typed = dict.fromkeys(placeholders.fill(path, words) for path in declared["directories"])  # another spelling would restart it
+    # The paths keep their spelling, because a different unit would restart the component.
+    typed = dict.fromkeys(placeholders.fill(path, words) for path in declared["directories"])
     unit["Service"]["ReadWritePaths"] = writable + [path for path in typed if path not in writable]
     needed, kept = [home, owner["release_dir"], *directories], unit["Service"].get("InaccessiblePaths", [])
     unit["Service"]["InaccessiblePaths"] = _closed(cfg, needed, settings, kept)
@@ -112,7 +113,7 @@ def _component(
 
 def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> tuple[Settings, list[str]]:
     """
-    Return the flags as strings, sorted by name, and a sentence for each that cannot be one.
+    Return the flags as strings, sorted by name, and an error for each empty flag or unknown placeholder.
 
     settings
         The values by name: lists are joined by commas, dictionaries as k=v. A flag that Kubernetes repeats becomes a list of
@@ -135,7 +136,7 @@ def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> 
 
 
 def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, File]:
-    """Return the files of a component with placeholders filled in, without those of which nothing is handed out."""
+    """Return a component's files with placeholders filled in, except the signer's files that controllers do not receive."""
     files = {}
     for name, declared in cfg[key]["files"].items():
         file = placeholders.fill(declared, words)
@@ -173,7 +174,7 @@ def _assignments(value: Any) -> list[Any]:
 
 
 def _own_options(cfg: Declared, key: ComponentKey, defaults: Mapping[str, Any]) -> dict[str, str]:
-    """Return the place in the pillar of each unit option that the operator set himself: {SECTION:OPTION: place}."""
+    """Return the pillar key of each unit option that differs from its default, as {SECTION:OPTION: key}."""
     places: dict[str, str] = {}
     for place, declared, known in (
         ("unit", cfg["unit"], defaults["unit"]),
@@ -190,9 +191,9 @@ def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) ->
     Return the ``InaccessiblePaths`` of a unit: the directories of the other components, except those that its flags name.
 
     own
-        Directories that it needs.
+        The directories that this component needs.
     declared
-        What the unit has for this option.
+        The unit's declared value of ``InaccessiblePaths``.
     """
     arguments = "\n".join(part for value in settings.values() for part in listed(value))
     homes = sections.homes(cfg).values()
@@ -201,21 +202,24 @@ def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) ->
 
 
 def _joined(declared: Mapping[str, Any], defaults: Mapping[str, Any], settings: Settings) -> list[str]:
-    """Return the flags whose list of the operator's became one value: the preflight asks the binary whether it takes that."""
+    """
+    Return the flags for which the operator's list was joined into one value. The preflight checks that the binary splits it.
+    """
     own = {flag: value for flag, value in declared.items() if defaults.get(flag) != value}
     several = [flag for flag, value in own.items() if isinstance(value, (list, dict)) and len(value) > 1]
     return sorted(flag for flag in several if isinstance(settings.get(flag), str))
 
 
 def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: str) -> tuple[dict[str, str], list[str]]:
-    """Return the directories with placeholders filled in, as path and mode, and a sentence for each that is not a path."""
+    """Return {path: mode} of the directories with placeholders filled in, and an error for each invalid path."""
     filled, errors = {}, []
     for name, mode in declared.items():
         place, unknown = placeholders.fill(name, words), placeholders.unknown(name, words, f"{here}:{name}")
         if unknown:
             errors += unknown
         elif not place.startswith("/") or len(place) > values.PATH_MAX:
-            errors.append(f"{here}:{name}: {'not' if place == name else f'means {place}, which is not'} an absolute path.")
+            verdict = "not" if place == name else f"means {place}, which is not"
+            errors.append(f"{here}:{name}: {verdict} an absolute path.")
         elif invalid := re.search(r"""[\s"'\\%\0]""", place):
             errors.append(f"{here}:{name}: contains {invalid[0]!r}, which systemd would misread.")
         else:
@@ -224,7 +228,7 @@ def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: st
 
 
 def _probe(probe: Probe, name: str, settings: Settings, files: Mapping[str, File], live: str) -> Probe:
-    """Return what the gate asks. If the operator names no lease, it is that of the flags and the configuration."""
+    """Return the gate's probe. Unless the operator names a lease, derive it from the flags and the configuration file."""
     if probe.get("lease") != "{lease}":
         return probe
     file = files.get(str(settings.get("config", "")).removeprefix(f"{live}/"), {})

@@ -1,4 +1,4 @@
-"""The kinds of values that have a structure of their own: the endpoint, options of units, encryption rules, and documents."""
+"""This module parses structured pillar values: the endpoint, unit options, encryption rules and documents."""
 
 import re
 from collections.abc import Mapping
@@ -9,7 +9,8 @@ from k8s_core.model.config import kinds, values
 from k8s_core.model.config.kinds import Document, Entry, Invalid, Json, Kind, Many, Place, Section, Table, outline
 from k8s_core.model.config.schema import ARCHITECTURES, PROVIDERS, SECTIONS
 
-# Those of the core group, which gets no more: https://kubernetes.io/docs/reference/kubernetes-api/. All others have a dot.
+# The core API group gets no new resources (https://kubernetes.io/docs/reference/kubernetes-api/). The names of all other
+# resources have a dot.
 CORE_RESOURCES = (
     *("configmaps", "endpoints", "events", "limitranges", "namespaces", "nodes", "persistentvolumeclaims", "persistentvolumes"),
     *("pods", "podtemplates", "replicationcontrollers", "resourcequotas", "secrets", "serviceaccounts", "services"),
@@ -27,7 +28,7 @@ BOOLEANS = (
     *("delayCacheUntilActive", "enableContentionProfiling", "enableHTTPS", "enableProfiling", "ignorable", "ignoredByScheduler"),
     *("ignorePreferredTermsOfExistingPods", "insecure", "leaderElect", "nodeCacheCapable", "enabled", "omitManagedFields"),
 )
-# The scheduler's own plugins that have arguments. Those of others may have any type.
+# The scheduler's own plugins that have arguments. The arguments of other plugins may have any type.
 PLUGINS = (
     *("DefaultPreemption", "InterPodAffinity", "NodeResourcesBalancedAllocation", "NodeResourcesFit", "PodTopologySpread"),
     "VolumeBinding",
@@ -35,7 +36,7 @@ PLUGINS = (
 
 
 class Endpoint(Section):
-    """Its host may have the port, as kubeadm's ``controlPlaneEndpoint`` has."""
+    """Parses the endpoint, whose host may include the port, like kubeadm's ``controlPlaneEndpoint``."""
 
     def parse(self, value: Any, place: Place) -> Any:
         value = {"host": value} if isinstance(value, str) else value
@@ -53,7 +54,7 @@ class Endpoint(Section):
 
 
 class UnitOption(Kind):
-    """A value in systemd's syntax, or a list with one for each line. ``Environment`` may be a dictionary."""
+    """Parses a unit option: a value in systemd's syntax, or a list with one per line. ``Environment`` may be a dictionary."""
 
     words = "a string, number, boolean or list of those"
 
@@ -95,7 +96,7 @@ class UnitOption(Kind):
 
 
 class Provider(Kind):
-    """One provider of encryption at rest. Its keys are names of certificate material."""
+    """Parses one provider of encryption at rest. Its ``keys`` are the names of keys, not their content."""
 
     words = "a provider such as `secretbox: {keys: [NAME]}`, where NAME is that of a file of certificate material"
 
@@ -123,7 +124,7 @@ class Provider(Kind):
 
 
 class Rule(Entry):
-    """An entry of a list, which merges with nothing."""
+    """Parses an encryption rule. A list item is not merged with a default, so the rule must have all required keys."""
 
     def parse(self, value: Any, place: Place) -> Any:
         if not isinstance(value, Mapping) or any(value.get(key) is None for key in self.required):
@@ -132,13 +133,14 @@ class Rule(Entry):
 
 
 class SchedulerConfig(Table):
-    """A quoted number or boolean is read as the scheduler needs it."""
+    """Parses the scheduler's configuration, and converts quoted numbers and booleans to the types that the scheduler needs."""
 
     def parse(self, value: Any, place: Place) -> Any:
         return with_types(super().parse(value, place))
 
 
 def with_types(value: Any, field: str = "") -> Any:
+    """Return a document in which the quoted values of the fields in ``NUMBERS`` and ``BOOLEANS`` have their proper types."""
     if isinstance(value, list):
         return [*map(with_types, value)]
     if isinstance(value, dict) and field != "matchLabels" and ("args" not in value or value.get("name") in PLUGINS):
@@ -175,7 +177,7 @@ def _content(value: Any) -> None:
 
 
 def _remote(value: Any) -> None:
-    """No value is shown."""
+    """Check the options of an rclone remote. Errors show no value, because it may be a credential."""
     if not isinstance(value, Mapping) or not isinstance(value.get("type"), str):
         raise Invalid("expected the options of an rclone remote, with `type: s3` or `type: sftp`, for instance")
     for name, option in value.items():

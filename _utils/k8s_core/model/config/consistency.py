@@ -1,8 +1,7 @@
 """
-Faults that only show when several keys of the pillar are compared, or the pillar with the node.
+This module finds the errors that show only when pillar keys are compared with each other, or with the controller.
 
-Every function returns a sentence for each fault, with its pillar key and the way out. What one key alone can have wrong is in
-``sections``.
+Each check returns a message per error, with the pillar key and the fix. The kinds in ``sections`` check single keys.
 """
 
 import ipaddress
@@ -18,11 +17,11 @@ from k8s_core.model.config.types import Components, Config, Settings
 from k8s_core.model.nodes import KUBELET, PROXY
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
-# Options of a unit that decide on a process's variables, and those that etcd reads.
+# The unit options that affect a process's environment variables.
 VARIABLES = ("Environment", "PassEnvironment", "UnsetEnvironment")
 MINION = re.compile(r"(?!\.{1,2}$)[^\s/\\,=\0]+")
 ETCD_VARIABLE = re.compile(r"\bETCD_\w+")
-# Flags that could differ from what everything else uses: the placeholder with that value, and the key to use instead.
+# These flags must agree with a pillar key. Each has the placeholder with the right value, and the key to set instead.
 GOVERNED = {
     "apiserver": {
         "secure-port": ("port", "apiserver:port"),
@@ -37,7 +36,7 @@ ASKED_BY = (
     *("peer-cert-file", "peer-key-file", "trusted-ca-file"),
 )
 LEAST_QUOTA = 10 * 1000 * 1000  # bytes; an empty cluster has more than one MB
-# Directories of the system, which no component has for itself.
+# System directories, which no component may own.
 SHARED = re.compile(
     r"/(bin|boot|dev|etc|home|lib|lib64|media|mnt|opt|proc|root|run|sbin|srv|sys|tmp|usr|var)?"
     r"|/usr/local|/var/(cache|lib|log|spool|tmp)"
@@ -106,7 +105,7 @@ def _controllers(cfg: Declared) -> Iterator[str]:
 
 
 def _is_local(address: str) -> bool:
-    """Tell whether an IP address means the machine that uses it."""
+    """Tell whether an IP address is a loopback or wildcard address."""
     return net.is_ip(address) and (ipaddress.ip_address(address).is_loopback or address in net.WILDCARDS)
 
 
@@ -135,11 +134,11 @@ def _places(cfg: Declared) -> Iterator[str]:
         if len(keys) > 1:
             yield f"{PILLAR}: {' and '.join(keys)} have the same conf_dir {home}; each needs its own."
     if cfg["pki"]["pillar"] in (PILLAR, f"{PILLAR}_clusters"):
-        yield f"{PILLAR}:pki:pillar: {cfg['pki']['pillar']} has what you declare. Choose another key for the certificates."
+        yield f"{PILLAR}:pki:pillar: {cfg['pki']['pillar']} holds your settings. Choose another key for the certificates."
     own = {"pki:directory": cfg["pki"]["directory"], "rollout:record_dir": cfg["rollout"]["record_dir"]}
     own |= {"backups:directory": cfg["backups"]["directory"], "backups:sets": cfg["backups"]["sets"]}
     own["rollout:snapshots:directory"] = cfg["rollout"]["snapshots"]["directory"]
-    own |= {f"{'' if key == 'apiserver' else f'{key}:'}conf_dir": home for key, home in sections.homes(cfg).items()}
+    own |= {"conf_dir" if key == "apiserver" else f"{key}:conf_dir": home for key, home in sections.homes(cfg).items()}
     for key, directory in own.items():
         if SHARED.fullmatch(directory):
             yield f"{PILLAR}:{key}: {directory} belongs to the whole system, and others would lose access. Name one of its own."
@@ -199,7 +198,7 @@ def _signer(cfg: Declared) -> Iterator[str]:
 
 
 def _config_files(cfg: Declared) -> Iterator[str]:
-    """Check that only components with the key ``config`` have a file with its content."""
+    """Check that only a component with the key ``config`` uses it as the source of a file."""
     for key in CONTROL_PLANE:
         for name, row in cfg[key]["files"].items():
             if "config" not in cfg[key] and "config" in row:
@@ -213,7 +212,8 @@ def _etcd_variables(cfg: Declared) -> Iterator[str]:
         return
     common, own = cfg["unit"]["Service"], cfg["etcd"]["unit"]["Service"]
     for option, value in {**common, **own}.items():
-        here = f"{PILLAR}:{'etcd:' if option in own else ''}unit:Service:{option}"
+        unit_key = "etcd:unit" if option in own else "unit"
+        here = f"{PILLAR}:{unit_key}:Service:{option}"
         if option == "EnvironmentFile" and value is not None:
             yield (
                 f"{here}: only the formula may give etcd a file of variables: with another one a member without data could "
@@ -240,7 +240,7 @@ def _pins(cfg: Declared) -> Iterator[str]:
 
 
 def served(cfg: Config, file_roots: Iterable[str], resolve_links: Callable[[str], str] = str) -> list[str]:
-    """Return an error for each place of the master that holds keys, and from which Salt would serve them to minions."""
+    """Return an error for each path on the master that holds keys, and that Salt's file server would serve to minions."""
     pki = cfg["pki"]
     places = {"pki:directory": pki["directory"], "pki:file_tree": pki["file_tree"], "backups:sets": cfg["backups"]["sets"]}
     places |= {"rollout:record_dir": cfg["rollout"]["record_dir"], "admin:kubeconfig": cfg["admin"]["kubeconfig"]}
@@ -255,12 +255,12 @@ def served(cfg: Config, file_roots: Iterable[str], resolve_links: Callable[[str]
     ]
 
 
-# -- the pillar with the node -----------------------------------------------------------------------------------------
+# -- the pillar with the controller -----------------------------------------------------------------------------------
 
 
 def of_node(cfg: Declared, node: Mapping[str, Any], is_declared: bool) -> list[str]:
     """
-    Compare the pillar with the node that it is for.
+    Compare the pillar with the controller's ID, network interfaces and architecture.
 
     node
         Facts of the minion, as for ``resolve``.
@@ -316,7 +316,7 @@ def of_flags(key: str, settings: Settings, files: Mapping[str, Any], words: Mapp
 
 def of_pairs(key: str, declared: Mapping[str, Any], defaults: Mapping[str, Any]) -> list[str]:
     """
-    Find ``pairs`` of the operator's that name a file which the generation does not have: their certificates would not be checked.
+    Return an error for each changed entry of ``pairs`` that names an undeclared file, because its check would be skipped.
 
     declared, defaults
         The component's section of the merged configuration, and that of ``defaults.yaml``.
@@ -357,15 +357,14 @@ def _authentication(key: str, settings: Settings, files: Mapping[str, Any]) -> I
             f"{', '.join(oidc_flags)} out."
         )
     if "anonymous-auth" in settings and isinstance(document, dict) and "anonymous" in document:
-        off = " To switch anonymous requests off, write {enabled: false, conditions: null} there."
-        yield (
-            f"{here}:anonymous-auth: kube-apiserver does not take it beside {content}:anonymous. Leave this flag out."
-            + off * (flags.is_on(settings["anonymous-auth"]) is False)
-        )
+        error = f"{here}:anonymous-auth: kube-apiserver does not take it beside {content}:anonymous. Leave this flag out."
+        if flags.is_on(settings["anonymous-auth"]) is False:
+            error += " To switch anonymous requests off, write {enabled: false, conditions: null} there."
+        yield error
 
 
 def _families(services: str, own: Any) -> Iterator[str]:
-    """Check that the first range of Services is of the IP family at which API servers are asked: otherwise none would start."""
+    """Check that the first Service range has the IP family of the API server's address. Otherwise no API server starts."""
     first = services.split(",")[0]
     if net.is_ip(own) and ipaddress.ip_network(first).version != ipaddress.ip_address(own).version:
         example = "fd01::/112" if ":" in own else "10.32.0.0/16"
@@ -435,7 +434,7 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
     """
     Find directories of a component that contain, or lie in, a directory which is not its own.
 
-    A component's account gets its directory, and so could replace everything in it.
+    A component's account owns its directories, and so could replace everything in them.
 
     places
         Paths that are no component's, such as that of the releases.

@@ -1,4 +1,4 @@
-"""The configuration files that the pillar has as YAML, and that Kubernetes reads by their types."""
+"""This module checks the Kubernetes configuration files that the pillar has as YAML."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from k8s_core.model.config.sections import Declared
 
 
 def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a note for each file that will not be, or not work, as it was written. ``pillar`` is the normalised one."""
+    """Yield a note for each file that will not have the content, or the effect, that it seems to. ``pillar`` is normalised."""
     yield from _additions("scheduler:config", pillar.get("scheduler", {}).get("config"), cfg["scheduler"]["config"])
     for name, document in pillar.get("worker", {}).get("files", {}).items():
         yield from _additions(f"worker:files:{name}", document, cfg["worker"]["files"].get(name))
@@ -34,7 +34,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _additions(place: str, document: Any, merged: Any) -> Iterator[str]:
-    """A document with its own apiVersion and kind looks complete, but is merged over the default like any other."""
+    """Yield a note if a document that looks complete, with apiVersion and kind, gains keys by the merge with its default."""
     is_complete = isinstance(document, dict) and document.get("apiVersion") and document.get("kind")
     if is_complete and (keys := [*_missing(document, merged)]):
         yield (
@@ -55,6 +55,7 @@ def _quoted(place: str, document: Any) -> Iterator[str]:
 
 
 def _undeclared(place: str, content: Any, key: str, files: Mapping[str, Any], known: set[str]) -> Iterator[str]:
+    """Yield a note for each file that ``content`` refers to, but that the generation does not have."""
     names = re.findall(r"(?<!\{)\{live\}/([\w.-]+)", json.dumps(content))
     is_admission = "AdmissionConfiguration" in str(content) and isinstance(document := election.parsed(content), dict)
     if is_admission and isinstance(plugins := document.get("plugins"), list):  # a relative path is beside the file

@@ -1,4 +1,4 @@
-"""The files that a node fetches (source, checksum, and the links that lead to them), and the releases that it keeps."""
+"""This module lists the files that a machine downloads, with their sources, checksums and links, and the releases to keep."""
 
 import re
 from collections.abc import Callable
@@ -18,10 +18,10 @@ RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|runc-\d[\w.
 
 def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
     """
-    Return a row for each file of a mirror that a node fetches: the binaries of Kubernetes, and etcd's archive.
+    Return a row for each file that a controller downloads: the Kubernetes binaries, and etcd's archive.
 
     arch, components
-        Of the node.
+        The controller's architecture and components.
     """
     downloads = [_binary(cfg, arch, components.get("kube-apiserver"), name) for name in cfg["binaries"]["names"]]
     base = f"{cfg['etcd']['mirror']}/v{cfg['etcd']['release']}"
@@ -30,7 +30,7 @@ def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
 
 
 def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "") -> list[Download]:
-    """Return the rows of a pool's programs. Nothing links to them, and they are apart from the control plane's releases."""
+    """Return the downloads of a pool's nodes. They get no links, and are stored apart from the control plane's releases."""
     own: Shared = {**cfg, "release": release, "release_dir": cfg["worker"]["release_dir"]}
     settings, key = workers.settings(cfg, pool), f"{PILLAR}:worker:release_dir"
     result = [_binary(own, arch, None, name) for name in workers.programs(settings)]
@@ -39,7 +39,7 @@ def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "") -> list[Downl
 
 
 def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
-    """Return the row of containerd or runc. The name of its pin has the release, as pools may have different ones."""
+    """Return the download of containerd or runc. Its checksum's key includes the release, which may differ between pools."""
     settings, is_runc = workers.settings(cfg, pool), name == "runc"
     release, key = runtime.releases(settings)[name], "runc_mirror" if is_runc else "mirror"
     base = f"{settings['runtime'].get(key)}/v{release}"
@@ -54,7 +54,7 @@ def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
 
 
 def releases(cfg: Shared) -> list[Releases]:
-    """Return a row for each directory of releases: what is declared, and how many others may be kept."""
+    """Return a row for each directory of releases, with the declared release and the number of releases to keep."""
     return [
         {
             "directory": owner["release_dir"],
@@ -68,24 +68,24 @@ def releases(cfg: Shared) -> list[Releases]:
 
 def notes(cfg: NodeConfig, exists: Callable[[str], bool]) -> list[str]:
     """
-    Return a sentence if this node lacks files that no pinned checksum vouches for; none once they are there.
+    Return a warning if this controller still has to download files that have no pinned checksum.
 
     cfg
-        The configuration of a node.
+        The configuration of a controller.
     exists
-        Tells whether this node has a path.
+        Tells whether a path exists on this controller.
     """
     lacking = [row for row in cfg["downloads"] if not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")]
     return unverified(lacking, cfg["release"])
 
 
 def unverified(fetched: list[Download], release: str) -> list[str]:
-    """Return a sentence if no pinned checksum vouches for one of these files."""
+    """Return a list with one warning if any of these downloads has no pinned checksum."""
     unpinned = dict.fromkeys(row["name"] for row in fetched if not row["checksum"] and not row["source"].startswith("salt://"))
     if not unpinned:
         return []
     return [
-        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so this node trusts those of the mirror. Pin them on the "
+        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so the mirror's checksums are trusted. Pin them on the "
         f"master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {release}`"
     ]
 
@@ -123,7 +123,7 @@ def _row(
         "checksum_key": f"{PILLAR}:{section}:checksums:{file}",
         "mirror_key": f"{PILLAR}:{section}:mirror",
         "unsupported": _unsupported(cfg, "etcd:release" if is_etcd else "release", owner["release"]),
-        "directory_key": f"{PILLAR}:{'etcd:' * is_etcd}release_dir",
+        "directory_key": f"{PILLAR}:etcd:release_dir" if is_etcd else f"{PILLAR}:release_dir",
         "release_dir": owner["release_dir"],
         "homes": list(sections.homes(cfg).values()),
         "members": {tool: f"{file.removesuffix('.tar.gz')}/{tool}" for tool in tools} if is_etcd else {},

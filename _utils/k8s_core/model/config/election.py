@@ -1,4 +1,4 @@
-"""The lease that a component uses for leader election, from its flags and its configuration file."""
+"""This module derives a component's leader election lease from its flags and its configuration file."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -27,9 +27,9 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
     Return the leader lease that a component takes, NAME in kube-system or NAMESPACE/NAME; "" if it elects no leader.
 
     name
-        Name of the component, which is that of its lease if nothing else is said.
+        The component's name, which is also the default name of its lease.
     flags
-        Its flags (dict of str). One that is given counts more than the configuration, as kube-scheduler has it.
+        The component's flags (dict of str). As in kube-scheduler, a flag takes precedence over the configuration.
     config
         Its configuration (dict, or a text with YAML), if it has one.
     """
@@ -52,7 +52,7 @@ def _options(names: Mapping[str, str], flags: Mapping[str, Any], config: Any) ->
 
 
 def parsed(config: Any) -> Any:
-    """Return a configuration that may be a text with YAML; None if it is unreadable, which its component reports."""
+    """Parse a configuration if it is YAML text. Return None for invalid YAML, which the component itself will report."""
     try:
         return yaml.safe_load(config) if isinstance(config, str) else config
     except (yaml.YAMLError, RecursionError, ValueError) as exc:

@@ -1,4 +1,4 @@
-"""Compare the configuration of kubelet, kube-proxy or containerd with the fields that the program reads."""
+"""This module compares the configuration of kubelet, kube-proxy or containerd with the fields that the program reads."""
 
 import functools
 import json
@@ -32,6 +32,7 @@ SOURCE_ADVICE = "Unlike a component's file, a node's file has its content direct
 
 @functools.cache
 def schema(file: str) -> Any:
+    """Return the fields of a node's file and their types, or "any" for an unknown file."""
     return json.loads(TABLES.get(file, '"any"'))
 
 
@@ -56,7 +57,7 @@ def _field(key: str, value: Any, table: Mapping[str, Any]) -> Any:
 
 
 def is_field(key: Path) -> bool | None:
-    """Tell whether a key of the pillar is a field that a node's program reads; None where any name may be one."""
+    """Tell whether a pillar key is a field that a node's program reads; None where any name is allowed."""
     match key:
         case ("worker", "files", file, *path) | ("pools", _, "files", file, *path):
             expected = schema(file)

@@ -1,4 +1,4 @@
-"""The flags of a component: how the pillar's ``settings`` are read, and what they become on its command line."""
+"""This module parses a component's ``settings``, and turns their values into command-line flags."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -8,7 +8,8 @@ from typing import Any
 from k8s_core.model.config import kinds, schema
 from k8s_core.model.config.kinds import Invalid, Json, Kind, Place, Table
 
-# Rendering has no binary to ask for the type of a flag. The preflight asks it, and a test compares these with all binaries.
+# These lists exist because no binary can be asked for a flag's type while an SLS renders. The preflight does ask the binary, and
+# a test compares the lists with all binaries.
 # Flags that Kubernetes takes once per element and never splits at commas: stringArray, namedCertKey and a mapStringString
 # that is not split, in k8s.io/kubernetes pkg/kubeapiserver/options and k8s.io/apiserver pkg/server/options.
 REPEATED = ("oidc-required-claim", "service-account-issuer", "service-account-key-file", "tls-sni-cert-key")
@@ -28,7 +29,12 @@ ARGUMENT = re.compile(r"(-*[A-Za-z][\w.-]*)(?:(?: ?= ?| +)(.*))?", re.S)
 
 
 class Value(Kind):
-    """A text keeps its spelling, such as "True": only the binary knows its type, and another one would restart it."""
+    """
+    Parses the value of a flag.
+
+    A string such as "True" keeps its spelling: only the binary knows the flag's type, and another spelling would restart the
+    component.
+    """
 
     words = "a string, number, boolean, list or dictionary of those"
 
@@ -72,7 +78,7 @@ class Value(Kind):
 
 @dataclass(frozen=True)
 class Flags(Table):
-    """A dictionary, or a list of ``--name=value`` or of kubeadm's ``{name: …, value: …}``."""
+    """Parses flags from a dictionary, or from a list of ``--name=value`` or of kubeadm's ``{name: …, value: …}``."""
 
     entry: Kind = Value()
     words = "a dictionary of flags, or a list of --name=value"
@@ -88,7 +94,7 @@ class Flags(Table):
             raise self.mismatch(value)
         given: dict[str, list[Any]] = {}
         for name, part in entries:
-            # A null keeps its name: `--profiling: null` has never removed the flag, and gets a note.
+            # The name of a null is not normalised: `--profiling: null` has never removed the flag, and gets a note.
             given.setdefault(_name(name) if part is not None and NAME.fullmatch(_name(name)) else name, []).append(part)
         for name, parts in given.items():
             is_joined = isinstance(value, list) and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
@@ -102,8 +108,10 @@ class Flags(Table):
             return super()._entry(name, value, place)
         elif value is None:
             place.fail(f"not a flag name. {kinds.COMMA}")
+        elif NAME.fullmatch(spelling):
+            place.fail(f"not a flag name; write {spelling}")
         else:
-            place.fail("not a flag name" + f"; write {spelling}" * bool(NAME.fullmatch(spelling)))
+            place.fail("not a flag name")
         return value
 
     def json(self) -> Json:
@@ -114,7 +122,7 @@ class Flags(Table):
 
 
 def _name(name: str) -> str:
-    """Kubernetes reads an underscore in a name as a dash."""
+    """Return a flag's name without leading dashes, and with dashes for underscores, as Kubernetes reads it."""
     return name.replace("_", "-").lstrip("-")
 
 
@@ -149,7 +157,7 @@ def is_on(value: object) -> bool | None:
 
 
 def as_text(value: Any) -> str:
-    """Return a string, number or boolean, or a list or dictionary of those, as programs write it."""
+    """Return a value in command-line syntax, with lower-case booleans, and with lists and dictionaries joined by commas."""
     if isinstance(value, (dict, list)):
         return ",".join(each(value))
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,7 +1,8 @@
 """
-What the table of the pillar is made of. A kind reads a value as people write it, and returns its one form or an error.
+This module defines the kinds, which are the parsers of pillar values. A kind accepts the spellings that people write, and returns
+the canonical form or records an error.
 
-A value with an error is returned as it was, so reading twice gives the same value and the same errors.
+An invalid value is returned unchanged, so parsing twice gives the same value and the same errors.
 """
 
 import datetime
@@ -17,8 +18,8 @@ from k8s_core.model import messages
 Path = tuple[str, ...]
 Json = dict[str, Any]  # a JSON Schema
 
-LONG = 21  # characters of a text that is shown; a key in base64 has more
-SHOWN = 8  # entries of a list or dictionary
+LONG = 21  # the longest string that an error shows; a key in base64 is longer
+SHOWN = 8  # how many entries of a list or dictionary an error shows
 # The sentences for a value that is not of its kind.
 EXPECTED = "expected {words}, found {found}"
 OUTSIDE = "{found}, expected {words}"
@@ -26,7 +27,7 @@ IS_NOT = "{found} is not {words}"
 COMMA = "Between braces a comma ends a value: write a list, such as [a, b], or quote the value"
 # Released keys and choices, and what the manual calls them. The pillar may have either; the configuration has the released one.
 RENAMED = {"found": "bootstrap", "turn": "lock"}
-# Keys of other installers.
+# The keys of other installers, each with the formula's key that an error suggests.
 FOREIGN = {"extraArgs": "settings", "extra_args": "settings", "args": "settings", "flags": "settings", "version": "release"}
 FOREIGN |= dict.fromkeys(("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY", "httpProxy", "httpsProxy"), "url")
 FOREIGN |= dict.fromkeys(("insecure", "insecure_skip_verify"), "skip_verify")
@@ -39,18 +40,20 @@ ELSEWHERE = {
 
 
 class Invalid(ValueError):
-    """Its message is the whole sentence, after the key."""
+    """Reports an invalid value. The message is the whole text that follows the pillar key."""
 
 
 class Error(NamedTuple):
+    """Holds an error message and the path of its pillar key."""
+
     path: Path
     sentence: str
-    meant: Path = ()  # what is missing because of it, if that is not ``path``: the right key, or the whole entry
+    meant: Path = ()  # the key that the error leaves unset, if not ``path``: the correctly spelled key, or the whole entry
 
 
 @dataclass(frozen=True)
 class Place:
-    """Where a value stands. All places of one pillar share the list of errors."""
+    """Holds the path of a value in the pillar. All places of one pillar share one list of errors."""
 
     path: Path = ()
     errors: list[Error] = field(default_factory=list)
@@ -59,6 +62,7 @@ class Place:
         return Place((*self.path, key), self.errors)
 
     def fail(self, sentence: str, meant: Path = ()) -> None:
+        """Record an error at this place."""
         self.errors.append(Error(self.path, f"{sentence.rstrip('.')}.", meant))
 
 
@@ -108,14 +112,17 @@ def unquoted(value: Any) -> str:
 
 @dataclass(frozen=True)
 class Kind:
-    doc: str = field(default="", kw_only=True)  # docs/tools/pillar.py adds those that are comments in ``sections``
+    """Parses one type of pillar value, and describes it for error messages and the JSON Schema."""
+
+    doc: str = field(default="", kw_only=True)  # docs/tools/pillar.py fills this in from the comments in ``sections``
 
     @property
     def words(self) -> str:
-        """What is expected."""
+        """Describe the expected value, for error messages and the reference."""
         return "a dictionary"
 
     def read(self, value: Any, place: Place) -> Any:
+        """Return the canonical form of a value. If it is invalid, record the error at ``place`` and return it unchanged."""
         try:
             return self.parse(plain(value), place)
         except Invalid as exc:
@@ -123,16 +130,19 @@ class Kind:
         return value
 
     def parse(self, value: Any, place: Place) -> Any:
-        """Raises Invalid for the value as a whole. The errors of its parts go to their places."""
+        """Return the canonical form of a value, or raise Invalid. Errors of nested values are recorded at their own places."""
         raise NotImplementedError
 
     def json(self) -> Json:
+        """Return the JSON Schema of the accepted spellings."""
         raise NotImplementedError
 
     def child(self, key: str) -> "Kind":
+        """Return the kind of the value below ``key``."""
         return self
 
     def mismatch(self, value: Any, says: str = EXPECTED) -> Invalid:
+        """Return the error for a value that is not of this kind. ``says`` is the template of the message."""
         if value is None:
             return Invalid(f"has no value. Write {self.words}, or remove this line")
         return Invalid(unquoted(value) or says.format(words=self.words, found=outline(value)))
@@ -140,13 +150,13 @@ class Kind:
 
 @dataclass(frozen=True)
 class Scalar(Kind):
-    """A kind that one function can read. It raises ValueError, or Invalid if it has more to say."""
+    """Parses a value with a single function, which raises ValueError, or Invalid for a more specific message."""
 
     expected: str
     function: Callable[[Any], Any]
     forms: Json
     says: str = EXPECTED
-    optional: bool = False  # empty by default, so null has only that meaning
+    optional: bool = False  # the default is empty, so null can only mean empty
 
     @property
     def words(self) -> str:
@@ -163,7 +173,7 @@ class Scalar(Kind):
             raise self.mismatch(value, f"{EXPECTED}. Quote it" if self._needs_quotes(value) else self.says) from None
 
     def _needs_quotes(self, value: Any) -> bool:
-        """YAML reads 0640 as 640, 22:30 as 1350 and `no` as False, so the text that was meant is lost."""
+        """Tell whether a number or boolean would be valid in quotes. YAML reads 0640 as 640, 22:30 as 1350 and `no` as False."""
         if self.forms.get("type") != "string" or not isinstance(value, (int, float)):
             return False
         trial = Place()
@@ -183,7 +193,7 @@ class Scalar(Kind):
 
 @dataclass(frozen=True)
 class Many(Kind):
-    """A list. One item may stand alone, and a text may have several, if no item can contain the separator."""
+    """Parses a list. It also accepts a single item, or a string of items joined by ``separator``, which no item may contain."""
 
     item: Kind
     separator: str = ","
@@ -216,8 +226,12 @@ class Many(Kind):
 
     def json(self) -> Json:
         item = self.item.json()
-        joined = [{"type": "string", "pattern": self.separator}] * bool(self.separator)
-        return {"anyOf": [{"type": "array", "items": item}, item, *joined, *[{"type": "null"}] * self.optional]}
+        forms: list[Json] = [{"type": "array", "items": item}, item]
+        if self.separator:
+            forms.append({"type": "string", "pattern": self.separator})
+        if self.optional:
+            forms.append({"type": "null"})
+        return {"anyOf": forms}
 
 
 def pairs(items: Iterable[tuple[Any, Any]]) -> dict[str, Any]:
@@ -237,7 +251,7 @@ def pairs(items: Iterable[tuple[Any, Any]]) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Section(Kind):
-    """A dictionary with known keys, each of which has a default."""
+    """Parses a dictionary with known keys, each of which has a default."""
 
     keys: Mapping[str, Kind]
     defaults: Mapping[str, Any] = field(default_factory=dict, kw_only=True)
@@ -246,7 +260,7 @@ class Section(Kind):
 
     @functools.cached_property
     def names(self) -> dict[str, str]:
-        """The keys by their names in the manual."""
+        """Map the name that the manual uses for each key to the key in the configuration."""
         return {RENAMED.get(key, key): key for key in self.keys}
 
     def completed(self, data: Mapping[str, Any]) -> dict[str, Any]:
@@ -284,7 +298,7 @@ class Section(Kind):
 
 
 def _rename(section: dict[str, Any], name: str, key: str, place: Place) -> None:
-    """Move a value from its name in the manual to its key. With an error it stays, so that the error names what was written."""
+    """Move a value from its documented name to its internal key. An invalid value stays, so its error names the written key."""
     if any(error.path[: len(place.path) + 1] in ((place / name).path, (place / key).path) for error in place.errors):
         return
     new, old = section[name], section.get(key, section[name])
@@ -299,7 +313,7 @@ def _rename(section: dict[str, Any], name: str, key: str, place: Place) -> None:
 
 @dataclass(frozen=True)
 class Entry(Section):
-    """A dictionary with known keys in an open table. It merges with the default of its name, where null removes a key."""
+    """Parses an entry of a ``Table`` that has known keys. It is merged over the default entry, in which null removes a key."""
 
     required: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()  # exactly one of these keys has to be there
@@ -318,7 +332,7 @@ class Entry(Section):
     def check(self, entry: Mapping[str, Any], place: Place) -> None:
         """Report what the entry lacks, once it is merged."""
         if self.sources and len(given := [key for key in self.sources if key in entry]) != 1:
-            several = f"has {' and '.join(given)}, " * bool(given)
+            several = f"has {' and '.join(given)}, " if given else ""
             place.fail(f"{several}expected exactly one of {', '.join(self.sources)}")
         for key in self.required:
             if entry.get(key) is None:
@@ -331,11 +345,15 @@ class Entry(Section):
 
 @dataclass(frozen=True)
 class Table(Kind):
-    """An open dictionary: the pillar may add entries, and null removes one. Salt's lists of single pairs are taken, too."""
+    """
+    Parses a dictionary to which the pillar may add entries, and in which null removes an entry.
+
+    It also accepts a list of single pairs, as is common in Salt.
+    """
 
     entry: Kind
     name: Scalar | None = None
-    keeps_null: bool = False  # the null removes an entry of another table, too
+    keeps_null: bool = False  # a null survives the merge, to remove an entry of another table later
 
     def child(self, key: str) -> Kind:
         return self.entry
@@ -363,7 +381,7 @@ class Table(Kind):
 
 @dataclass(frozen=True)
 class Document(Kind):
-    """Any YAML, which the formula passes on. ``check`` raises Invalid for one that will not do."""
+    """Accepts any YAML, which the formula passes on. ``check`` raises Invalid for an unsuitable document."""
 
     expected: str = "YAML"
     check: Callable[[Any], object] = lambda value: None
@@ -390,10 +408,12 @@ ANY = Document()
 
 
 def described(kind: Kind) -> Json:
+    """Return the JSON Schema of a kind, with its description."""
     return {"description": kind.doc, **kind.json()} if kind.doc else kind.json()
 
 
 def nullable(forms: Json) -> Json:
+    """Return a JSON Schema that also accepts null."""
     if "type" in forms and "enum" not in forms:
         types = [forms["type"]] if isinstance(forms["type"], str) else forms["type"]
         return forms | {"type": [*dict.fromkeys([*types, "null"])]}

@@ -1,4 +1,4 @@
-"""Notes on the files and flags of kubelet and kube-proxy: what they cannot read, and what contradicts the rest of the pillar."""
+"""This module warns of kubelet and kube-proxy settings that these programs cannot read, or that contradict the pillar."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from k8s_core.model.config.sections import NodeSettings, Shared
 
 Notes = Iterator[tuple[Path, str]]
 KUBELET, PROXY = "kubelet.yaml", "kube-proxy.yaml"
-NAME, ADDRESS = "any-node", "192.0.2.1"  # stand for a node's own
+NAME, ADDRESS = "any-node", "192.0.2.1"  # sample values for a node's placeholders
 HEADERS = {
     KUBELET: {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"},
     PROXY: {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration"},
@@ -35,7 +35,7 @@ CREDENTIALS = {  # where the formula puts them
     (PROXY, "clientConnection", "kubeconfig"): "/var/lib/kubelet/kubeconfig",
 }
 CERTIFICATES = "/var/lib/kubelet/pki"
-FLAGS: dict[str, Path] = {  # those whose field has another name
+FLAGS: dict[str, Path] = {  # the flags whose field in kubelet.yaml has a different name
     "anonymous-auth": ("authentication", "anonymous", "enabled"),
     "authorization-mode": ("authorization", "mode"),
     "client-ca-file": ("authentication", "x509", "clientCAFile"),
@@ -121,6 +121,7 @@ def _flag_value(path: Path, value: Any) -> Any:
 
 
 def _is_overruled(pool: Mapping[str, Any], path: Path, field: Any, flag: Any) -> bool:
+    """Tell whether a pool sets a field of kubelet.yaml that an inherited flag overrides with another value."""
     written = value_at(election.parsed(value_at(pool, "files", KUBELET)), *path[1:])
     if path[1] == "featureGates" and isinstance(written, dict):  # the kubelet merges only these
         return any(value_at(field, gate) not in (None, flag[gate]) for gate in written if gate in flag)
@@ -133,7 +134,7 @@ def _with_value(document: Any, path: Path, value: Any) -> Any:
 
 
 def _document(name: str, content: Any) -> Any:
-    """Return a file as its program gets it. Of the texts, only the kubelet's is rewritten."""
+    """Return a file as its program will see it. If the file is written as text, only kubelet.yaml has its types converted."""
     document = election.parsed(content)
     return document if isinstance(content, str) and name != KUBELET else fields.converted(document, fields.schema(name))
 
@@ -143,7 +144,7 @@ def _is_source(content: object) -> bool:
 
 
 def _unread(own: NodeSettings) -> Notes:
-    """Yield the files that will not be read as intended. One with another name may be for a pod."""
+    """Yield a note for each file that will not be read as intended. Other unknown files get none, as a pod may use them."""
     files, everything = own["files"], json.dumps(own)
     if PROXY not in files and f"/etc/kubernetes/{PROXY}" in str(files.get("kube-proxy.service")):
         yield (PROXY,), "is removed, but kube-proxy.service reads it. Delete this key, or set that unit to null, too."
@@ -217,7 +218,8 @@ def _quantity(path: Path, value: str) -> Notes:
         if not match[2] and float(match[1]) >= MOST_CORES:
             yield path, f"means {value} cores. For thousandths of a core, write {value}m."
     elif match[2] in (None, "m") and 0 < float(match[1]) < FEWEST_BYTES and not re.search("pid|inodes|%", path[-1] + value):
-        yield path, f"means {match[1]} {'thousandths of a byte' if match[2] else 'bytes'}. Write a unit such as Mi or Gi."
+        unit = "thousandths of a byte" if match[2] else "bytes"
+        yield path, f"means {match[1]} {unit}. Write a unit such as Mi or Gi."
 
 
 def _unfit(own: NodeSettings, kubelet: Mapping[str, Any], members: Sequence[workers.Node]) -> Notes:

@@ -1,4 +1,4 @@
-"""How large a pillar may be. The limits are far above real use, and keep YAML aliases from expanding without end."""
+"""This module limits the size of a pillar. The limits are far above real use, and keep YAML aliases from expanding endlessly."""
 
 import dataclasses
 from collections.abc import Collection, Mapping
@@ -38,7 +38,7 @@ def check(value: object, key: str) -> None:
 
 @dataclasses.dataclass(slots=True)
 class _Collection:
-    """A list or dictionary that the parser is in, with the totals from before it began."""
+    """Tracks a list or dictionary that is being parsed, with the totals from before it began."""
 
     anchor: str | None
     is_mapping: bool
@@ -78,7 +78,8 @@ def _scan(text: str, path: str, keys: Collection[str] | None) -> None:
             continue
         parent.children += 1
         if not parent.is_mapping or not parent.children % 2:
-            values += len(stack) > top
+            if len(stack) > top:
+                values += 1
         elif keys is not None and len(stack) == top:
             subject = event.value if kind is yaml.ScalarEvent and event.value in keys else ""
             values = characters = 0
@@ -92,7 +93,7 @@ def _scan(text: str, path: str, keys: Collection[str] | None) -> None:
             parent.depth = max(parent.depth, depth + 1)
         else:
             stack.append(_Collection(event.anchor, kind is yaml.MappingStartEvent, values, characters))
-            anchors[event.anchor] = (0, 0, MAX_DEPTH + 1)  # until it ends, an alias to it is within it
+            anchors[event.anchor] = (0, 0, MAX_DEPTH + 1)  # an alias to an unfinished collection is recursive
         if subject and (values > MAX_VALUES or characters > MAX_CHARACTERS or len(stack) + depth - top > MAX_DEPTH):
             fault = TOO_MANY if values > MAX_VALUES else TOO_LONG if characters > MAX_CHARACTERS else TOO_DEEP
             raise ConfigError([f"{path}, line {event.start_mark.line + 1}: {subject} {fault}"])

@@ -1,4 +1,4 @@
-"""Lay the normalised pillar over the defaults: dictionaries merge, null removes, and all else replaces."""
+"""This module merges the normalised pillar over the defaults: dictionaries merge, null removes, and other values replace."""
 
 import copy
 from collections.abc import Iterator, Mapping
@@ -14,7 +14,7 @@ SECRET = {"remotes", "stringData", "data", "Environment"}  # below these, a stra
 
 
 def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, list[Error]]:
-    """Return the configuration, and the errors of entries that are not complete in it. These are left out."""
+    """Return the merged configuration, and an error for each incomplete entry. Incomplete entries are left out."""
     known, place = copy.deepcopy({key: value for key, value in TABLE.completed(defaults).items() if key != "version"}), Place()
     cfg = _laid(known, {key: value for key, value in pillar.items() if key != "pools"}, TABLE, place)
     common = {key: cfg["worker"][key] for key in NodeSettings.__annotations__} | {"labels": {}, "taints": []}
@@ -26,6 +26,7 @@ def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, li
 
 
 def _laid(default: Any, given: Any, kind: Kind, place: Place) -> Any:
+    """Return ``given`` merged recursively over ``default``, and record the errors of incomplete entries at ``place``."""
     if not isinstance(given, dict):
         return given
     merged = dict(default) if isinstance(default, dict) else {}
@@ -71,7 +72,11 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
 
 
 def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterator[str]:
-    """A null in a list is passed on, so there only a placeholder without quotes is worth a note."""
+    """
+    Yield a note for each null in ``given`` that has no default in ``known`` to remove.
+
+    A null inside a list is passed on and not merged, so there only an unquoted placeholder gets a note.
+    """
     known = known if isinstance(known, dict) else {}
     if isinstance(given, list):
         yield from (note for item in given for note in _idle({}, item, path, is_merged=False))
@@ -84,5 +89,7 @@ def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterato
             yield f"{':'.join(path)}: {advice}."
         elif is_merged and key not in known:
             place = f"{':'.join(path)}: a key" if SECRET & {*path} else f"{':'.join((*path, key))}:"
-            advice = f"Write a value, or remove it.{f' {kinds.COMMA}.' * (key != next(iter(given)))}"
+            advice = "Write a value, or remove it."
+            if key != next(iter(given)):
+                advice += f" {kinds.COMMA}."
             yield f"{place} has no value, and no default to remove{messages.hint(key, known)}. {advice}"

@@ -1,4 +1,4 @@
-"""Declared paths that lie in a directory whose content the formula replaces or deletes."""
+"""This module finds declared paths inside a directory whose content the formula replaces or deletes."""
 
 from collections.abc import Iterator
 
@@ -14,12 +14,12 @@ ARCHIVES = ("backups:", "pki:", "rollout:record_dir", "worker:")
 
 
 def errors(cfg: Declared) -> Iterator[str]:
-    """Yield a sentence for each declared directory whose files would be lost."""
+    """Yield an error for each declared directory whose files would be lost."""
     return (sentence for sentence, is_refused in _conflicts(cfg) if is_refused)
 
 
 def notes(cfg: Declared) -> Iterator[str]:
-    """Yield a sentence for each other path whose files are not safe there."""
+    """Yield a note for each declared path whose files are at risk, but that ``errors`` does not refuse."""
     return (sentence for sentence, is_refused in _conflicts(cfg) if not is_refused)
 
 

@@ -1,4 +1,4 @@
-"""Notes on the declared nodes and pools, with those on their kubelets and runtimes, each under the key that causes it."""
+"""This module collects the notes on declared nodes, pools, kubelets and runtimes, each under the pillar key that causes it."""
 
 import ipaddress
 import re
@@ -17,7 +17,7 @@ LIKE_CONTROLLERS = re.compile(r"controll?ers?|control[_-]?planes?|masters?", re.
 
 
 def notes(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
-    """Return each note with its key. They are no errors, as the nodes may have another release or files of their own."""
+    """Return each note with its key. None is an error, because the nodes may have another release or files of their own."""
     result, members = [*_addresses(cfg), *_without_effect(cfg, pillar)], workers.declared(cfg).values()
     for pool in ("", *cfg["pools"]):
         own, users = workers.settings(cfg, pool), [node for node in members if node.pool == pool]
@@ -34,7 +34,7 @@ def notes(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
 
 
 def _without_effect(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what is written, but reaches no node. What a pool only inherits, it may switch off."""
+    """Yield a note for each setting that affects no node. A pool may disable an inherited setting without a note."""
     for pool in ("", *cfg["pools"]):
         place = ("pools", pool) if pool else ("worker",)
         key, written = ":".join((PILLAR, *place)), value_at(pillar, *place)

@@ -1,4 +1,4 @@
-"""What is wrong with the nodes and pools that the pillar declares."""
+"""This module finds the errors in the nodes and pools that the pillar declares."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -26,7 +26,8 @@ def errors(cfg: Shared) -> Iterator[str]:
     owners = {address: minion for minion, address in cfg["controllers"].items()} | {cfg["endpoint"]["address"]: "the endpoint"}
     names = {minion: minion for minion in (*cfg["controllers"], *members)}
     for minion, node in members.items():
-        key = f"{PILLAR}:{'workers' if minion in cfg['workers'] else 'controllers'}:{minion}"
+        section = "workers" if minion in cfg["workers"] else "controllers"
+        key = f"{PILLAR}:{section}:{minion}"
         if error := name_error(node.name):
             yield f"{key}: {error} Give it another `node_name` in `workers`."
         if names.setdefault(node.name, minion) != minion:
@@ -106,7 +107,11 @@ def _unmerged(common: NodeSettings, own: NodeSettings) -> Iterator[tuple[Path, s
 
 
 def _collisions(cfg: Shared) -> Iterator[str]:
-    """`clean` and the pruning of releases must not touch a kubelet's files, nor these a control plane's."""
+    """
+    Yield an error for each directory that a kubelet would share with the control plane.
+
+    Otherwise, uninstalling one of them, or pruning its releases, would delete the other's files.
+    """
     for key, directory in (("release_dir", cfg["release_dir"]), ("etcd:release_dir", cfg["etcd"]["release_dir"])):
         if directory == cfg["worker"]["release_dir"]:
             yield f"{PILLAR}:worker:release_dir: {directory} is {PILLAR}:{key} already; each needs its own."

@@ -1,4 +1,4 @@
-"""The kinds of the pillar's values for nodes: addresses, labels, registries, the proxy, and references to secrets."""
+"""This module parses the pillar values of nodes: addresses, labels, registries, the proxy, and references to secrets."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -25,7 +25,7 @@ COUNT = values.number("nodes", 1)
 
 
 class Short(Section):
-    """The value of its first key may stand for the whole dictionary."""
+    """Parses a dictionary that may be abbreviated to the value of its first key."""
 
     def parse(self, value: Any, place: Place) -> Any:
         key, kind = next(iter(self.keys.items()))
@@ -38,11 +38,11 @@ class Short(Section):
 
 
 class ShortEntry(Short, Entry):
-    """An entry of a table that has such a short form."""
+    """Parses a table entry that may be abbreviated to the value of its first key."""
 
 
 class PoolSection(Section):
-    """A pool keeps a null for a whole dictionary, as that removes what ``worker`` has set there."""
+    """Parses a pool. A null in place of an inherited dictionary is kept, because it removes what ``worker`` has set there."""
 
     def _entry(self, key: str, value: Any, place: Place) -> Any:
         return None if value is None and key in INHERITED else super()._entry(key, value, place)
@@ -53,7 +53,7 @@ class PoolSection(Section):
 
 
 class Registries(Table):
-    """The registries by their hosts. No error shows a value, or a key that may contain a login."""
+    """Parses the registries by their hosts. No error shows a value, or a key that may contain a login."""
 
     def mismatch(self, value: Any, says: str = HIDDEN) -> Invalid:
         return Invalid("expected a dictionary with the host of each registry as its key")
@@ -68,7 +68,7 @@ class Registries(Table):
 
 
 class Labels(Table):
-    """A dictionary, or ``KEY=VALUE`` as kubectl takes it, alone or in a list."""
+    """Parses labels from a dictionary, or from kubectl's ``KEY=VALUE``, alone or in a list."""
 
     def items(self, value: Any) -> Iterator[tuple[Any, Any]]:
         entries = value.split(",") if isinstance(value, str) else value

@@ -1,4 +1,4 @@
-"""The one step that turns the pillar as it was typed into the form that every check and every writer reads."""
+"""This module turns the pillar as it was written into the canonical form that the rest of the formula reads."""
 
 import copy
 import re
@@ -15,19 +15,19 @@ KEY = re.compile(rf"{PILLAR}((?::[^\s:,)]*[^\s:,.)])+)")
 
 
 def read(pillar: Any) -> tuple[Any, list[Error]]:
-    """Return the key ``kubernetes_controller`` in its one form, and its errors. Raises ConfigError if it is beyond the limits."""
+    """Return the canonical form of the key ``kubernetes_controller``, and its errors. Raises ConfigError if it is too large."""
     limits.check(pillar, PILLAR)
     place = Place()
     return TABLE.read(pillar, place), place.errors
 
 
 def form(pillar: Any) -> Any:
-    """Like ``read``, for those who leave the errors to ``resolve``. What is invalid or missing stays as it is."""
+    """Return the canonical form, for callers that leave the errors to ``resolve``. Invalid or missing values are unchanged."""
     return pillar and read(pillar)[0]
 
 
 def of_whole(pillar: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a whole pillar with the formula's key in its one form. Only then do lists of pairs and empty sections merge."""
+    """Return a whole pillar with the formula's key in canonical form, so that lists of pairs and empty sections can merge."""
     return {**pillar, PILLAR: form(pillar[PILLAR])} if PILLAR in pillar else pillar
 
 
@@ -45,7 +45,11 @@ def without(pillar: Any, errors: Iterable[Error]) -> dict[str, Any]:
 
 
 def sentences(errors: Sequence[Error], incomplete: Sequence[Error] = (), later: Iterable[str] = ()) -> list[str]:
-    """Return the errors of reading, merging and ``later`` checks with their keys, but none that follows from a value left out."""
+    """
+    Return the messages of the errors from parsing, merging and ``later`` checks, each with its pillar key.
+
+    An error is omitted if it only follows from an invalid value that was left out.
+    """
     unread = _parents(error.path for error in errors)
     suspects = {error.meant or error.path for error in (*errors, *incomplete)}
     parents = _parents(suspects)

@@ -1,4 +1,4 @@
-"""Settings that are allowed, but seldom intended: what each run tells the operator, and does all the same."""
+"""This module finds settings that are allowed, but seldom intended. Each run prints a note on them, and still applies them."""
 
 import ipaddress
 import json
@@ -15,12 +15,12 @@ from k8s_core.model.config.sections import Declared, Shared
 JOINING = "`kubeadm join` needs /api/v1/namespaces/kube-public/configmaps/cluster-info, which the default does not allow. "
 # Keys of rollout that overrule a check, or allow what cannot be undone.
 ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")
-LASTING = ["plain-mirror"]  # of ignore: a mirror stays as it is, so this is no override of one run
+LASTING = ["plain-mirror"]  # this value of rollout:ignore may stay in the pillar, because the mirror does not change
 DEFAULT_PROFILE = "default-scheduler"
-DURATION = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})(?:\.\d+)?s)?")  # as Go writes one, from a second on
+DURATION = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})(?:\.\d+)?s)?")  # Go's syntax, without units below a second
 DELAY = "shutdown-delay-duration"
-AFTER_DELAY_S = 15  # that an API server may take to end requests, once it refuses new connections
-START_S = 60  # within which one is ready, also on a busy machine
+AFTER_DELAY_S = 15  # how long an API server may take to finish its requests, once it refuses new connections
+START_S = 60  # how long an API server may take to become ready, even on a busy machine
 
 
 def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
@@ -65,7 +65,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
 
 
 def key_of(note: str) -> str:
-    """Return the key that a note is about, without the formula's own."""
+    """Return the pillar key that a note is about, without the prefix ``kubernetes_controller``."""
     return note.removeprefix(f"{PILLAR}:").partition(": ")[0]
 
 
@@ -101,7 +101,7 @@ def _missing_names(cfg: Declared) -> Iterator[str]:
     made, common = certificates.made(cfg), placeholders.values(cfg, None)
     for name in (name for name, row in cfg["pki"]["certificates"].items() if row.get("extra_sans") and name not in made):
         yield f"{PILLAR}:pki:certificates:{name}:extra_sans: has no effect, as the master does not make this certificate."
-    in_cluster = {"apiserver": ["{service_ip}", "kubernetes.default.svc"]}  # as pods ask
+    in_cluster = {"apiserver": ["{service_ip}", "kubernetes.default.svc"]}  # the names that pods use
     for key in (key for key in CONTROL_PLANE if certificates.runs(cfg, key)):
         for file, pair in cfg[key]["pairs"].items():
             name = next(iter(cfg[key]["files"].get(file, {}).get("pki", [])), "").removesuffix(".crt")
@@ -145,7 +145,12 @@ def _networks(cfg: Declared) -> Iterator[str]:
 
 
 def _anonymous(cfg: Shared) -> Iterator[str]:
-    """Of a file that comes from the pillar or the node, the content is not known here."""
+    """
+    Yield a note if anonymous requests are not limited to health checks.
+
+    An authentication file that comes from another pillar key, or from the controller's disk, is skipped: its content is not known
+    here.
+    """
     settings = cfg["apiserver"]["settings"]
     path = str(settings.get("authentication-config", ""))
     file = cfg["apiserver"]["files"].get(name := path.removeprefix("{live}/"), {})
@@ -169,7 +174,7 @@ def _anonymous(cfg: Shared) -> Iterator[str]:
 
 
 def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
-    """Braces may mean something else, so these are no errors."""
+    """Yield a note for each misspelled or unintended placeholder. Braces may mean something else, so these are not errors."""
     words = {**placeholders.values(cfg, None), **dict.fromkeys(("live", "port", "user", "group"))}
     groups = {
         "worker": pillar.get("worker", {}),
@@ -188,7 +193,7 @@ def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _variables(cfg: Shared) -> Iterator[str]:
-    """No value is shown, as it may be a secret."""
+    """Yield a note for each ``Environment`` option that will not work as intended. No value is shown, as it may be a secret."""
     common = cfg["unit"]["Service"].get("Environment")
     for key, value in {
         "": common,
@@ -216,7 +221,7 @@ def _removed(cfg: Declared) -> Iterator[str]:
 
 
 def _pins(cfg: Shared) -> Iterator[str]:
-    """Only a node that needs the file fails, as the pin may be for another architecture."""
+    """Yield a note for each malformed checksum. It may be for an unused architecture, so only a machine that needs it fails."""
     for section, pins in (("binaries", cfg["binaries"]["checksums"]), ("etcd", cfg["etcd"]["checksums"])):
         for name, pin in pins.items():
             if any(text and len(digests.parse(text)) != 1 for text in (pin.values() if isinstance(pin, dict) else [pin])):
@@ -224,19 +229,21 @@ def _pins(cfg: Shared) -> Iterator[str]:
 
 
 def _for_one_run(cfg: Shared) -> list[str]:
-    """Return a sentence, as a list, if there are overrides: each switches a check off for as long as it is there."""
+    """Return a list with one note if overrides are set, because each disables a check for as long as it stays in the pillar."""
     given = [RENAMED.get(key, key) for key in ONE_RUN if cfg["rollout"].get(key) not in (False, [], LASTING)]
-    return [
-        f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."
-    ] * bool(given)
+    if not given:
+        return []
+    return [f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."]
 
 
 def _even(cfg: Shared) -> list[str]:
+    """Return a list with one note if a managed etcd has an even number of members."""
     members = len(cfg["controllers"])
     if not cfg["etcd"]["managed"] or members % 2:
         return []
     harm = (
-        "have no quorum while one restarts, so each change of etcd stops all writes for seconds, and the loss of one for good"
+        "have no quorum while one restarts, so each change of etcd stops all writes for seconds, and the loss of one member "
+        "stops them until you restore the cluster"
         if members == 2
         else f"tolerate the loss of {members // 2 - 1}, as {members - 1} do"
     )
@@ -244,7 +251,7 @@ def _even(cfg: Shared) -> list[str]:
 
 
 def short_timeouts(cfg: Shared) -> dict[str, int]:
-    """Return the timeouts that end before an API server has stopped, with the least value of each, by key."""
+    """Return the timeouts that are too short for an API server's graceful shutdown, as {pillar key: minimum value}."""
     if not (stops_s := _stop_s(cfg)):
         return {}
     known = {"apiserver:unit:Service:TimeoutStopSec": stops_s, "rollout:gate:timeout_s": stops_s + START_S}
@@ -265,18 +272,18 @@ def _stop_s(cfg: Shared) -> int:
 
 
 def _killed(cfg: Shared) -> list[str]:
-    """Return a sentence, as a list, if nobody waits until an API server has stopped that still serves load balancers."""
+    """Return a list with one note if systemd or the gate would time out during an API server's graceful shutdown."""
     if not (short := [f"{PILLAR}:{place} to {least}" for place, least in short_timeouts(cfg).items()]):
         return []
     return [
         f"{PILLAR}:apiserver:settings:{DELAY}: {cfg['apiserver']['settings'].get(DELAY, '')}, so an API server takes "
-        f"{_stop_s(cfg)} seconds to stop, and would be killed while it answers requests, or a rollout would time out. Raise "
+        f"{_stop_s(cfg)} seconds to stop, and would be killed while it serves requests, or a rollout would time out. Raise "
         f"{' and '.join(short)}."
     ]
 
 
 def _replaced(cfg: Shared) -> list[str]:
-    """Return a sentence for each list of the operator's that replaces the formula's and leaves out what most clusters need."""
+    """Return a note for each list in the pillar that replaces a default list, and lacks an item that most clusters need."""
     warnings = []
     plugins = flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins", "")).split(",")
     if cfg["apiserver"]["enabled"] and "NodeRestriction" not in plugins:
@@ -296,7 +303,7 @@ def _replaced(cfg: Shared) -> list[str]:
 
 
 def _unused(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
-    """Return a sentence for each thing that the operator declared, and that nothing uses since something else is switched off."""
+    """Return a note for each declared key that has no effect, because another setting is disabled."""
     api, scheduler, etcd = cfg["apiserver"], cfg["scheduler"], pillar.get("etcd", {})
     encrypts = api["settings"].get("encryption-provider-config") and any("encryption" in row for row in api["files"].values())
     configures = any("config" in row for row in scheduler["files"].values())

@@ -1,7 +1,7 @@
 """
-Schedules in the syntax of systemd's ``OnCalendar`` (systemd.time(7)), checked without systemd.
+This module checks schedules in the syntax of systemd's ``OnCalendar`` (systemd.time(7)), without running systemd.
 
-Only a machine knows which time zones exist: ``system.schedules`` adds that.
+The available time zones depend on the machine, so ``system.schedules`` checks those.
 """
 
 import calendar
@@ -42,7 +42,7 @@ TIME = r"[0-9]{1,2}:[0-9]{2}"
 
 
 class Event(NamedTuple):
-    """The values that each field matches."""
+    """Holds the values that each field of a schedule matches."""
 
     weekdays: set[int]  # 0 is Monday
     years: set[int]
@@ -55,6 +55,7 @@ class Event(NamedTuple):
     zone: str
 
     def dates(self, first: datetime.date = datetime.date.min) -> Iterator[datetime.date]:
+        """Yield the matching dates in order, from ``first`` on."""
         for year, month in ((year, month) for year in sorted(self.years) if year >= first.year for month in sorted(self.months)):
             length = calendar.monthrange(year, month)[1]
             for day in sorted(length + 1 - day if self.from_end else day for day in self.days if day <= length):
@@ -64,7 +65,7 @@ class Event(NamedTuple):
 
 def check(value: Any, today: datetime.date = datetime.date.min) -> str:
     """
-    Return a schedule as a timer takes it.
+    Validate a schedule, and return it in the form that a systemd timer accepts.
 
     Raises Invalid, a ValueError whose message follows the name of the setting, if systemd would reject the schedule, would read
     it otherwise than people do, or would never start it from ``today`` on.
@@ -83,7 +84,7 @@ def check(value: Any, today: datetime.date = datetime.date.min) -> str:
 
 
 def parse(schedule: str) -> Event:
-    """Raises Invalid."""
+    """Return the Event that a schedule describes, or raise Invalid."""
     text, zone = match.groups() if (match := ZONE.fullmatch(schedule)) else (schedule, "")
     if re.fullmatch(r"(?i)(UTC|GMT)?[+-](?!0$)[0-9:]+", schedule.rpartition(" ")[2]):
         raise Invalid("has an offset, which systemd does not take. Write UTC, or a time zone such as Europe/Berlin")
@@ -139,7 +140,9 @@ def _values(field: str, unit: str, from_end: bool = False) -> set[int]:
     if field == "*":
         return {*range(least, most + 1)}
     most = 28 if from_end else most  # systemd counts back only as far as every month goes
-    number = r"([0-9]{1,9})" + r"(?:\.[0-9]+)?" * (unit == "second")
+    number = r"([0-9]{1,9})"
+    if unit == "second":
+        number += r"(?:\.[0-9]+)?"
     values: set[int] = set()
     for part in field.split(","):
         if not (match := re.fullmatch(rf"{number}(?:\.\.{number})?(?:/{number})?", part)):
@@ -154,7 +157,7 @@ def _values(field: str, unit: str, from_end: bool = False) -> set[int]:
             matches = matches if step else range(first, first + 1)
         else:
             matches = range(first, last + 1, step or 1)
-        if not matches or step == 0 or not least <= min(matches[0], matches[-1]) <= max(matches[0], matches[-1]) <= most:
+        if not matches or step == 0 or not (least <= matches[0] <= most and least <= matches[-1] <= most):
             raise Invalid(f'"{part}" does not fit: in OnCalendar, the {unit} goes from {least} up to {most}')
         if step and last is None and len(matches) == 1:
             raise Invalid(f'"{part}" never repeats: in OnCalendar, the {unit} starts again after {most}')
@@ -170,7 +173,8 @@ def remarks(schedule: str) -> Iterator[str]:
     """Yield what is valid in a schedule, but seldom intended."""
     event = parse(schedule)
     if match := re.fullmatch(r"Etc/GMT([+-])([1-9][0-9]?)", event.zone):
-        yield f"{event.zone} is UTC{'-' if match[1] == '+' else '+'}{match[2]}. Write a time zone such as Europe/Berlin"
+        sign = "-" if match[1] == "+" else "+"
+        yield f"{event.zone} is UTC{sign}{match[2]}. Write a time zone such as Europe/Berlin"
     if len(event.seconds) > 1:
         yield "runs several times a minute: its third number is the second"
     elif len(event.hours) == 1 and len(event.minutes) > 1:

@@ -1,4 +1,4 @@
-"""Placeholders in the pillar: ``{id}``, ``{address}`` and the others, and their values on a node."""
+"""This module fills in the pillar's placeholders, such as ``{id}`` and ``{address}``, with their values on a machine."""
 
 import ipaddress
 import json
@@ -10,7 +10,7 @@ from k8s_core.model import messages, net
 from k8s_core.model.config.sections import Shared
 
 WORD = re.compile(r"\{([a-z_]+)\}")
-# Those that are unlikely to be a key of a document.
+# The placeholders whose names are unlikely to be a key of a document.
 DISTINCTIVE = {"id", "address", "live", "domain", "endpoint_host", "endpoint_address", "api_server", "cluster_name", "log_dir"}
 DISTINCTIVE |= {"pod_cidr", "service_cidr", "service_ip", "dns_ip", "data_dir", "etcd_servers", "server"}
 MISSPELLED = re.compile(r"\{( ?[A-Za-z][A-Za-z_. -]{0,40})\}")
@@ -19,7 +19,7 @@ LITERAL = re.compile(r"\{(\{[a-z_]+\})\}|" + WORD.pattern)  # {{id}}, which stan
 
 def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     """
-    Return what the placeholders mean on a controller, by name. Those of a component come to them (``components``).
+    Return the values of the placeholders on a controller, by name. ``components`` adds each component's own placeholders.
 
     minion
         Id of the controller; None: the master.
@@ -40,14 +40,14 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
         "data_dir": cfg["etcd"]["data_dir"],
         "etcd_servers": ",".join(cfg["etcd"]["servers"]),
     }
-    # etcd looks for its own name in this list; those of the others each of them tells when it starts.
+    # Only this member's name must be right in the list, because the other members announce their names when they start.
     names = {minion: fill(cfg["etcd"]["settings"].get("name", minion), words)}
     peers = {peer: net.url(host, cfg["etcd"]["peer_port"]) for peer, host in cfg["controllers"].items()}
     return words | {"etcd_initial_cluster": ",".join(f"{names.get(peer, peer)}={url}" for peer, url in peers.items())}
 
 
 def of_node(cfg: Shared, minion: str | None) -> dict[str, str]:
-    """Return those of ``values`` that differ between controllers."""
+    """Return the placeholders whose values differ between controllers."""
     address = cfg["controllers"].get(minion or "", "")
     return {
         "id": minion or "",
@@ -84,7 +84,7 @@ def _filled(match: re.Match[str], words: Mapping[str, Any]) -> str:
 
 def unknown(value: Any, words: Mapping[str, Any], here: str) -> list[str]:
     """
-    Return a sentence, as a list, if there is a placeholder in a value that does not exist.
+    Return a list with one error if a value has an unknown placeholder.
 
     value, words
         As for ``fill``.

@@ -1,7 +1,7 @@
 """
-What a new node would refuse, as far as the pillar shows it. ``tools/check-pillar`` reports this.
+This module predicts from the pillar alone what a new controller would refuse. ``tools/check-pillar`` reports the result.
 
-A rollout leaves it to the nodes, which know more: a binary may be there already, and a path may be a pipe.
+A rollout leaves these checks to the controllers, which know more: a binary may already be installed, and a path may be a pipe.
 """
 
 import json
@@ -16,7 +16,7 @@ from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.paths import holds
 
 WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
-# With ProtectSystem=strict these can be written to, as can ReadWritePaths, and places that options with such names make.
+# With ProtectSystem=strict, a unit can write only to these paths, to ReadWritePaths, and to those of options that match MORE.
 WRITABLE = ("/dev", "/proc", "/tmp", "/var/tmp")  # noqa: S108 (each unit has its own)
 MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}  # noqa: S108
@@ -32,6 +32,7 @@ PRIVILEGED_PORTS = 1024
 
 
 def errors(cfg: NodeConfig) -> Iterator[str]:
+    """Yield an error for each unsupported release, and each combination of flags that a binary rejects."""
     yield from filter(None, (component["unsupported"] for component in cfg["downloads"]))
     for component in cfg["components"].values():
         settings, here = component["settings"], f"{PILLAR}:{component['key']}:settings"
@@ -42,14 +43,16 @@ def errors(cfg: NodeConfig) -> Iterator[str]:
 
 
 def notes(cfg: NodeConfig) -> Iterator[str]:
+    """Yield a note for each path or port that a component needs, but that its unit or account may not use."""
     for component in cfg["components"].values():
         yield from unwritable(component).values()
         yield from _unreadable(component)
         capabilities = str(component["unit"]["Service"].get("AmbientCapabilities", ""))
         if component["port"] < PRIVILEGED_PORTS and "CAP_NET_BIND_SERVICE" not in capabilities.upper():
             here = f"{PILLAR}:{component['key']}"
+            port_key = "client_port" if component["name"] == "etcd" else "port"
             yield (
-                f"{here}:{'client_' * (component['name'] == 'etcd')}port: {component['name']} may not listen on "
+                f"{here}:{port_key}: {component['name']} may not listen on "
                 f"{component['port']}. Write CAP_NET_BIND_SERVICE as AmbientCapabilities and CapabilityBoundingSet in "
                 f"{here}:unit:Service."
             )

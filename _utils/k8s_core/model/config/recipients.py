@@ -1,4 +1,4 @@
-"""The public keys that backups are encrypted to. A damaged one would otherwise show only when a backup fails."""
+"""This module validates the public keys that backups are encrypted to, so that a damaged key is found before a backup fails."""
 
 import base64
 import re
@@ -17,7 +17,7 @@ GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 
 
 class Recipients(Many):
-    """A text may have several keys, on lines as in age's files, or in one line."""
+    """Parses a list of public keys. One string may have several, on separate lines as in age's files, or on one line."""
 
     def _parts(self, entry: Any) -> list[Any]:
         if not isinstance(entry, str) or masking.has_private_key(entry):
@@ -57,7 +57,7 @@ def _is_intact_age(key: str) -> bool:
 
 
 def _is_intact_ssh(key: str) -> bool:
-    """The blob is a row of fields, each after its length (RFC 4253, 6.6)."""
+    """Tell whether an SSH public key is complete. Its blob is a sequence of length-prefixed fields (RFC 4253, 6.6)."""
     kind, encoded = key.split()[:2]
     blob, fields = base64.b64decode(encoded, validate=True) if len(encoded) % 4 == 0 else b"", list[bytes]()
     while len(fields) < 3 and len(blob) >= (end := 4 + int.from_bytes(blob[:4], "big")):

@@ -1,4 +1,4 @@
-"""The releases that this formula supports, and the one that counts if the pillar names none: the one that runs."""
+"""This module knows the supported releases, and keeps the running release if the pillar declares none."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -12,7 +12,7 @@ HOMES = {"release": ("apiserver", "controller_manager", "scheduler"), "etcd:rele
 
 def unsupported(key: str, release: str) -> str:
     """
-    Return why a release is not for this formula (a sentence), or "".
+    Return an error if the formula does not support a release; "" otherwise.
 
     key
         Its pillar key: ``release`` or ``etcd:release``.
@@ -31,20 +31,20 @@ def of_start(start: str) -> str | None:
 
 
 def unsaid(pillar: Mapping[str, Any]) -> list[str]:
-    """Return the keys of releases that the pillar leaves to the formula."""
+    """Return the release keys (``release``, ``etcd:release``) that the pillar does not set."""
     return [key for key, section in (("release", pillar), ("etcd:release", pillar.get("etcd", {}))) if "release" not in section]
 
 
 def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> dict[str, Any]:
     """
-    Return the defaults with the releases that are live on this node, so that a newer formula upgrades nothing by itself.
+    Return the defaults with the releases that are live on this controller, so that a newer formula upgrades nothing by itself.
 
     defaults
         All defaults, see ``Section.completed``.
     pillar
-        The pillar key ``kubernetes_controller``, normalised. What it names itself counts, whatever is live.
+        The pillar key ``kubernetes_controller``, normalised. A release that it declares overrides the live one.
     read
-        Returns the content of a file of this node, or "".
+        Returns the content of a file on this controller, or "".
     """
     if not isinstance(pillar, dict) or not isinstance(pillar.get("etcd", {}), dict):
         return defaults
@@ -64,15 +64,15 @@ def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:
     Return a sentence for each release that is kept although the formula has a new default.
 
     cfg
-        The configuration that came out.
+        The resolved configuration.
     """
     pairs = {
         "release": (cfg["release"], defaults["release"]),
         "etcd:release": (cfg["etcd"]["release"], defaults["etcd"]["release"]),
     }
     return [
-        f"{PILLAR}:{key} is not declared: this node keeps {live}, although this formula's default is {default}. Declare the "
-        "release that you want."
+        f"{PILLAR}:{key} is not declared: this controller keeps {live}, although this formula's default is {default}. "
+        "Declare the release that you want."
         for key, (live, default) in pairs.items()
         if key in cfg["unsaid"] and live != default
     ]

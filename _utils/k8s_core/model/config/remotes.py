@@ -1,4 +1,4 @@
-"""What the options of rclone's remotes mean. No function here shows a value: most are credentials."""
+"""This module interprets the options of rclone's remotes. No message shows a value, because most are credentials."""
 
 import base64
 import posixpath
@@ -37,8 +37,12 @@ def notes(remotes: Remotes) -> Iterator[str]:
 
 
 def _is_obscured(text: str) -> bool:
-    """An obscured password is an IV and AES-CTR in base64. Any other text of that alphabet decrypts to noise."""
-    if "-----BEGIN PGP MESSAGE" in text or text.startswith("NACL["):  # only the master can tell
+    """
+    Tell whether a password is the output of ``rclone obscure``.
+
+    That output is an IV and AES-CTR ciphertext in base64. Any other text in that alphabet decrypts to noise.
+    """
+    if "-----BEGIN PGP MESSAGE" in text or text.startswith("NACL["):  # encrypted, so only the master can check it
         return True
     if not re.fullmatch(r"[A-Za-z0-9_-]{22,}", text) or len(text) % 4 == 1:
         return False
@@ -48,7 +52,7 @@ def _is_obscured(text: str) -> bool:
 
 
 def location(destination: str, remotes: Remotes) -> tuple[str, ...]:
-    """Return what is equal for two destinations that are the same place, whatever their remotes are called."""
+    """Return a canonical form of a destination, which is equal for the same location under different remote names."""
     for _ in range(len(remotes) + 1):  # wrappers may form a circle
         match = REMOTE.fullmatch(destination)
         if not match:

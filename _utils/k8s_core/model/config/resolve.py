@@ -1,7 +1,7 @@
 """
-The configuration: what the pillar over the defaults means for one node, or for the cluster.
+This module builds the configuration of one controller, or of the cluster, from the pillar and the defaults.
 
-Plain functions without I/O. Everything else in the formula reads only what ``resolve`` returns.
+Its functions do no I/O. Everything else in the formula reads only what ``resolve`` returns.
 """
 
 from typing import Any, cast, overload
@@ -14,9 +14,9 @@ from k8s_core.model.config.sections import Declared, PkiSettings, Shared
 from k8s_core.model.config.types import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
 from k8s_core.model.formats import systemd
 
-# The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).
+# The order of a rollout over serving controllers: API servers first, as Kubernetes' version skew policy requires.
 PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]
-# What has to serve on a node before the next component is started there.
+# For each component, the component that must serve on the same controller before it starts.
 AFTER = {"kube-apiserver": "etcd", "kube-controller-manager": "kube-apiserver", "kube-scheduler": "kube-apiserver"}
 
 
@@ -28,7 +28,7 @@ def resolve(
     defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None, master_id: str | None = None
 ) -> Config | NodeConfig:
     """
-    Return the configuration that ``pillar`` over ``defaults`` means for ``node``.
+    Merge ``pillar`` over ``defaults``, validate the result, and return the configuration for ``node``.
 
     defaults
         The content of ``defaults.yaml`` (dict).
@@ -74,7 +74,7 @@ def resolve(
 
 
 def _interface(cfg: Declared, node: dict[str, Any]) -> str:
-    """Return the interface that has the node's address. The default one counts if it has it, or none has."""
+    """Return the interface that has the controller's address. The default wins if it has the address, or no interface does."""
     address = cfg["controllers"].get(node["id"])
     names = sorted(name for name, addresses in node["interfaces"].items() if address in addresses)
     return cfg["interface"] if not names or cfg["interface"] in names else str(names[0])
@@ -88,12 +88,12 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
     else:
         cfg["pki"]["authorities"]["etcd"]["managed"] = False
     cfg["endpoint"]["host"] = cfg["endpoint"]["host"] or cfg["endpoint"]["address"]
-    cfg["backups"]["remotes"] = {name: {} for name in cfg["backups"]["remotes"]}  # the configuration is no secret
+    cfg["backups"]["remotes"] = {name: {} for name in cfg["backups"]["remotes"]}  # keeps credentials out of the result
     cfg["unsaid"] = releases.unsaid(pillar)
 
 
 def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> NodeConfig:
-    """Add to the configuration what a node does with it."""
+    """Return the configuration with a controller's components, downloads and backup files added."""
     return {
         **cfg,
         **NodeNotes(),  # empty; mypy wants to see optional keys
@@ -108,7 +108,7 @@ def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> NodeConf
 
 
 def _of_cluster(cfg: Declared) -> Config:
-    """Add to the configuration what the master does with it; it runs no component."""
+    """Return the configuration with the master's certificates, rollout phases and admin kubeconfig added."""
     settings: PkiSettings = cfg["pki"]
     pki: Pki = {
         **settings,
@@ -119,12 +119,12 @@ def _of_cluster(cfg: Declared) -> Config:
         "certificates": certificates.rows(cfg),
     }
     shared: Shared = cfg
-    phases = [["etcd"]] * cfg["etcd"]["managed"] + PHASES
+    phases = [["etcd"], *PHASES] if cfg["etcd"]["managed"] else [*PHASES]
     return {**shared, "node": None, "components": {}, "phases": phases, "admin": _admin(cfg), "pki": pki}
 
 
 def _admin(cfg: Declared) -> Admin:
-    """Return where the operator's kubeconfig goes and what it is made of, on the master."""
+    """Return the admin kubeconfig's path, server and user, and the paths of its credentials on the master."""
     pki, admin, endpoint = cfg["pki"], cfg["admin"], cfg["endpoint"]
     made = pki["authorities"]["kubernetes"]["managed"]
     authority = "admin/kubernetes-ca.crt" if made else f"brought/{certificates.file_name(cfg, 'kubernetes-ca.crt')}"

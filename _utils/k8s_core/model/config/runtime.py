@@ -1,4 +1,4 @@
-"""The files of a node's containerd: its configuration, its registries, its proxy, and a drop-in for its unit."""
+"""This module builds the files of a node's containerd: its configuration, registries, proxy, and a drop-in for its unit."""
 
 import base64
 import copy
@@ -32,6 +32,7 @@ def releases(settings: NodeSettings) -> dict[str, str]:
 
 
 def directories(cfg: Shared, settings: NodeSettings) -> dict[str, str]:
+    """Return the directories of the downloaded containerd and runc, by program."""
     return {name: f"{cfg['worker']['release_dir']}/{name}/{release}/bin" for name, release in releases(settings).items()}
 
 
@@ -80,7 +81,7 @@ def parsed(settings: NodeSettings) -> Any:
 
 
 def systemd_cgroup(handler: Any) -> Any:
-    """Return a handler's option SystemdCgroup, which containerd reads in any case; None if it has none."""
+    """Return a handler's option SystemdCgroup, which containerd reads case-insensitively; None if it has none."""
     options = fields.value_at(handler, "options")
     matches = [value for key, value in options.items() if key.lower() == "systemdcgroup"] if isinstance(options, dict) else []
     return matches[-1] if matches else None

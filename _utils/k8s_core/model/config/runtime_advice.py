@@ -1,4 +1,4 @@
-"""Notes on containerd's configuration and registries: what it cannot read, and what has no effect."""
+"""This module warns of containerd and registry settings that containerd cannot read, or that have no effect."""
 
 import json
 import re

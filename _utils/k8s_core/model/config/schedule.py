@@ -1,4 +1,4 @@
-"""The files of scheduled backups: a timer of systemd, its service, and the settings that each run reads."""
+"""This module builds the files of scheduled backups: a systemd timer, its service, and the settings that each run reads."""
 
 import hashlib
 import json
@@ -11,24 +11,26 @@ from k8s_core.model.config.types import Components
 from k8s_core.model.formats import systemd
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
-# In conf_dir: the master's part, the remotes, the settings, the program, and the script that starts it.
+# These files are in conf_dir: the master's encrypted keys and pillar, the remotes, the settings, the program, and its launcher.
 KEYS, RCLONE, SETTINGS, PROGRAM, LAUNCHER = "backup-keys.tar", "backup-rclone.conf", "backup.json", "backup.pyz", "backup.sh"
-DELAY_S = 900  # each controller looks at most so much later than the one before it whether there is a new backup
+DELAY_S = 900  # the longest that a controller waits after the previous one, before it checks whether a backup was taken
 SPARE_S = 120  # for a run to report its own timeout, before systemd ends it
 
 
 class Settings(TypedDict):
+    """Describes the content of backup.json, which each scheduled backup reads."""
+
     node: str
     place: int  # among the controllers, from 0
     controllers: int
     neighbours: list[str]  # the URLs of the other controllers' members, if etcd is managed
     backups: Backups
-    client: Any  # of the API server's row, what it takes to ask etcd
-    components: Any  # of each row, what it takes to find the keys in use
+    client: Any  # the fields of the API server's component that are needed to query etcd
+    components: Any  # the fields of each component that are needed to find the keys in use
 
 
 def files(cfg: Shared, minion: str, components: Components) -> dict[str, str]:
-    """Return the text of each file, by its path. No setting but the times is in a unit, which systemd would have to reload."""
+    """Return the text of each file, by its path. The units hold only the times, so other changes need no reload of systemd."""
     backups, place = cfg["backups"], list(cfg["controllers"]).index(minion)
     command = ["/bin/sh", f"{cfg['conf_dir']}/{LAUNCHER}"]
     service = [

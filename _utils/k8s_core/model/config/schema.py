@@ -1,4 +1,4 @@
-"""Names that the whole formula shares: its pillar key, and the components."""
+"""This module defines the names that the whole formula shares, such as its pillar key and the components."""
 
 from collections.abc import Mapping
 from typing import Any, Literal
@@ -7,7 +7,7 @@ ComponentKey = Literal["etcd", "apiserver", "controller_manager", "scheduler"]  
 ComponentName = Literal["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
 PILLAR = "kubernetes_controller"
-FORMULA = "kubernetes-controller-formula"  # its name for API servers, and what fingerprints are of
+FORMULA = "kubernetes-controller-formula"  # the formula's name in API requests and in fingerprints
 PREFIX = "/registry"  # of kube-apiserver's objects in etcd, if --etcd-prefix says nothing else
 CONTROL_PLANE: dict[ComponentKey, ComponentName] = {  # the key of each component, and its name, in the order in which they start
     "etcd": "etcd",
@@ -25,7 +25,7 @@ PROVIDERS = {"aescbc": True, "aesgcm": True, "secretbox": True, "kms": False, "i
 
 
 def listed(value: Any) -> list[Any]:
-    """Return a value that may stand alone or in a list as a list."""
+    """Return a list unchanged, and wrap any other value in a list."""
     return value if isinstance(value, list) else [value]
 
 
@@ -34,7 +34,7 @@ def prefix(flags: Mapping[str, Any]) -> str:
     Return what precedes the kind in the keys of an API server's objects in etcd, such as ``/registry``; "" for nothing.
 
     flags
-        Of the API server. It puts a slash before its ``--etcd-prefix`` and one behind, if they are missing (k8s.io/apiserver,
+        The API server's flags. It adds a leading and a trailing slash to ``--etcd-prefix`` if they are missing (k8s.io/apiserver,
         pkg/storage/etcd3/store.go).
     """
     return "".join(f"/{part}" for part in str(flags.get("etcd-prefix", PREFIX)).split("/") if part)

@@ -622,8 +622,8 @@ class Shared(TypedDict):
     #: `worker:on_controllers` adds are in the pool `controllers`.
     pools: Annotated[dict[str, Pool], Table(POOL, node_values.pool), {}]
     #: Kubernetes objects that the formula maintains in the cluster by server-side apply, each under a name that you choose.
-    #: Fields that you do not declare are left alone. If you set an entry to `null`, the formula stops maintaining the object, but
-    #: does not delete it.
+    #: Fields that you do not declare are left alone, but declare a list with all its items. If you set an entry to `null`, the
+    #: formula stops maintaining the object, but does not delete it.
     objects: Annotated[dict[str, dict[str, Any]], Table(compounds.kubernetes_object)]
     #: Pillar keys, such as `cluster:pod_cidr`, for which commands no longer print notes about a valid but unusual value. The
     #: pillar that an adoption generates lists the keys for which the cluster already has such a value.

@@ -1,4 +1,4 @@
-"""Find what YAML reads as a number or a boolean although it is a name. Only the source text shows it: 007 is 7 afterwards."""
+"""This module finds names that YAML reads as numbers or booleans. It scans the source text, because 007 is 7 once loaded."""
 
 import dataclasses
 import re
@@ -40,6 +40,8 @@ CLUSTER_PREFIX = re.compile(rf"^{CLUSTERS}:[^:]+:")
 
 
 class Loss(NamedTuple):
+    """Describes a scalar that YAML does not read as it was written."""
+
     line: int
     is_name: bool
     message: str  # without the value, which may be a credential
@@ -91,7 +93,7 @@ def _is_kept_or_refused(place: str, value: str) -> bool:
 
 
 def _reading(value: str, is_key: bool, is_option: bool) -> str:
-    """Return what YAML makes of a plain scalar; "" if that is what it says."""
+    """Describe the type that YAML gives an unquoted scalar; "" if the scalar keeps its intended meaning."""
     tag = RESOLVER.resolve(yaml.ScalarNode, value, (True, False)).rpartition(":")[2]  # type: ignore[no-untyped-call]
     is_meant = not is_key and (tag == "null" or is_option and (tag == "bool" or tag == "float" and value[-1] != "0"))
     return "" if is_meant or re.fullmatch(r"0|-?[1-9][0-9]*", value) else READINGS.get(tag, "")

@@ -1,4 +1,4 @@
-"""Turn the TypedDicts of ``sections`` into the kinds that read the pillar."""
+"""This module turns the TypedDicts of ``sections`` into the kinds that parse the pillar."""
 
 from collections.abc import Collection
 from typing import Any, Literal, get_args, get_origin, is_typeddict
@@ -8,7 +8,7 @@ from k8s_core.model.config.kinds import Kind, Section
 
 
 def section(fields: type, kind: type[Section] = Section, without: Collection[str] = (), **options: Any) -> Section:
-    """Return the ``kind`` of dictionary that has these fields. Those in ``without`` are no keys of the pillar here."""
+    """Return a parser of the class ``kind`` for the TypedDict ``fields``. The fields in ``without`` are not pillar keys."""
     keys, defaults = {}, {}
     for name, annotation in fields.__annotations__.items():
         if name not in without:

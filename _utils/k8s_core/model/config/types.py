@@ -1,4 +1,4 @@
-"""What ``resolve`` makes of the pillar, as types: the configuration of the cluster, that of a node, and their parts."""
+"""This module defines the types that ``resolve`` returns: the configuration of the cluster or a controller, and their parts."""
 
 from typing import Any, TypedDict
 
@@ -12,13 +12,13 @@ Components = dict[str, "Component"]  # by name: kube-apiserver, kube-controller-
 
 
 class InJob(TypedDict, total=False):
-    """What ``Job.bind`` adds, before an entry point passes something to the core."""
+    """Holds the field that ``Job.bind`` adds before an entry point passes a value to the core."""
 
     job: Job
 
 
 class InRehearsal(InJob, total=False):
-    """What a component has in a rehearsal only."""
+    """Holds the fields that a component has only in a rehearsal."""
 
     unit_name: str
     stands_for: str  # the home that flags and files name
@@ -29,7 +29,7 @@ class InRehearsal(InJob, total=False):
 
 
 class Instance(InRehearsal):
-    """What it takes to ask a node's own API server."""
+    """Holds the fields that are needed to send requests to a controller's own API server."""
 
     name: ComponentName
     home: str  # directory of its generations
@@ -38,7 +38,7 @@ class Instance(InRehearsal):
 
 
 class NodePki(TypedDict):
-    """Where a node finds its certificates."""
+    """Tells a controller where to find its certificates."""
 
     pillar: str
     files: dict[str, str]
@@ -46,9 +46,9 @@ class NodePki(TypedDict):
 
 
 class Common(sections.ComponentRollout):
-    """What all components of a node have in common."""
+    """Holds the fields that all components of a controller share."""
 
-    minion: str  # this node's id
+    minion: str  # this controller's minion ID
     api: Instance | None
     etcd_managed: bool
     etcdctl: str
@@ -58,28 +58,28 @@ class Common(sections.ComponentRollout):
 
 
 class Component(Instance, Common):
-    """A component of a node: references to secrets, never secrets."""
+    """Describes a component of a controller. It holds references to secrets, never the secrets themselves."""
 
     key: ComponentKey
     user: str
     group: str
     release: str
-    release_said: bool  # by the pillar; else it is what runs, or the formula's default
+    release_said: bool  # the pillar declares the release; otherwise it is the running release, or the formula's default
     binary: str
     binary_managed: bool
     probe: Probe
     settings: Settings
-    joined: list[str]  # flags whose elements the pillar lists, and which are joined: does the binary take that?
+    joined: list[str]  # flags whose list was joined into one value; the preflight checks that the binary splits it
     files: dict[str, File]  # of a generation, by name
     pairs: dict[str, Pair]  # certificates, with what they must be fit for
     directories: dict[str, str]  # what the component writes to, with modes
     unit: Unit
-    own_options: dict[str, str]  # of the unit, that the operator declares: SECTION:OPTION to its place in the pillar
+    own_options: dict[str, str]  # the unit options that the operator sets: SECTION:OPTION to its pillar key
     first_start: Settings  # flags that only a member of etcd without data reads
 
 
 class AwaitedComponent(TypedDict):
-    """The component that must run a release before links lead to it."""
+    """Names the component that must run a release before the links in ``bin_dir`` point to that release."""
 
     name: ComponentName
     home: str
@@ -87,32 +87,32 @@ class AwaitedComponent(TypedDict):
 
 
 class Download(InJob):
-    """A file that a node fetches."""
+    """Describes a file that a controller or worker downloads."""
 
     name: str
     directory: str
     source: str
     sums: str  # URL of the published checksum
     checksum: str  # pinned; "" for the published one
-    checksum_key: str  # in the pillar, as the other two
+    checksum_key: str  # a pillar key for messages, like mirror_key and directory_key
     mirror_key: str
-    unsupported: str  # why this release is not for this formula, or ""
+    unsupported: str  # why the formula does not support this release, or ""
     directory_key: str
     release_dir: str
     homes: list[str]  # of components whose binaries are not replaced
     members: dict[str, str]  # of an archive: file name to path inside it
     timeout_s: int
-    ca: str  # file on the node; "" for those that the system trusts
+    ca: str  # path of a CA file on the machine; "" for the system's CAs
     min_free_mib: int
     adopt: bool
     ignore: list[Override]
     mode: Mode
     runs: AwaitedComponent | None
-    links: dict[str, str]  # for people: link to target
+    links: dict[str, str]  # link to target; only operators use these links
 
 
 class Releases(TypedDict):
-    """A directory of releases, and how many are kept."""
+    """Describes a directory of releases, and how many of them are kept."""
 
     directory: str
     declared: str
@@ -121,7 +121,7 @@ class Releases(TypedDict):
 
 
 class Certificate(TypedDict, total=False):
-    """A certificate that the master makes."""
+    """Describes a certificate that the master issues."""
 
     name: str
     minion: str | None  # None: for the master itself
@@ -136,24 +136,24 @@ class Certificate(TypedDict, total=False):
 
 
 class Delivery(TypedDict, total=False):
-    """A file that the master copies to a minion's share."""
+    """Describes a file that the master copies to a minion's host directory."""
 
     minion: str | None
     name: str
     target: str
-    sources: list[str]  # the first one that is there counts
-    beside: list[str]  # what counts too, while a CA or key is exchanged
+    sources: list[str]  # the first file that exists is used
+    beside: list[str]  # the next and former CA or key, which are included during a rotation
     kinds: list[str]  # what the file is used as, see ``certificates.kinds``
 
 
 class PkiRun(TypedDict, total=False):
-    """What ``Pki`` has during one run only."""
+    """Holds the fields that ``Pki`` has only during a run."""
 
-    stamp: str  # its moment, under which it keeps what it replaces
+    stamp: str  # the run's timestamp, under which replaced files are archived
 
 
 class Pki(sections.PkiSettings, PkiRun):
-    """What the master makes and hands out: the key ``pki`` of a cluster's configuration."""
+    """Lists the files that the master creates and delivers. It is the key ``pki`` of a cluster's configuration."""
 
     certificates: list[Certificate]
     deliveries: list[Delivery]
@@ -162,7 +162,7 @@ class Pki(sections.PkiSettings, PkiRun):
 
 
 class Admin(sections.DeclaredAdmin):
-    """The operator's kubeconfig, and the paths of its parts on the master."""
+    """Describes the admin kubeconfig, with the paths of its credentials on the master."""
 
     user: str
     authority: str
@@ -172,7 +172,7 @@ class Admin(sections.DeclaredAdmin):
 
 
 class Config(sections.Shared):
-    """The configuration of the cluster, as the master has it."""
+    """Holds the configuration of the cluster, as the master has it."""
 
     pki: Pki
     admin: Admin
@@ -182,7 +182,7 @@ class Config(sections.Shared):
 
 
 class Node(TypedDict):
-    """The facts of a controller."""
+    """Holds the facts of a controller."""
 
     id: str
     arch: str  # as in the paths of dl.k8s.io
@@ -191,20 +191,20 @@ class Node(TypedDict):
 
 
 class NodeNotes(TypedDict, total=False):
-    """What ``system.pillar`` adds."""
+    """Holds the notes for the operator, which ``resolve`` and ``system.pillar`` add."""
 
     notes: list[str]
 
 
 class NodeConfig(sections.Declared, NodeNotes):
-    """The configuration of one controller."""
+    """Holds the configuration of one controller."""
 
     node: Node
     components: Components
     after: dict[str, str]  # by component: the one that must serve before it starts
     downloads: list[Download]
     releases: list[Releases]
-    needrestart: str  # the text that exempts the units
+    needrestart: str  # the configuration that keeps needrestart from restarting the formula's units
     scheduled: dict[str, str]  # the files of scheduled backups, by path
 
 

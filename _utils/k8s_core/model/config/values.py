@@ -1,4 +1,4 @@
-"""The kinds of single values, for the pillar and for the arguments of commands."""
+"""This module parses single values, in the pillar and in the arguments of commands."""
 
 import ipaddress
 import math
@@ -47,6 +47,8 @@ def _word(value: Any) -> str:
 
 
 def matching(words: str, pattern: str, says: str = IS_NOT, clean: Callable[[Any], str] = _word) -> Scalar:
+    """Return a kind for strings that match ``pattern`` after ``clean``. ``words`` describes the expected value in errors."""
+
     def parse(value: Any) -> str:
         if not re.fullmatch(pattern, word := clean(value)):
             raise ValueError
@@ -56,11 +58,16 @@ def matching(words: str, pattern: str, says: str = IS_NOT, clean: Callable[[Any]
 
 
 def optional(kind: Scalar) -> Scalar:
+    """Return a copy of a kind that also accepts null and the empty string."""
     return replace(kind, optional=True)
 
 
 def choice(*options: str, noun: str = "") -> Scalar:
-    """One of ``options``, in any case. With a ``noun`` for them, the error has the nearest name and not all."""
+    """
+    Return a kind that accepts one of ``options``, case-insensitively.
+
+    With a ``noun`` for the options, the error suggests the nearest name instead of listing all of them.
+    """
     names = [RENAMED.get(option, option) for option in options]  # as the manual has them
     known = {spelling: option for option, name in zip(options, names, strict=True) for spelling in (name, option)}
     known |= {synonym: option for synonym, option in SYNONYMS.items() if option in options}
@@ -84,7 +91,7 @@ def _boolean(value: Any) -> bool:
 
 
 def number(unit: str = "", least: float = 0, most: float = math.inf, fraction: bool = False, words: str = "") -> Scalar:
-    """A ``least`` between 0 and 1 stands for more than 0."""
+    """Return a kind for numbers from ``least`` to ``most``. Errors describe a ``least`` between 0 and 1 as "more than 0"."""
     suffixes = SUFFIXES.get(unit, {})
     term = rf"([0-9]{{1,18}}(?:\.[0-9]{{1,18}})?) ?({'|'.join(sorted(suffixes, key=len, reverse=True))})"
     pattern = rf"\s*(?:{term}?|(?:{term}){{2,3}})\s*" if suffixes else rf"\s*{term}\s*"
@@ -103,7 +110,9 @@ def number(unit: str = "", least: float = 0, most: float = math.inf, fraction: b
         return value
 
     forms: Json = {"type": ["number" if fraction else "integer", "string"], "pattern": f"^{pattern}$", "minimum": least}
-    expected = f"a {'' if fraction else 'whole '}number" + f" of {unit}" * bool(unit)
+    expected = "a number" if fraction else "a whole number"
+    if unit:
+        expected += f" of {unit}"
     return Scalar(expected, parse, forms | ({"maximum": most} if most < math.inf else {}))
 
 
@@ -119,6 +128,7 @@ def _release(value: Any) -> str:
 
 
 def plain_path(path: str) -> str:
+    """Return a normalised absolute path with exactly one leading slash."""
     return posixpath.normpath(f"/{path.lstrip('/')}")
 
 
@@ -141,7 +151,7 @@ def _admin_file(value: Any) -> str:
 
 
 def _address(value: Any) -> str:
-    """``ip address`` prints an address with the prefix of its network, and a URL has IPv6 in brackets."""
+    """Parse an IP address. It may have a prefix length, as ``ip address`` prints it, or brackets, as IPv6 has in a URL."""
     value = value[0] if isinstance(value, list) and len(value) == 1 else value  # as Salt's mine has it
     interface = ipaddress.ip_interface(word := _word(value).removeprefix("[").removesuffix("]"))
     if "/" in word and interface.network.num_addresses > 2 and interface.ip == interface.network.network_address:
@@ -150,7 +160,11 @@ def _address(value: Any) -> str:
 
 
 def ranges(least: int = 1) -> Scalar:
-    """Ranges, joined by commas. An IPv6 range keeps its spelling: it is in flags, and another one would restart them."""
+    """
+    Return a kind for one or two ranges of at least ``least`` addresses, which it joins by a comma.
+
+    An IPv6 range keeps its spelling, because it appears in flags, where another spelling would restart the components.
+    """
 
     def parse_range(word: str) -> str:
         example = "expected something like 10.32.0.0/16"
@@ -192,7 +206,7 @@ def _host(value: Any) -> str:
 
 
 def url_fault(url: str) -> str | None:
-    """Return why a URL cannot be used to ask or listen, or None. Its placeholders are filled in."""
+    """Return why a URL is unusable for connecting or listening, or None. Placeholders must already be filled in."""
     example = "expected something like https://10.8.0.101:2379"
     try:
         where = urllib.parse.urlsplit(url)
@@ -219,7 +233,7 @@ def https_url(example: str) -> Scalar:
 
 
 def _mirror(value: Any) -> str:
-    """Everybody may read the URL, as it stands in names of states, logs and events."""
+    """Parse a mirror's URL. A login is refused, because the URL appears in state names, logs and events."""
     where = urllib.parse.urlsplit(word := _word(value).rstrip("/"))
     if "@" in where.netloc:
         raise Invalid(
@@ -246,19 +260,19 @@ def _true(value: Any) -> bool:
 
 
 def _name(value: Any) -> str:
-    """A whole number has one spelling as a name."""
+    """Parse a name. An integer is accepted too, and becomes its decimal spelling."""
     return str(value) if type(value) is int else _word(value)
 
 
 def _label_value(value: Any) -> str:
-    """YAML reads `true` as a boolean, but Kubernetes' labels are texts."""
+    """Return a label's value as the string that Kubernetes needs, even if YAML has read it as a boolean or an integer."""
     if isinstance(value, float):
         raise Invalid(f"YAML reads this as the number {value}, which may not be its spelling. Quote it")
     return str(value).lower() if isinstance(value, bool) else _name(value)
 
 
 def _taint(value: Any) -> str:
-    """Return a taint as kubectl takes it. A dictionary is the form that a Node has, and kubespray writes an empty value."""
+    """Return a taint in kubectl's syntax. It may be a dictionary, as in a Node, or have an empty value, as in kubespray."""
     if isinstance(value, Mapping) and {"key", "effect"} <= {*value} <= {"key", "value", "effect"}:
         value = f"{value['key']}={_label_value('' if value.get('value') is None else value['value'])}:{value['effect']}"
     text = _word(value).replace("=:", ":")

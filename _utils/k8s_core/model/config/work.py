@@ -1,7 +1,8 @@
 """
-Settings that Kubernetes takes, and with which a component is healthy but does not do its work: kubelets are refused, pods wait.
+This module finds settings that Kubernetes accepts, but with which a healthy component does not do its work. For example, it
+refuses kubelets, or leaves pods pending.
 
-Plain comparisons of the flags and files of one component.
+Each check looks only at the flags and files of one component.
 """
 
 import ipaddress
@@ -13,13 +14,15 @@ from k8s_core.model.config.schema import API, MANAGER, PILLAR, SCHEDULER
 from k8s_core.model.config.types import Component
 
 SETTINGS = f"{PILLAR}:{{}}:settings"
-NODE_MASKS = {4: 24, 6: 64}  # what a node gets of the pod range without a flag
-MOST_BITS = 16  # that an IPv6 range may have more than its nodes' (k8s.io/kubernetes, pkg/controller/nodeipam/ipam/cidrset)
+NODE_MASKS = {4: 24, 6: 64}  # the default prefix length of a node's pod range, by IP version
+# The prefix of a node's IPv6 range may be this much longer than the cluster's (k8s.io/kubernetes,
+# pkg/controller/nodeipam/ipam/cidrset).
+MOST_BITS = 16
 
 
 def faults(component: Component, controllers: int) -> list[str]:
     """
-    Return a sentence for each setting with which a component would serve and not do its work.
+    Return an error for each setting with which a component would be healthy, but not do its work.
 
     controllers
         How many controllers run it.
@@ -49,13 +52,13 @@ def _authorizers(component: Component) -> Iterator[str]:
 
 
 def _controllers(component: Component) -> Iterator[str]:
-    """Check that the controller manager runs its controllers, and that nodes can get a part of the pod range."""
+    """Check that the controller manager runs its control loops, and that nodes can get a part of the pod range."""
     here = SETTINGS.format("controller_manager")
     value = str(component["settings"].get("controllers", "*"))
-    if not {"*", "deployment", "deployment-controller"} & set(value.split(",")):  # a list of all that are needed has it
+    if not {"*", "deployment", "deployment-controller"} & set(value.split(",")):  # any complete list has one of these
         yield (
-            f"{here}:controllers: has no '*' ({value}), so no other controller would run, and a Deployment would get no pods. "
-            "Add '*'. To switch a controller off, write -NAME."
+            f"{here}:controllers: has no '*' ({value}), so the controller manager would run only what is listed, and a "
+            "Deployment would get no pods. Add '*'. To switch one of its control loops off, write -NAME."
         )
     if flags.is_on(component["settings"].get("allocate-node-cidrs")):
         yield from _node_masks(component, here)

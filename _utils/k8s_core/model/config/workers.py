@@ -1,4 +1,4 @@
-"""The nodes that the pillar declares: workers, and controllers with a kubelet."""
+"""This module lists the nodes that the pillar declares (workers, and controllers with a kubelet), and builds their files."""
 
 import functools
 import json
@@ -19,12 +19,14 @@ CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 CONTROL_PLANE_TAINT = f"{CONTROL_PLANE}:NoSchedule"
 NO_LOAD_BALANCER = "node.kubernetes.io/exclude-from-external-load-balancers"
 CONTROLLERS = "controllers"  # the pool of the controllers that take no ordinary pods. It needs no entry in ``pools``
-LARGEST_SHARE = 50  # nodes in a batch. Each response to its job repeats the arguments for all
+LARGEST_SHARE = 50  # the most nodes in a batch that is given as a percentage; each response repeats the arguments of all
 RESERVATION = re.compile(r"(system|kube)-?reserved\b|reserved-?memory", re.I)  # as a field or a flag
-RESERVED = {"cpu": "500m", "memory": "1Gi"}  # for the control plane, whose units no pod's request stands for
+RESERVED = {"cpu": "500m", "memory": "1Gi"}  # for the control plane, which runs outside pods and so has no resource requests
 
 
 class Node(NamedTuple):
+    """Describes a declared node. ``marks`` has its labels and taints."""
+
     minion: str
     name: str  # of its Node
     addresses: list[str]  # API servers use the first
@@ -70,6 +72,7 @@ def taint_identity(taint: str) -> str:
 
 
 def settings(cfg: Shared, pool: str = "") -> NodeSettings:
+    """Return the settings of a pool's nodes, or of the nodes without a pool."""
     return cfg["pools"][pool] if pool else cfg["worker"]
 
 
@@ -88,11 +91,13 @@ def key(cfg: Shared, pool: str, *path: str) -> str:
 
 
 def batch_size(cfg: Shared) -> int:
+    """Return how many workers may change at once, with a percentage converted to a number."""
     size, count = cfg["worker"]["batch_size"], len(cfg["workers"].keys() - cfg["controllers"].keys())
     return size if isinstance(size, int) else min(max(count * int(size.rstrip("%")) // 100, 1), LARGEST_SHARE)
 
 
 def programs(own: NodeSettings) -> list[str]:
+    """Return which of kubelet and kube-proxy have a unit in these settings."""
     return [name for name in (KUBELET, PROXY) if f"{name}.service" in own["files"]]
 
 
@@ -103,7 +108,7 @@ def socket(own: NodeSettings, kubelet: object) -> str:
 
 
 def server(cfg: Config, name: str) -> str:
-    """Without an endpoint, a controller's kubelet depends on no other controller."""
+    """Return the API URL for a node. Without an endpoint, a controller's kubelet uses the API server on the same machine."""
     if name in cfg["controllers"]:
         host, port = cfg["endpoint"]["host"], cfg["endpoint"]["port"]
         return net.url(host, port) if host else net.url(cfg["controllers"][name], cfg["apiserver"]["port"])
@@ -125,7 +130,7 @@ def texts(cfg: Shared, name: str, address: str, url: str) -> dict[str, str]:
 
 
 def _rendered(files: Mapping[str, Any], arguments: Mapping[str, Any]) -> dict[str, str]:
-    """Return the texts of files, with more flags for the kubelet. They have the line breaks with which they are compared."""
+    """Return the text of each file, with ``arguments`` added to the kubelet's unit. Line breaks are normalised for comparison."""
     result = {
         name: encoding.plain(content) if isinstance(content, str) else _render(_Document(name, repr(content), content))
         for name, content in files.items()
@@ -163,7 +168,7 @@ def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) 
     own, url, directory = settings(cfg, node.pool), server(cfg, node.minion), f"{cfg['worker']['release_dir']}/{release}/bin"
     files, arguments = filled(cfg, [own["files"], own["flags"]], node.name, node.address, url)
     files = {name: content for name, content in files.items() if name not in nodes.CREDENTIALS}
-    if isinstance(kubelet := election.parsed(files["kubelet.yaml"]), Mapping):  # the kubelet reports any other file
+    if isinstance(kubelet := election.parsed(files["kubelet.yaml"]), Mapping):  # the kubelet reports an invalid file
         taints = [nodes.taint_object(nodes.STARTUP_TAINT), *listed(kubelet.get("registerWithTaints") or [])]
         files["kubelet.yaml"] = {**kubelet, "registerWithTaints": taints}
         if gets_reservation(node, own, kubelet):
