@@ -31,6 +31,7 @@ from tests.support import ROOT, needs
 from tests.support.authority import Authority
 from tests.support.minion import Core, Minion, end_core_fakes
 
+pytest.register_assert_rewrite("tests.support.nodes")  # so that a failed assertion there shows its values
 salt._logging.shutdown_temp_handler()  # it would tell all that was logged once more at the end
 
 # Salt puts an import hook of Python 2's kind there, and pytest's importlib mode asks every hook for find_spec.

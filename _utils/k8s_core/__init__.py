@@ -8,11 +8,13 @@ Only this file stays in a process as it was first imported. So it has nothing bu
 """
 
 import contextlib
+import gc
 import importlib
 import os
 import sys
 import threading
 import time
+from collections.abc import Iterator
 
 import salt.version
 
@@ -49,7 +51,7 @@ def renew(caller: str) -> None:
     """
     root = os.path.dirname(os.path.dirname(os.path.realpath(caller)))
     home = next(filter(os.path.isdir, [f"{root}/utils/{__name__}", f"{root}/_utils/{__name__}"]), __path__[0])
-    with LOCK:
+    with LOCK, _without_collector():
         while (stamps := _files(home)) != IMPORTED:
             age = time.time() - max((changed for _, changed in stamps.values()), default=0) / 1e9
             if 0 <= age < QUIET_S:
@@ -66,6 +68,18 @@ def renew(caller: str) -> None:
                 with contextlib.suppress(Exception):
                     importlib.import_module(__name__ + path[len(home) : -len(".py")].replace("/", ".").replace(".__init__", ""))
             IMPORTED.update(stamps)
+
+
+@contextlib.contextmanager
+def _without_collector() -> Iterator[None]:
+    """Pause the garbage collector. An import makes no garbage, and in a forked job each collection copies the minion's memory."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _files(home: str) -> dict[str, tuple[int, int]]:

@@ -265,29 +265,33 @@ class Lab:
         with self._alone():
             self._start([self.node(name) for name in names] or self.machines)
 
-    def save(self):
-        """Save the files of all machines, which keep running. ``load`` boots from this copy until the lab is removed."""
-        if self.workers or self.record.get("kubelets"):
-            raise LabError(f"Lab {self.name} has nodes that run pods, which cannot be saved.")
+    def save(self, target=None):
+        """Save the files of all machines, which keep running. Without a ``target``, the copy is removed with the lab."""
         with self._alone():
-            saved.save(self.directory, self.machines, self.saved)
+            saved.save(self.directory, self.machines, target or self.saved)
 
-    def load(self, timeout=300):
+    def load(self, timeout=300, source=None):
         """Replace all machines by their saved copies, and return when the minions answer."""
-        if not self.saved.exists():
+        source = source or self.saved
+        if not source.exists():
             raise LabError(f"Lab {self.name} has no saved copy; `lab --name {self.name} save` makes it.")
         with self._alone():
             self._remove()
-            record = json.loads((self.saved / "lab.json").read_text())
+            record = json.loads((source / "lab.json").read_text())
             self.directory.mkdir()
-            run(["cp", "--archive", self.saved / "keys", self.directory])
-            for node in [*self._controllers(record["nodes"]), self.master]:
-                saved.load(self.saved, node, record.get("disk"))
+            run(["cp", "--archive", source / "keys", self.directory])
+            for node in [*self._controllers(record["nodes"]), *self._workers(record.get("workers", 0)), self.master]:
+                saved.load(source, node, record.get("disk"))
                 node.flush()
-            self.note(**record)
+            self.note(**record | {"checkout": str(CHECKOUT)})
             self._start(self.machines)
             master.wait_for_minions(self.master, self.minions, timeout)
         say(f"lab {self.name}: booted from its saved copy")
+
+    def remove_machines(self):
+        """Remove all machines, but keep the saved copy. ``boot`` makes new ones."""
+        with self._alone():
+            self._remove()
 
     def down(self):
         """Remove the lab: no process, mount, network namespace, cgroup or file of it is left."""

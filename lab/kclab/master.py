@@ -107,7 +107,7 @@ config = salt.config.client_config("/etc/salt/master")
 missing, began = names, time.monotonic()
 while missing and time.monotonic() < deadline:
     # A slow master publishes each ping that timed out later on, and a backlog of them makes a minion look dead.
-    timeout = min(15, 1 + int(time.monotonic() - began) // 3)
+    timeout = min(15, 3 + int(time.monotonic() - began) // 3)
     try:
         client = salt.client.LocalClient(mopts=dict(config))
         responses = client.cmd(sorted(missing), "test.ping", tgt_type="list", timeout=timeout, gather_job_timeout=1)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from .node import Node
 from .shell import run
+from .worker import STATE
 
 # Most of a node's bytes are binaries, which do not change. They are copied while it runs, so that it is frozen only briefly.
 IMMUTABLE = "opt"
@@ -18,6 +19,7 @@ def save(lab_directory: Path, nodes: Sequence[Node], target: Path) -> None:
         shutil.rmtree(directory, ignore_errors=True)
     for node in nodes:
         (scratch / node.name).mkdir(parents=True)
+        (scratch / f"{node.name}.pods").mkdir()
         _copy([path for path in node.upper.iterdir() if path.name == IMMUTABLE], scratch / node.name)
     _copy([lab_directory / "keys", lab_directory / "lab.json"], scratch)
     try:
@@ -25,6 +27,7 @@ def save(lab_directory: Path, nodes: Sequence[Node], target: Path) -> None:
             node.freeze()
         for node in nodes:
             _copy([path for path in node.upper.iterdir() if path.name != IMMUTABLE], scratch / node.name)
+            _copy([path for path in node.directory.iterdir() if path.name in STATE], scratch / f"{node.name}.pods")
     finally:
         for node in nodes:
             node.thaw()
@@ -35,6 +38,7 @@ def load(source: Path, node: Node, filesystem: str | None) -> None:
     """Give a wiped node its saved files."""
     node.prepare_storage(filesystem)
     _copy(list((source / node.name).iterdir()), node.upper)
+    _copy(list(source.glob(f"{node.name}.pods/*")), node.directory)
 
 
 def _copy(paths: Sequence[Path], directory: Path) -> None:

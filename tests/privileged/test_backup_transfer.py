@@ -41,8 +41,10 @@ class Network:
         functions = {"cp.push": self._push, "cp.get_file": self._get_file, "event.fire_master": self._fire}
         self.job = Job({"file_buffer_size": 1}, {}, {}, {}, functions)
 
-    def call(self, nodes, function, step, order, activity="", give_up=None):
-        return {node: self.step(node, step, json.loads(json.dumps(order))) for node in nodes}
+    def call(self, nodes, function, step, order, activity="", give_up=None, meanwhile=lambda: None):
+        responses = {node: self.step(node, step, json.loads(json.dumps(order))) for node in nodes}
+        meanwhile()
+        return responses
 
     def step(self, node, step, order):
         self.jobs.append((step, order.get("offset")))
@@ -180,7 +182,14 @@ def test_fetch_resumes(fetch, run, network, tmp_path):
     with open(tmp_path / "master/file.part", "ab") as file:
         file.write(b"half a piece")
     assert fetch() == DATA
-    assert network.offsets("give") == [2, 4]
+    assert network.offsets("give") == ([4] if fetch.channel == "push" else [2, 4])
+
+
+@pytest.mark.parametrize("fetch", ["push"], indirect=True)
+def test_incomplete_second_upload_is_repeated(fetch, network):
+    network.alter = lambda data: data[:100] if len(network.wire) == 2 else data
+    assert fetch() == DATA
+    assert (network.offsets("give"), network.channels) == ([0, 2, 2, 4], {"push"})
 
 
 @pytest.mark.parametrize("fetch", ["push"], indirect=True)

@@ -313,6 +313,12 @@ def bare_shared(lab):
     yield from dispose(lab)
 
 
+@pytest.fixture(scope="module")
+def replaceable(lab):
+    """The lab in whatever state, for a module that boots a saved cluster in its place."""
+    yield from dispose(lab)
+
+
 @pytest.fixture
 def pillar(cluster):
     """Lay a pillar over the lab's; afterwards it is taken away and applied away."""

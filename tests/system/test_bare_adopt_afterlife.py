@@ -66,9 +66,8 @@ def write_manifests(node):
 
 
 @pytest.fixture(scope="module")
-def cluster(bare_shared, tmp_path_factory):
-    with foreign.machines(bare_shared.lab, workers=1, kubelets=True):
-        cluster = kubeadm.build(bare_shared, tmp_path_factory.mktemp("kubeadm"), count=1)
+def cluster(replaceable, tmp_path_factory):
+    with kubeadm.single(replaceable, tmp_path_factory.mktemp("kubeadm")) as cluster:
         (node,) = cluster.nodes
         cluster.kubectl("create", "-f", "-", input=DAEMON_SET)
         cluster.kubectl("-n", "kube-system", "create", "configmap", "kube-proxy", f"--from-literal=kubeconfig=server: {PROXY}")
@@ -77,9 +76,9 @@ def cluster(bare_shared, tmp_path_factory):
         for machine in (node, cluster.lab.workers[0]):
             machine.exec(["sh", "-ec", f"sed -i s/10.96.0.10/{DNS}/ /var/lib/kubelet/config.yaml; systemctl restart kubelet"])
         configz = ["get", "--raw", "/api/v1/nodes/worker-1/proxy/configz"]
-        bare_shared.wait_for("the API server", lambda: cluster.kubectl(*configz, check=False))
+        replaceable.wait_for("the API server", lambda: cluster.kubectl(*configz, check=False))
         are_running = ["sh", "-c", "pgrep kube-controller && [ $(pgrep -c kube-scheduler) = 2 ]"]
-        bare_shared.wait_for("the other pods", lambda: not node.exec(are_running, check=False).returncode)
+        replaceable.wait_for("the other pods", lambda: not node.exec(are_running, check=False).returncode)
         yield cluster
 
 

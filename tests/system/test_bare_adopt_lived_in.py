@@ -8,7 +8,7 @@ import json
 
 import pytest
 
-from tests.support.nodes import busy, foreign, kubeadm
+from tests.support.nodes import busy, kubeadm
 from tests.support.nodes.foreign import COMPONENTS
 from tests.support.nodes.lived_in import DATA, LOGS, MANIFESTS, PAST, assert_has, shell
 from tests.support.nodes.variants import UNREHEARSED
@@ -21,11 +21,10 @@ def permissions(cluster, places=PLACES):
 
 
 @pytest.fixture(scope="module")
-def cluster(bare_shared, tmp_path_factory):
-    with foreign.machines(bare_shared.lab, workers=1, kubelets=True):
-        cluster = kubeadm.build(bare_shared, tmp_path_factory.mktemp("kubeadm"), count=1)
+def cluster(replaceable, tmp_path_factory):
+    with kubeadm.single(replaceable, tmp_path_factory.mktemp("kubeadm")) as cluster:
         shell(cluster, PAST)
-        bare_shared.wait_for("the API server", lambda: bare_shared.get(cluster.nodes[0], "/readyz")[0] == 200)
+        replaceable.wait_for("the API server", lambda: replaceable.get(cluster.nodes[0], "/readyz")[0] == 200)
         cluster.kubectl("create", "configmap", "after-the-move")
         assert cluster.adopted() == [[]]
         yield cluster

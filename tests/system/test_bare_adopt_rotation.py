@@ -5,15 +5,14 @@ import json
 import pytest
 from kclab import master, worker
 
-from tests.support.nodes import foreign, kubeadm
+from tests.support.nodes import kubeadm
 from tests.support.nodes.foreign_kubelets import SCRIPT, ssh
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED
 
 
 @pytest.fixture(scope="module")
-def cluster(bare_shared, tmp_path_factory):
-    with foreign.machines(bare_shared.lab, workers=1, kubelets=True):
-        cluster = kubeadm.build(bare_shared, tmp_path_factory.mktemp("kubeadm"), count=1)
+def cluster(replaceable, tmp_path_factory):
+    with kubeadm.single(replaceable, tmp_path_factory.mktemp("kubeadm")) as cluster:
         cluster.generate()
         cluster.declare(UNREHEARSED, NO_SHUTDOWN_DELAY, {"admin": {"kubeconfig": master.KUBECONFIG}})
         cluster.run("adopt", "confirm=True")

@@ -17,7 +17,7 @@ import yaml
 from kclab import master as lab_master
 from kclab import packages, worker
 
-from tests.support.nodes import new_master
+from tests.support.nodes import new_master, saved
 from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, forget_formula, install
 from tests.support.nodes.stored import last_set
 from tests.support.nodes.variants import SHORT_REHEARSAL
@@ -77,7 +77,7 @@ def declare_backups(cluster):
     recipient = master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
     for node in (master, *cluster.nodes):
         node.exec(["mkdir", "-p", DESTINATION])
-    schedule = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3600))  # not during the test
+    schedule = time.strftime("%a %H:%M", time.gmtime(time.time() + 3 * saved.MAX_AGE_S))  # not while this cluster is used
     cluster.pillar({"backups": {"schedule": schedule, "recipients": [recipient], "destination": DESTINATION}, **SHORT_REHEARSAL})
 
 
@@ -114,7 +114,7 @@ def boot_id(node):
 
 
 def interrupt_reboot(cluster):
-    """The first controller reboots, and the command gives up on it. Returns its new boot id."""
+    """The first controller reboots, and the command gives up on it."""
     node = cluster.nodes[0]
     before = boot_id(node)
     node.exec(["systemctl", "disable", "salt-minion"])
@@ -123,7 +123,6 @@ def interrupt_reboot(cluster):
     assert boot_id(node) != before
     node.exec(["systemctl", "enable", "--now", "salt-minion"])
     lab_master.wait_for_minions(cluster.lab.master, [node], 120)
-    return boot_id(node)
 
 
 def workload(cluster):
@@ -142,51 +141,66 @@ def since(command):
     return pytest.mark.parametrize("old", cases, ids=case_id, indirect=True, scope="module")
 
 
-@pytest.fixture(scope="module", params=CASES, ids=case_id)
-def old(request, bare_shared):
-    """What the release left behind. The master has the checkout again, and nothing of that has run yet."""
-    (version, size), lab = request.param, bare_shared.lab
-    release = RELEASES[version]
+def use_release(cluster, version):
+    """Let a release build and use a cluster, and return what it has reported."""
+    lab, release = cluster.lab, RELEASES[version]
+    has_worker = "workers" in release["pillar"]
+    kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
+    lab.boot_with_mirror(workers=int(has_worker))
+    if has_worker:
+        worker.declare(lab)
+    install(lab, release, cluster.nodes)
+    old = SimpleNamespace(
+        cluster=cluster, target=f"controller-[1-{len(cluster.nodes)}]", version=version, backup=None, metrics=set()
+    )
+    old.is_encrypted = "k8s_rollout.drill" in release["runners"]
+    if old.is_encrypted:
+        declare_backups(cluster)
+    old.deploy = salt_run_json(cluster, "k8s_rollout.deploy")
+    old.first_record = min((lab.master.root / RECORDS[1:]).glob("rollout-*.json")).stem
+    shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
+    cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
+    if has_worker:
+        worker.connect(lab)
+        cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
+        cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
+    if old.is_encrypted:
+        make_backups(old)
+    elif "k8s_rollout.backup" in release["runners"]:
+        salt_run(cluster, "k8s_rollout.backup")
+        old.backup = last_set(cluster)
+    if release["metrics"]:
+        old.metrics = metric_labels(cluster)
+    old.health = call(cluster, "k8s_health.status")
+    old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
+    if "k8s_rollout.reboot" in release["runners"]:
+        interrupt_reboot(cluster)
+    old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
+    old.copies = list_backups(cluster) if old.is_encrypted else {}
+    return {name: value for name, value in vars(old).items() if name != "cluster"}
 
-    class Controllers(type(bare_shared)):
+
+def running_workload(cluster):
+    """Return the containers of the worker's pod once all pods have started again after the boot."""
+    pods = json.loads(cluster.kubectl("get", "pods", "--all-namespaces", "-o", "json").stdout)["items"]
+    statuses = [status for pod in pods for status in pod["status"]["containerStatuses"]]
+    return all(status["ready"] and status["restartCount"] for status in statuses) and workload(cluster)
+
+
+@pytest.fixture(scope="module", params=CASES, ids=case_id)
+def old(request, replaceable):
+    """What the release left behind. The master has the checkout again, and nothing of that has run yet."""
+    (version, size), lab = request.param, replaceable.lab
+
+    class Controllers(type(replaceable)):
         nodes = lab.nodes[:size]
 
     cluster = Controllers(lab)
-    kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
-    if kubeconfig.exists():  # the cluster of the previous case
-        lab.reset()
-    has_worker = "workers" in release["pillar"]
     try:
-        if has_worker:
-            lab.boot_with_mirror(workers=1)
-            worker.declare(lab)
-        install(lab, release, cluster.nodes)
-        old = SimpleNamespace(cluster=cluster, target=f"controller-[1-{size}]", version=version, backup=None, metrics=set())
-        old.is_encrypted = "k8s_rollout.drill" in release["runners"]
-        if old.is_encrypted:
-            declare_backups(cluster)
-        old.deploy = salt_run_json(cluster, "k8s_rollout.deploy")
-        old.first_record = min((lab.master.root / RECORDS[1:]).glob("rollout-*.json")).stem
-        shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
-        cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
-        old.token = cluster.token()
-        if has_worker:
-            worker.connect(lab)
-            cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
-            cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
-        if old.is_encrypted:
-            make_backups(old)
-        elif "k8s_rollout.backup" in release["runners"]:
-            salt_run(cluster, "k8s_rollout.backup")
-            old.backup = last_set(cluster)
-        if release["metrics"]:
-            old.metrics = metric_labels(cluster)
-        old.health = call(cluster, "k8s_health.status")
-        old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
-        old.boot_id = interrupt_reboot(cluster) if "k8s_rollout.reboot" in release["runners"] else None
-        old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
-        old.workload = workload(cluster) if has_worker else None
-        old.copies = list_backups(cluster) if old.is_encrypted else {}
+        old = SimpleNamespace(cluster=cluster, **saved.boot(lab, f"release-{version}", lambda: use_release(cluster, version)))
+        cluster.wait_until_settled()
+        old.token, old.boot_id = cluster.token(), boot_id(cluster.nodes[0])
+        old.workload = cluster.wait_for("the pods", lambda: running_workload(cluster)) if lab.workers else None
         old.keys, old.processes = private_keys(cluster), cluster.processes()
         lab_master.link_formula(lab.master)
         yield old
@@ -195,8 +209,7 @@ def old(request, bare_shared):
         lab_master.write_pillar(lab.master, lab.nodes)
         lab.pillar(None)
         forget_formula(lab)
-        if has_worker:
-            lab.boot(workers=0)
+        lab.remove_kubelets()
 
 
 @pytest.fixture(scope="module")

@@ -36,7 +36,8 @@ class Minions:
     def targets(self, function):
         return [job.nodes for job in self.jobs if job.function == function]
 
-    def _call(self, nodes, function, *arguments, activity="", timeout_s=0, give_up=None, **keywords):
+    def _call(self, nodes, function, *arguments, activity="", timeout_s=0, give_up=None, meanwhile=lambda: None, **keywords):
+        meanwhile()
         nodes = [node for node in nodes if node not in self.transport.silent]
         if nodes:
             self.jobs.append(SimpleNamespace(nodes=nodes, function=function, arguments=arguments, keywords=keywords))

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from tests.support import COMMAND_TIMEOUT_S, ROOT, TIMEOUT_S
+from tests.support.nodes import saved
 
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 HOMES = {
@@ -58,7 +59,10 @@ class Cluster:
 
     def reload(self):
         """Boot the saved copy of the fresh rollout in the place of whatever the lab runs."""
-        self.lab.load()
+        saved.load(self.lab)
+        self.wait_until_settled()
+
+    def wait_until_settled(self):
         self.wait_for("the API servers", lambda: all(self.get(node, "/readyz")[0] == 200 for node in self.nodes))
         self.wait_for("leaders and endpoints", self.settled)
 

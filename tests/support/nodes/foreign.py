@@ -2,10 +2,10 @@
 
 import base64
 import contextlib
+import hashlib
 import json
 import os
 import re
-import secrets
 import subprocess
 import sys
 import tarfile
@@ -27,7 +27,7 @@ from tests.support.prepare import PREVIOUS_RELEASE
 ENDPOINT, PILLAR = "k8s.example.com", "/srv/pillar/kubernetes_controller.sls"
 HOST = f"{master.ADDRESS} {ENDPOINT}\n"
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-SECRET = base64.b64encode(secrets.token_bytes(32)).decode()
+SECRET = base64.b64encode(hashlib.sha256(b"former installer").digest()).decode()  # the same in a saved cluster
 ENCRYPTION = f"""\
 kind: EncryptionConfiguration
 apiVersion: apiserver.config.k8s.io/v1
@@ -88,8 +88,15 @@ def balance(lab):
 
 @contextlib.contextmanager
 def machines(lab, **kinds):
-    """Boot the lab with workers. Its master outlives a reset, and other tests install HAProxy there themselves."""
+    """Boot the lab with workers, and clean up afterwards."""
     lab.boot_with_mirror(**kinds)
+    with cleanup(lab):
+        yield
+
+
+@contextlib.contextmanager
+def cleanup(lab):
+    """Remove what a reset would leave: the master outlives it, and other tests install HAProxy there themselves."""
     try:
         yield
     finally:

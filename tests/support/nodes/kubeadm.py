@@ -1,6 +1,7 @@
 """A cluster that the real kubeadm makes on nodes of the lab, whose kubelets run etcd and the control plane as static pods."""
 
 import base64
+import contextlib
 import io
 import shlex
 import tarfile
@@ -9,7 +10,8 @@ import yaml
 from kclab import binaries, master, worker
 from kclab.shell import run
 
-from tests.support.nodes import foreign
+from tests.support import TIMEOUT_S
+from tests.support.nodes import foreign, saved
 from tests.support.nodes.variants import merge
 from tests.support.prepare import PREVIOUS_RELEASE
 
@@ -64,6 +66,26 @@ exemptions: {namespaces: [kube-system]}
 """,
 }
 ANYWAY = "--ignore-preflight-errors=all"
+
+
+@contextlib.contextmanager
+def single(cluster, directory):
+    """Boot the saved cluster of one controller and one worker."""
+    lab = cluster.lab
+
+    def make():
+        lab.boot_with_mirror(workers=1, kubelets=True)
+        return {name: path.read_text() for name, path in build(cluster, directory, count=1).files.items()}
+
+    with foreign.cleanup(lab):
+        booted = foreign.Foreign(cluster, directory, saved.boot(lab, "kubeadm", make), lab.nodes[:1])
+        boot_ids = {
+            node.exec(["cat", "/proc/sys/kernel/random/boot_id"]).stdout.strip() for node in (*booted.nodes, *lab.workers)
+        }
+        command = ["get", "nodes", "-o", "jsonpath={.items[*].status.nodeInfo.bootID}"]
+        cluster.wait_for("the kubelets", lambda: {*booted.kubectl(*command, check=False).split()} == boot_ids)
+        booted.kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", "nodes", "--all")
+        yield booted
 
 
 def build(cluster, directory, count=3, address="", **changes):

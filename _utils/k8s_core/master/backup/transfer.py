@@ -30,6 +30,7 @@ from k8s_core.system import backups, checksums, files
 
 WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
 EVENT_WINDOW = 32 * PIECE  # smaller, because a window that is sent as events is held in memory
+PUSHES = 2  # windows that are uploaded at once: within one upload, minion and master wait for each other
 ATTEMPTS = 3  # a fetch fails after this many windows of events without progress
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
@@ -95,10 +96,11 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
         if not limit and not advised and size > EVENT_WINDOW:
             run.say(NO_PUSH)
             advised = True
-        key, before = sealed.new_key(), offset
-        end = min(size, offset + (min(WINDOW, limit) or EVENT_WINDOW))
-        order: Order = {"path": offer["path"], "offset": offset, "end": end, "keys": {node: sealed.wrap(key, offer["public"])}}
-        for piece in (_pushed if limit else _published)(run, node, order, key):
+        before, length = offset, min(WINDOW, limit) or EVENT_WINDOW
+        has_room = limit and shutil.disk_usage(opts["cachedir"]).free > 2 * PUSHES * length
+        end = min(size, offset + (PUSHES if has_room else 1) * length)
+        windows = [_window(node, offer, start, min(end, start + length)) for start in range(offset, end, length)]
+        for piece in _pushed(run, node, windows) if limit else _published(run, node, *windows[0]):
             if len(piece) != min(PIECE, end - offset) or not piece:
                 raise ValueError("a piece has the wrong size")
             offset += len(piece)
@@ -110,18 +112,30 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
         progress.reached(offset)
 
 
-def _pushed(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
-    """Yield the decrypted pieces of a window that the controller uploads with ``cp.push``."""
+def _window(node: str, offer: Mapping[str, Any], offset: int, end: int) -> tuple[Order, bytes]:
+    """Return the order that asks a controller for a window, and the window's key."""
+    key = sealed.new_key()
+    return {"path": offer["path"], "offset": offset, "end": end, "keys": {node: sealed.wrap(key, offer["public"])}}, key
+
+
+def _pushed(run: Run, node: str, windows: Sequence[tuple[Order, bytes]]) -> Iterator[bytes]:
+    """Yield the decrypted pieces of windows that the controller uploads with ``cp.push``, up to the first incomplete window."""
     cache = run.transport.opts["cachedir"]
-    directory, name = os.path.join(cache, "minions", node, "files", DIRECTORY), secrets.token_hex(8)
+    directory = os.path.join(cache, "minions", node, "files", DIRECTORY)
     shutil.rmtree(directory, ignore_errors=True)  # left by a run that was killed
-    backups.require_room(cache, order["end"] - order["offset"], "the transfer")
+    backups.require_room(cache, sum(order["end"] - order["offset"] for order, _ in windows), "the transfer")
+    uploads = {secrets.token_hex(8): window for window in windows}
     try:
-        orders.ask(run.transport, [node], "give", {**order, "upload": f"/{DIRECTORY}/{name}"})
-        path = os.path.join(directory, name)
-        if os.path.exists(path) and os.path.getsize(path) >= order["end"] - order["offset"]:
+        orders.ask_at_once(
+            run.transport, node, "give", [{**order, "upload": f"/{DIRECTORY}/{name}"} for name, (order, _) in uploads.items()]
+        )
+        for name, (order, key) in uploads.items():
+            path = os.path.join(directory, name)
+            if not os.path.exists(path) or os.path.getsize(path) < order["end"] - order["offset"]:
+                return
             with open(path, "rb") as window:
                 yield from sealed.unseal(window, key, order["offset"])
+            os.unlink(path)
     finally:
         shutil.rmtree(directory, ignore_errors=True)
 

@@ -25,11 +25,31 @@ def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> 
     return results
 
 
+def ask_at_once(transport: Transport, node: str, step: str, orders: Sequence[Order]) -> None:
+    """Run a step on one controller once for each order, in concurrent jobs. Raises FormulaError if any fails."""
+    errors: list[str] = []
+
+    def publish(index: int) -> None:
+        if index < len(orders):
+            errors.extend(ask_any(transport, [node], step, orders[index], meanwhile=lambda: publish(index + 1))[1])
+
+    publish(0)
+    if errors:
+        raise FormulaError("\n".join(dict.fromkeys(errors)))
+
+
 def ask_any(
-    transport: Transport, nodes: Sequence[str], step: str, order: Order, give_up: Callable[[], bool] = lambda: False
+    transport: Transport,
+    nodes: Sequence[str],
+    step: str,
+    order: Order,
+    give_up: Callable[[], bool] = lambda: False,
+    meanwhile: Callable[[], object] = lambda: None,
 ) -> tuple[dict[str, dict[str, Any]], list[str]]:
     """Run a step on controllers. Return the results of those that succeeded, and an error for each of the others."""
-    responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up)
+    responses = transport.call(
+        nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up, meanwhile=meanwhile
+    )
     results, errors = {}, []
     for node in nodes:
         if node not in responses:

@@ -148,7 +148,16 @@ def request(
     limits: dict[str, Any] = {"whole_s": REQUEST_S, "most_mib": PAGE_MIB, "silence_s": None if probe else REQUEST_S}
     arguments = (*live.address(api, flags), path, authority, pair)
     send = functools.partial(session.request if session else https.request, *arguments, method, body, headers, **limits)
-    return confined.in_network(api["network"], send) if "network" in api else send()
+    if "network" in api:
+        return confined.in_network(api["network"], send)
+    if method != "GET" or "?" in path:  # the pages of a list may be large
+        return send()
+    # Several checks of a survey read the same object. A failure is not kept, because a client may try again.
+    key = (request, repr((arguments, headers)))
+    response: https.Answer = observations.facts().get(key) or send()
+    if response["status"] == 200:
+        observations.facts()[key] = response
+    return response
 
 
 @contextlib.contextmanager

@@ -57,6 +57,7 @@ def missing_rbac(api: Instance, pattern: str = "") -> Finding | None:
         return None
     with Client(api) as client:
         listings = {kind: _metadata(client, kind) for kind in DEFAULTS}
+        edited = list(_edited_defaults(client))
     controllers = {
         name
         for kind in ("clusterroles", "clusterrolebindings")
@@ -69,7 +70,7 @@ def missing_rbac(api: Instance, pattern: str = "") -> Finding | None:
         for name in dict.fromkeys([*DEFAULTS[kind], *(sorted(controllers) if kind.startswith("cluster") else ())])
         if name not in present
     ]
-    missing = [name for name in (*missing, *_edited_defaults(api)) if re.search(pattern, name)]
+    missing = [name for name in (*missing, *edited) if re.search(pattern, name)]
     return Finding(Cause.RBAC_DEFAULTS, f"{messages.some(missing, 2)}.") if missing else None
 
 
@@ -78,10 +79,10 @@ def _is_default(metadata: dict[str, Any]) -> bool:
     return bool((metadata.get("labels") or {}).get("kubernetes.io/bootstrapping") == "rbac-defaults")
 
 
-def _edited_defaults(api: Instance) -> Iterator[str]:
+def _edited_defaults(client: Client) -> Iterator[str]:
     """The objects are read, not the authorizer asked: that of a new API server knows no roles for a moment."""
     for name, rights in RIGHTS.items():
-        role, binding = (Client(api).find(f"{RBAC}/{kind}s/{name}", probe=True) for kind in ("clusterrole", "clusterrolebinding"))
+        role, binding = (client.find(f"{RBAC}/{kind}s/{name}", probe=True) for kind in ("clusterrole", "clusterrolebinding"))
         if binding and _is_reconciled(binding) and name not in [subject["name"] for subject in binding.get("subjects") or []]:
             yield f"the subject of clusterrolebinding/{name}"
         if role and _is_reconciled(role):
