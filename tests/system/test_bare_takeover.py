@@ -173,9 +173,6 @@ def use_release(cluster, version):
         old.metrics = metric_labels(cluster)
     old.health = call(cluster, "k8s_health.status")
     old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
-    if "k8s_rollout.reboot" in release["runners"]:
-        interrupt_reboot(cluster)
-    old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
     old.copies = list_backups(cluster) if old.is_encrypted else {}
     return {name: value for name, value in vars(old).items() if name != "cluster"}
 
@@ -199,6 +196,9 @@ def old(request, replaceable):
     try:
         old = SimpleNamespace(cluster=cluster, **saved.boot(lab, f"release-{version}", lambda: use_release(cluster, version)))
         cluster.wait_until_settled()
+        if "k8s_rollout.reboot" in RELEASES[version]["runners"]:  # not saved, because a reboot resumes only within an hour
+            interrupt_reboot(cluster)
+        old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
         old.token, old.boot_id = cluster.token(), boot_id(cluster.nodes[0])
         old.workload = cluster.wait_for("the pods", lambda: running_workload(cluster)) if lab.workers else None
         old.keys, old.processes = private_keys(cluster), cluster.processes()
