@@ -540,7 +540,7 @@ def extract(
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``.
 
-    Prints what was extracted and what was left out (docs/backup.md), but never the content of an object. Exits with 1 if nothing
+    Prints what was extracted and what was left out (docs/restore.md), but never the content of an object. Exits with 1 if nothing
     matches, or if an object cannot be read. In the second case, the file still has the readable objects.
 
     CLI Example:

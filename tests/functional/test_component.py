@@ -665,7 +665,9 @@ def test_a_minor_release_that_waits_on_the_whole_node_is_no_failure(scheduler, m
     ret = scheduler.run(scheduler.rows({"release": "1.38.0", "rollout": {"mode": mode}})["kube-scheduler"])
     assert scheduler.links() == before
     assert ret.result is (mode != "automatic")
-    assert ("not promoted, as rollout:mode" if ret.result else "would be newer than this node's kube-apiserver") in ret.comment
+    assert (
+        "not promoted, as rollout:mode" if ret.result else "would be newer than this controller's kube-apiserver"
+    ) in ret.comment
 
 
 def test_manual_mode_starts_what_is_good_where_nothing_runs(scheduler, testmode):
@@ -751,7 +753,9 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
         assert f"Cannot roll back to generation {good}: " in ret.comment
         assert scheduler.links() == {"live": scheduler.digest(changed), "good": good}
     else:
-        assert f"Rolled back to generation {good}, which serves: fine. The next run tries the failed one again" in ret.comment
+        assert (
+            f"Rolled back to generation {good}, which serves: fine. The next run tries the failed generation again" in ret.comment
+        )
     fake.side_effect = real
     scheduler.minion.fake(
         "node.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
@@ -875,7 +879,7 @@ def test_what_is_not_there_yet_is_an_error_for_real_and_unknowable_in_test_mode(
     if missing == "binary":
         Path(scheduler.row["binary"]).unlink()
         what = f"{scheduler.row['binary']}: No such file or directory. Apply kubernetes_controller.binaries first"
-        what = "kube-scheduler 1.37.2 is fetched first" if testmode else what
+        what = "kube-scheduler 1.37.2 has to be downloaded first" if testmode else what
     else:
         del scheduler.minion.opts["pillar"]["kubernetes_controller_pki"]["scheduler.key"]
         what = "pillar kubernetes_controller_pki:scheduler.key is missing, kube-scheduler needs it."

@@ -91,7 +91,7 @@ def live(node, declare):
 ONCE = 'To override this for one run: pillar=\'{"kubernetes_controller": {"rollout": '
 OFF = ONCE + '{"rehearsal": {"enabled": false}}}}\'.'
 CORRECT = (
-    "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
+    "Correct the pillar: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
     "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
 ASK = "This step needs a response from etcd. `salt 'controller-*' k8s_health.status`"

@@ -192,7 +192,7 @@ def test_links_for_people_wait_for_a_release_that_is_not_promoted(node, testmode
         assert (ret.result, set(ret.changes)) == (None, {link})
     else:
         assert (ret.result, ret.changes) == (True, {})
-        assert ret.comment == f"{link}: moved once kube-apiserver of this node is promoted to 1.38.0."
+        assert ret.comment == f"{link}: will be updated once kube-apiserver of this controller is promoted to 1.38.0."
 
 
 @pytest.mark.parametrize("adopt", [False, True])
@@ -886,7 +886,7 @@ def test_a_cluster_of_which_all_is_brought_has_nothing_to_lose(node, pki):
     brought = {name: {"managed": False} for name in ("kubernetes", "signer", "etcd", "front-proxy")}
     layer = {"pki": {"authorities": brought, "service_account": {"managed": False}, "encryption": {"managed": False}}}
     ret = node.state("k8s_pki.managed", exists=LIVE, **pki(layer))
-    assert "is declared as brought" in ret.comment
+    assert "the pillar says that you supply it" in ret.comment
 
 
 def test_brought_files_that_are_not_there_are_named(node, apply, testmode, pki, tmp_path):

@@ -117,7 +117,7 @@ def test_what_is_to_be_brought_and_is_missing_is_told_before_anything_is_written
         "pki": {"authorities": {"etcd": {"managed": False}}},
     }
     ret = node.state("k8s_pki.managed", **pki(TWO, SLIPS["names"], brought))
-    assert ret.result is False and "is declared as brought, but missing" in ret.comment
+    assert ret.result is False and "is missing, and the pillar says that you supply it" in ret.comment
     assert all_but_kept() == before
 
 

@@ -167,7 +167,7 @@ def test_a_worker_that_is_served_is_not_led_to_where_nobody_answers(new_minion, 
     if stays:
         (refusal,) = chunks
         assert refusal["comment"].startswith(
-            "The new files lead to 10.8.0.101:6443, but nobody answers there (Unable to connect)."
+            "The new files point to 10.8.0.101:6443, but nothing responds there (Unable to connect)."
         )
 
 
@@ -231,4 +231,4 @@ def test_a_kubelet_with_a_certificate_of_its_own_is_left_alone_and_a_silent_one_
     (made / "hosts/worker-1/kubernetes_worker/kubelet.yaml").write_text("port: 1")
     ret = master.state("k8s_workers.renewed", name="workers", cfg=config())
     assert ret.result
-    assert ret.warnings[0].startswith("The kubelet of worker-1 did not answer")
+    assert ret.warnings[0].startswith("The kubelet of worker-1 did not respond")

@@ -408,7 +408,7 @@ def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
     node.fake("node.backup.transfer.received", return_value="/snapshot.db")
     facts = node.fake("node.etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
     components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
-    with pytest.raises(CommandExecutionError, match="nothing in these data"):
+    with pytest.raises(CommandExecutionError, match="the data to restore is empty"):
         node.core["node.operations.restoration.check"](components, {"name": NAME})
     facts.return_value = {"revision": 9, "totalKey": 1}
     assert node.core["node.operations.restoration.check"](components, {"name": NAME})["revision"] == 9

@@ -213,7 +213,7 @@ def test_wrong_identity(read, identity, tmp_path):
     data, damaged = identity.encrypt(OLD_SET), tmp_path / "damaged"
     damaged.write_text(Path(identity.path).read_text()[:-5])
     assert "identity=FILE" in refusal(read, data, identity="")
-    assert "no file" in refusal(read, data, identity=str(tmp_path / "missing"))
+    assert "is not a file" in refusal(read, data, identity=str(tmp_path / "missing"))
     assert "another key" in refusal(read, data, identity=new_identity(tmp_path / "other").path)
     assert "no private key" in refusal(read, data, identity=str(damaged))
 

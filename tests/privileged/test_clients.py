@@ -364,7 +364,7 @@ def test_the_address_of_the_service_stays_in_the_certificate(clients, certified)
     (line,) = clients.refused()
     assert line.startswith(
         "kubernetes_controller:pki:certificates:apiserver:sans (kube-apiserver, tls.crt): the declared certificate is not valid "
-        "for 10.32.0.1, so clients would refuse it. Add them to this list"
+        "for 10.32.0.1, so clients would refuse it. Add the names to this list"
     )
     assert "pillar=" not in line, "what cannot be right has no override"
     (line,) = clients.refused(ranges("10.96.0.0/16"), ignore("service-cidr", "names"))
@@ -376,7 +376,7 @@ def test_the_first_certificate_of_a_node_is_valid_for_the_address_at_which_pods_
     (line,) = clients.refused()
     assert line.startswith(
         "kubernetes_controller:pki:certificates:apiserver:sans (kube-apiserver, tls.crt): the declared certificate is not valid "
-        "for 10.32.0.1, so clients would refuse it. Add them to this list"
+        "for 10.32.0.1, so clients would refuse it. Add the names to this list"
     )
     assert overrides([line]) == ["names"]
     assert clients.refused(ignore("names")) == clients.refused(name=C) == []

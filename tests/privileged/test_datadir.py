@@ -249,4 +249,4 @@ def test_a_member_does_not_start_with_the_data_of_another(etcd, refused, node, m
     found = {"members": [one], "asked": {}}
     node.fake("node.etcd.survey.survey", return_value=found)
     said = refused(row)
-    assert said == [] if ours else "belong to member abcd, not to this node's (1f2e, which etcd lists" in said[0]
+    assert said == [] if ours else "belong to member abcd, not to this controller's member (1f2e, which etcd lists" in said[0]

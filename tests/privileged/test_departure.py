@@ -110,8 +110,8 @@ def heard(*silent, members=(1, 2, 3)):
 @pytest.mark.parametrize(
     ("found", "ignore", "change", "words"),
     [
-        (heard(), [], "member 1111 of controller-1 has to leave (its node is cleaned)", None),
-        (heard(1), [], "member 1111 of controller-1 has to leave (its node is cleaned)", None),
+        (heard(), [], "member 1111 of controller-1 has to leave (its controller is being uninstalled)", None),
+        (heard(1), [], "member 1111 of controller-1 has to leave (its controller is being uninstalled)", None),
         (heard(2), [], None, "that would put the quorum at risk: not all other voting members"),
         (heard(2, 3), [], None, "1 of 3 voting members are healthy, 2 are needed"),
         (heard(members=[1]), [], None, "is the last one: removing it would destroy the cluster"),

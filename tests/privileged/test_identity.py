@@ -134,8 +134,8 @@ PREFIX, SERVERS = "apiserver:settings:etcd-prefix", "etcd:servers"
         ({NEW: (1, {"/k8s": 1})}, [f"--etcd-servers={NEW}", "--etcd-prefix=/k8s"], {}, PREFIX, "(live: /k8s): there is no"),
         ({NEW: (1, {"/k8s": None})}, [f"--etcd-servers={NEW}", "--etcd-prefix=/k8s"], {}, PREFIX, "that is encrypted"),
         ({NEW: (1, {"/k8s": 1})}, [f"--etcd-servers={NEW}", "--etcd-prefix=/k8s"], {"etcd-prefix": "/k8s"}, None, None),
-        ({NEW: (1, {"/registry": 1})}, [f"--etcd-servers={OLD}"], {}, SERVERS, f"{NEW} (the process to be adopted has {OLD})"),
-        ({}, [f"--etcd-servers={NEW}", "--etcd-prefix=/k8s"], {}, PREFIX, "/registry (the process to be adopted has /k8s)"),
+        ({NEW: (1, {"/registry": 1})}, [f"--etcd-servers={OLD}"], {}, SERVERS, f"{NEW} (the process to be taken over has {OLD})"),
+        ({}, [f"--etcd-servers={NEW}", "--etcd-prefix=/k8s"], {}, PREFIX, "/registry (the process to be taken over has /k8s)"),
         ({}, [f"--etcd-servers={NEW}/"], {}, None, None),
     ],
     ids=[

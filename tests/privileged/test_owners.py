@@ -172,7 +172,7 @@ def test_a_link_that_a_component_may_have_laid_is_not_followed(api, tmp_path):
     os.rmdir(api.directory)
     api.directory.symlink_to(tmp_path / "etc")
     os.chown(api.directory, *ids("daemon"), follow_symlinks=False)
-    assert api.drift_of(api.row) == {str(api.directory): {"old": "a link that is not root's", "new": "daemon:daemon 0750"}}
+    assert api.drift_of(api.row) == {str(api.directory): {"old": "a link that root does not own", "new": "daemon:daemon 0750"}}
     with pytest.raises(CommandExecutionError, match="this link does not belong to root"):
         api.fix_ownership(api.row)
     assert of(tmp_path / "etc") == "root:root 0755"

@@ -99,7 +99,7 @@ def test_a_brought_pair_that_passes_as_the_api_servers_is_warned_of(node, rows, 
     set_pillar(node, "scheduler-server.key", pair.key)
     found = node.core.problems(row)
     (said,) = found["warnings"]
-    assert (found["errors"], "kube-scheduler could pass as the API server of this node" in said) == ([], True)
+    assert (found["errors"], "kube-scheduler could pass as the API server of this controller" in said) == ([], True)
 
 
 def test_the_certificate_inside_a_kubeconfig_is_checked(node, rows, authorities):
@@ -143,7 +143,7 @@ def test_pods_that_get_an_intermediate_alone_are_warned_of(node, rows, new_autho
             {"apiserver": {"settings": {"encryption-provider-config": None}, "files": {"encryption.yaml": None}}},
             "is not declared any more",
         ),
-        ({}, "is another under the same name"),
+        ({}, "is replaced by another under the same name"),
     ],
     ids=["other key", "identity only", "no encryption at all", "same name, other key"],
 )
@@ -172,7 +172,7 @@ def kms(name, version="v2", endpoint="unix:///a"):
     [
         ({"encryption": [{"resources": ["secrets"], "providers": [{"identity": {}}]}]}, "is not declared any more"),
         (kms("two"), "is not declared any more"),
-        (kms("one", "v1"), "is another under the same name"),
+        (kms("one", "v1"), "is replaced by another under the same name"),
         (kms("one", endpoint="unix:///b"), None),
     ],
     ids=["dropped", "renamed", "v2 to v1", "endpoint only"],
@@ -431,7 +431,7 @@ def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkey
     (found,) = problems(node, row)
     assert time.monotonic() - started < TIMEOUT_S
     assert found.startswith(f"kube-scheduler 1.37.2: {row['binary']} ")
-    assert found.endswith("did not finish: timed out after 0.5 s (is the node busy, or out of memory?). Run this again.")
+    assert found.endswith("did not finish: timed out after 0.5 s (is the machine busy, or out of memory?). Run this again.")
     deadline = time.monotonic() + TIMEOUT_S  # what was killed goes when it gets a processor
     while left := [pid for pid in os.listdir("/proc") if pid.isdigit() and f"sleep\0{nap}" in arguments(pid)]:
         assert time.monotonic() < deadline, left
@@ -459,14 +459,14 @@ def test_a_binary_that_is_not_managed_is_not_said_to_be_fetched(node, rows):
 def test_a_binary_that_is_ended_by_the_kernel_is_to_be_asked_again_and_not_removed(node, scheduler, at):
     killed = "kill -KILL $$\n"
     (found,) = problems(node, scheduler(killed, help=HELP if at == "when it starts" else killed))
-    assert found.endswith("did not finish: it was killed by SIGKILL (is the node busy, or out of memory?). Run this again.")
+    assert found.endswith("did not finish: it was killed by SIGKILL (is the machine busy, or out of memory?). Run this again.")
 
 
 def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler, monkeypatch):
     row = scheduler()
     monkeypatch.setattr("subprocess.Popen", lambda *_, **__: (_ for _ in ()).throw(OSError(12, "Cannot allocate memory")))
     (found,) = problems(node, row)
-    assert "--help did not finish: Cannot allocate memory (is the node busy" in found
+    assert "--help did not finish: Cannot allocate memory (is the machine busy" in found
     assert "Remove" not in found
 
 
@@ -571,7 +571,7 @@ def test_a_list_for_a_flag_of_one_value_is_refused_by_what_help_says(node, sched
     row = scheduler("", {"mine": ["a", "b"]}, lines)
     row["settings"] = {"mine": row["settings"]["mine"]}
     key = "kubernetes_controller:scheduler:settings:mine"
-    said = f"{key}: kube-scheduler 1.37.2 takes one value, found several, which it would read as one. Give one."
+    said = f"{key}: kube-scheduler 1.37.2 takes one value, found several. It would read them as a single value, so give only one."
     assert problems(node, row) == [said] * refused
     assert problems(node, {**row, "joined": []}) == []
 
@@ -598,8 +598,8 @@ def test_of_etcd_whose_help_has_no_types_its_words_tell_what_takes_a_list(node, 
     row = rows()["etcd"]
     Path(row["binary"]).write_text(f"#!/bin/sh\n{ETCD_HELP}")
     found = problems(node, {**row, "settings": {flag: "a,b"}, "joined": [flag], "pairs": {}, "files": {}})
-    said = f"kubernetes_controller:etcd:settings:{flag}: etcd 3.7.3 takes one value, found several, which it would read as one. "
-    assert found == [f"{said}Give one."] * refused
+    said = f"kubernetes_controller:etcd:settings:{flag}: etcd 3.7.3 takes one value, found several. "
+    assert found == [f"{said}It would read them as a single value, so give only one."] * refused
 
 
 def test_a_binary_of_another_release_is_told(node, scheduler):
@@ -710,7 +710,7 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
     monkeypatch.setitem(node.core.names("system.confined"), "LIBC", Refusing)
     answer = node.core.problems(row)
     assert answer["errors"] == []
-    assert "this node cannot create namespaces" in answer["warnings"][0]
+    assert "this controller cannot create namespaces" in answer["warnings"][0]
     assert not (tmp_path / "started").exists()
 
 

@@ -334,8 +334,11 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
     ("review", "said"),
     [
         ({"authenticated": True}, None),
-        ({"error": "invalid bearer token"}, "it refuses a service account token that the live one signed just now: invalid bear"),
-        ({}, "it refuses a service account token that the live one signed just now: it is not known"),
+        (
+            {"error": "invalid bearer token"},
+            "it refuses a service account token that the live API server signed just now: invalid bear",
+        ),
+        ({}, "it refuses a service account token that the live API server signed just now: no reason given"),
     ],
 )
 def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows, review, said):

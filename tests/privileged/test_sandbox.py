@@ -156,7 +156,7 @@ def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, 
     kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
     with pytest.raises(CommandExecutionError) as told:
         node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3")
-    assert "could not be verified: it was killed by SIGKILL (is this node out of memory?). Run this again." in str(told.value)
+    assert "could not be verified: it was killed by SIGKILL (is this machine out of memory?). Run this again." in str(told.value)
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || kill -KILL $$\n")
     with pytest.raises(CommandExecutionError, match="snapshot of etcd: .*/etcdctl: it was killed by SIGKILL"):
         node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3")

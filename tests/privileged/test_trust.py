@@ -319,7 +319,7 @@ def test_a_signing_key_that_the_own_api_server_does_not_take_is_refused(cluster,
     cluster.all_published()
     node.opts["pillar"][PKI] |= {"service-account.key": other_key[0]}
     (line,) = cluster.refusals()
-    assert "is not known to this node (controller-1) yet" in line
+    assert "is not known to this controller (controller-1) yet" in line
 
 
 def test_a_single_controller_is_asked_what_it_takes_itself(cluster, node, other_key, new_authority):
@@ -330,7 +330,7 @@ def test_a_single_controller_is_asked_what_it_takes_itself(cluster, node, other_
     alien = {"service-account.key": other_key[0], "apiserver-kubelet-client.crt": pair.crt, "scheduler.crt": pair.crt}
     node.opts["pillar"][PKI] |= {**alien, "scheduler.key": pair.key}
     (line,) = cluster.refusals(alone)
-    assert "is not known to this node (controller-1) yet" in line
+    assert "is not known to this controller (controller-1) yet" in line
 
 
 @pytest.mark.parametrize(

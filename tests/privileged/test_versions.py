@@ -42,7 +42,7 @@ A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
         ({A: "1.35.3"}, {A: "1.37.2"}, {}, ["would be a minor-release downgrade", "go to 1.36 first"]),
         ({A: "1.37.2"}, {}, {"b": "1.35.4", "c": "1.36.3"}, ["would be more than one minor release from that of b (1.35.4)"]),
         ({A: "1.35.4"}, {A: "1.36.3"}, {"b": "1.37.2"}, ["would be a minor-release downgrade", "from that of b (1.37.2)"]),
-        ({C: "1.37.2"}, {A: "1.36.3", C: "1.36.3"}, {}, ["kube-controller-manager 1.37.2 would be newer than this node's"]),
+        ({C: "1.37.2"}, {A: "1.36.3", C: "1.36.3"}, {}, ["kube-controller-manager 1.37.2 would be newer than this controller's"]),
         ({A: "1.37.2", C: "1.37.2", S: "1.37.2"}, {A: "1.36.3", C: "1.36.3", S: "1.36.3"}, {}, []),
         (
             {A: "1.36.3", C: "1.36.3", S: "1.36.3"},

@@ -165,7 +165,7 @@ def sentences():
 
 
 def test_the_runbook_quotes_messages_that_the_code_has():
-    tables = re.findall(r"^\| it says \|.*?\n\n", (ROOT / "docs/runbook.md").read_text(), re.M | re.S)
+    tables = re.findall(r"^\| it says \|.*?\n\n", (ROOT / "docs/runbook-salt.md").read_text(), re.M | re.S)
     rows = [row for row in re.findall(r"^\| (.*?) \| ", "".join(tables), re.M) if "`" in row and "(by Salt)" not in row]
     said, missing = "\n".join(sentences()).lower(), []
     for message in re.findall(r"`([^`]+)`", "\n".join(rows)):

@@ -80,8 +80,8 @@ def test_every_scenario_is_collected(collected):
 
 def test_runbook_table_names_real_tests_and_what_ci_runs(collected):
     rows = re.findall(r"^\| (.+?) \| `(test_\w+)::(test_\w+)` \| (\w+) \|$", (ROOT / "tests/README.md").read_text(), re.M)
-    runbook = re.sub(r"^ *```.*?^ *```$", "", (ROOT / "docs/runbook.md").read_text(), flags=re.M | re.S)
-    assert {row[0] for row in rows} == set(re.findall(r"^##+ (.+)$", runbook, re.M))
+    runbook = "".join(page.read_text() for page in ROOT.glob("docs/runbook-*.md"))
+    assert {row[0] for row in rows} == set(re.findall(r"^## (.+)$", runbook, re.M))
     listed, documented, actual = scenarios.load(), {}, {}
     for entry, file, test, in_ci in rows:
         cases = filter(scenarios.Scenario(f"tests/system/{file}.py::{test}", 0).matches, collected)

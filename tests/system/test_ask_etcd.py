@@ -80,7 +80,7 @@ def test_a_wrong_client_certificate_is_refused_with_etcds_reason(
             "kubernetes_controller:etcd:servers: 0 of 1 accept the declared client certificate of kube-apiserver"
         )
         assert reason in line
-        assert "An API server with it would reach no etcd: declare a certificate that a CA of etcd's" in line
+        assert "An API server with this certificate would reach no etcd: declare a certificate from a CA that etcd trusts" in line
 
 
 def test_a_majority_is_enough_and_less_is_refused_while_this_node_serves(ask, member):

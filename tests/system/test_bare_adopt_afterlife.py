@@ -104,7 +104,7 @@ def test_everything_is_accounted_for(cluster):
     output, pillar = cluster.generate()
     assert re.findall(r"nothing replaces these fields of \S+ (.*?)\. Check", output) == ["metadata.labels.team"]
     assert output.count("The YAML below") == 1 and "/srv/plugins:/mnt" in output
-    assert "second.yaml has a further one" in output and "etcd/healthcheck-client.crt" in output
+    assert "second.yaml runs another instance" in output and "etcd/healthcheck-client.crt" in output
     assert (pillar["cluster"]["dns_ip"], pillar["worker"]["server"], pillar.get("accepted_notes")) == (DNS, PROXY, None)
     check = run([sys.executable, ROOT / "tools/check-pillar", f"{cluster.lab.master.root}{foreign.PILLAR}"])
     assert "no errors, no notes" in check.stdout + check.stderr

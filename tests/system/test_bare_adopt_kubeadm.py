@@ -96,7 +96,7 @@ def test_adoption_fails_no_request(cluster, keys):
 
 def test_way_back_is_protected(cluster):
     cluster.declare({"release": RELEASE})
-    assert "no way back" in cluster.run("deploy", status=1)
+    assert "could no longer be abandoned" in cluster.run("deploy", status=1)
     cluster.declare()
     assert "finish=True" in cluster.run("rotate_service_account", status=1)
 

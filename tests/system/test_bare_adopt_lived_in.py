@@ -75,7 +75,7 @@ def test_audit_logs_in_a_directory_of_their_own_are_kept(cluster):
 
 def test_stale_data_directory_is_refused(cluster):
     cluster.declare(UNREHEARSED, {"etcd": {"data_dir": "/var/lib/etcd"}})
-    assert "the data would go back" in cluster.run("deploy", status=1)
+    assert "the newer writes would be lost" in cluster.run("deploy", status=1)
 
 
 def test_change_that_starts_etcd_on_stale_data_is_rolled_back(cluster):

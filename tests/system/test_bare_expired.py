@@ -80,7 +80,7 @@ def test_a_cluster_whose_cas_have_all_ended_is_brought_back_as_the_docs_say(bare
 
 
 def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs_say(bare, code_blocks):
-    (recipe,) = [text for words, text in code_blocks("docs/runbook.md") if words.partition(" ")[2] == "expired: master"]
+    (recipe,) = [text for words, text in code_blocks("docs/runbook-keys.md") if words.partition(" ")[2] == "expired: master"]
     bare.make_pki()
     rolled_out_to_its_end(bare, leaves(bare.lab.master.root / PKI))
 

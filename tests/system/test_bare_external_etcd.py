@@ -65,7 +65,7 @@ def test_control_plane_runs_on_external_etcd(cluster, servers, authority):
     refusal, name = cluster.steps(), "apiserver-etcd-client.crt"
     assert not refusal.ok
     assert (
-        f"{name} is declared as brought, but missing. Put it at {BROUGHT}/controller-1/{name} or {BROUGHT}/{name}."
+        f"{name} is missing, and the pillar says that you supply it. Put it at {BROUGHT}/controller-1/{name} or {BROUGHT}/{name}."
         in refusal.comments
     )
 

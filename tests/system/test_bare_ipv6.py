@@ -144,7 +144,7 @@ def test_a_control_plane_is_founded_on_ipv6_alone(alone):
 def test_the_controllers_share_an_ipv6_address(alone):
     status, table = alone.health()
     assert status == 0, table
-    assert sum("this node has it" in checks["endpoint"] for checks in table.values()) == 1
+    assert sum("this controller has it" in checks["endpoint"] for checks in table.values()) == 1
     server = alone.kubectl("config", "view", "-o", "jsonpath={.clusters[0].cluster.server}").stdout
     assert server == f"https://[{SHARED}]:6443"
     assert alone.kubectl("get", "--raw", "/readyz").stdout == "ok"
@@ -157,7 +157,7 @@ def test_a_second_run_on_ipv6_changes_nothing(alone):
 
 
 def test_the_runbooks_etcdctl_lists_the_members_on_ipv6(alone, code_blocks):
-    (tell_etcdctl,) = [text for words, text in code_blocks("docs/runbook.md") if words == "bash etcdctl"]
+    (tell_etcdctl,) = [text for words, text in code_blocks("docs/runbook-by-hand.md") if words == "bash etcdctl"]
     listed = alone.nodes[0].exec(["bash", "-ec", tell_etcdctl]).stdout
     assert all(listed.count(f"https://[{node.ipv6}]:2380") == 1 for node in alone.nodes), listed
 

@@ -20,7 +20,7 @@ EVERYTHING = ["etcd", "members", "identity", "turn", "neighbours", "overlap", "p
 @pytest.fixture(scope="module")
 def recipe(code_blocks):
     """Return a function: a block of the docs by its words, for another node than that of the docs."""
-    documents = ("docs/controllers.md", "docs/runbook.md")
+    documents = ("docs/controllers.md", "docs/runbook-etcd.md", "docs/runbook-by-hand.md")
     blocks = {words.partition(" ")[2]: text for document in documents for words, text in code_blocks(document)}
 
     def block(name, node=None):

@@ -125,7 +125,7 @@ def test_a_rollout_without_the_plugin_names_it_and_touches_nothing(cluster, decl
     node.exec(["systemctl", "stop", "kms"])
     said = refused(cluster, DEPLOY)
     assert f"dial unix {SOCKET}: connect: no such file or directory" in said
-    assert "Start the plugin on this node" in said and "Correct the declaration" not in said
+    assert "Start the plugin on this controller" in said and "Correct the pillar:" not in said
     node.exec(["systemctl", "start", "kms"])
     runner(cluster, DEPLOY)
     assert word(cluster) == "c2VzYW1l"

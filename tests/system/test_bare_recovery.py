@@ -57,7 +57,7 @@ def test_older_master_is_refused_until_it_has_the_key(cluster, code_blocks, requ
     done = attempt(cluster, "salt.cmd", "k8s_archive.restore", PKI, KEY, "/root/wrong")
     assert (done.returncode, key.exists()) == (1, False)
 
-    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}
+    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook-keys.md")}
     new_master.run(node, blocks["older: a controller"].replace("encryption-key2", key.name))
     master.write(f"/root/{key.name}", (node.root / "root" / key.name).read_text())
     new_master.run(master, "cd /root\n" + blocks["older: the master"].replace("encryption-key2", key.name))
@@ -145,7 +145,7 @@ def test_backup_with_a_member_down(cluster, proven):
 def test_backup_with_a_controller_down(cluster, proven):
     cluster.nodes[0].exec(["systemctl", "stop", *SERVICES])
     done = attempt(cluster, "k8s_rollout.backup")
-    assert (done.returncode, "controller-1: the minion did not answer" in done.stdout) == (0, True)
+    assert (done.returncode, "controller-1: the minion did not respond" in done.stdout) == (0, True)
 
 
 @pytest.fixture(scope="module")

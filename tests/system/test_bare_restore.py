@@ -78,7 +78,7 @@ def test_a_quorum_that_is_lost_for_good_comes_back_from_the_member_that_survived
 
 @pytest.mark.usefixtures("made")
 def test_without_a_backup_the_keys_come_from_a_controller_as_the_docs_say(disposable_shared, code_blocks):
-    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}
+    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook-keys.md")}
     master, node = disposable_shared.lab.master, disposable_shared.nodes[0]
     master.exec(["bash", "-c", f"rm -r {PKI}/*"])
     new_master.run(node, blocks["keys: a controller"])

@@ -64,7 +64,7 @@ def test_a_minion_that_was_never_synced_becomes_a_control_plane_by_one_state_app
 
 
 def test_without_salt_a_component_goes_back_to_its_good_generation_as_the_docs_say(bare_shared, only, code_blocks):
-    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}
+    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook-by-hand.md")}
     node, home = only("controller-2"), "/var/lib/kubernetes"
     broken = "cp -a good/. generations/broken/ && sed -i 's/--etcd-servers=/--no-such-flag=/' generations/broken/start"
     live = "ln -sfn generations/broken live && systemctl restart --no-block kube-apiserver && systemctl stop salt-minion"

@@ -34,14 +34,14 @@ def refused(cluster, deploy, controllers, sentence):
         done = deploy(*words)
         assert done.returncode == 1, done.stdout
         assert sentence in done.stdout
-        assert "Nothing was changed on the master or on a node." in done.stdout
+        assert "Nothing was changed on the master or on any other machine." in done.stdout
         assert files(cluster) == kept
     cluster.pillar(None)
 
 
 def test_a_mistyped_minion_id_changes_nothing_and_the_corrected_pillar_neither(cluster, deploy):
     before, kept = cluster.processes(), files(cluster)
-    said = "controler-3: the minion did not answer: this master has no key of that id (nearest: controller-3)"
+    said = "controler-3: the minion did not respond: this master has no key of that id (nearest: controller-3)"
     refused(cluster, deploy, {"controller-3": None, "controler-3": "10.8.0.103"}, said)
     done = deploy()
     assert (done.returncode, last(cluster)["rows"]) == (0, []), done.stdout

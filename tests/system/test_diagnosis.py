@@ -126,7 +126,7 @@ def test_unreadable_secret_is_moved_aside(cluster, healthy):
         cluster.pillar(None)
     assert rollout.returncode
     assert "the cluster is the cause" in rollout.stdout
-    assert "Correct the declaration" not in rollout.stdout
+    assert "Correct the pillar:" not in rollout.stdout
     assert "Nothing was touched" in str(cluster.salt("k8s_etcd.quarantine", "/registry/namespaces/default", target=node.name))
     assert entry["next"] == documented(entry)
     (path, undo), *_ = re.findall(r"saved to (\S+),.* To restore it: (.*)", follow(cluster, entry["next"]))
@@ -258,12 +258,12 @@ def test_rehearsal_blames_the_cluster_if_the_live_configuration_fails(cluster, h
         cluster.pillar(None)
         cluster.kubectl("replace", "-f", "-", input=json.dumps(role))
     assert "The live configuration fails the rehearsal, too" in failure
-    assert "Correct the declaration" not in failure
+    assert "Correct the pillar:" not in failure
 
 
 def test_drill_proves_a_backup(cluster):
     assert run(cluster, "backup").returncode == 0
-    follow(cluster, documented({"runbook": "#a-backup-is-overdue"}))
+    follow(cluster, documented({"runbook": "docs/runbook-keys.md#a-backup-is-overdue"}))
     assert status(cluster)["status"]["backup"]["proven"]
 
 

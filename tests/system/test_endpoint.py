@@ -82,7 +82,7 @@ def test_one_controller_has_the_address_and_everybody_is_served_there(endpoint):
     status, table = endpoint.health()
     assert status == 0
     for node in endpoint.nodes:
-        here = "  this node has it" * (node.name == holder.name)
+        here = "  this controller has it" * (node.name == holder.name)
         assert table[node.name]["endpoint"] == f"ok  https://{ADDRESS}:6443{here}"
         states = node.exec(["systemctl", "is-enabled", "haproxy", "keepalived", *UNITS], check=False).stdout.split()
         assert states == ["masked", "masked", "enabled", "enabled"]

@@ -14,7 +14,13 @@ from tests.support.nodes import new_master
 from tests.support.nodes.advice import problem
 from tests.support.nodes.faults import inject
 
-RUNBOOK = ROOT / "docs/runbook.md"
+PAGES = (
+    "docs/runbook-controllers.md",
+    "docs/runbook-etcd.md",
+    "docs/runbook-api.md",
+    "docs/runbook-salt.md",
+    "docs/runbook-by-hand.md",
+)
 ADMINS = "kubernetes-controller:admins"
 HEAD = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "large-", "labels": {"large": ""}}}
 LARGE = json.dumps({**HEAD, "data": {"x": "x" * 900_000}})
@@ -23,7 +29,7 @@ LARGE = json.dumps({**HEAD, "data": {"x": "x" * 900_000}})
 @pytest.fixture(scope="module")
 def entries():
     """The first block of commands of each section, by its title."""
-    sections = [text.partition("\n") for text in re.split(r"^##+ ", RUNBOOK.read_text(), flags=re.M)[1:]]
+    sections = [text.partition("\n") for page in PAGES for text in re.split(r"^## ", (ROOT / page).read_text(), flags=re.M)[1:]]
     blocks = {title: re.search(r"^```bash[^\n]*\n(.*?)^```$", text, re.M | re.S) for title, _, text in sections}
     return {title: block[1] for title, block in blocks.items() if block}
 
@@ -62,7 +68,7 @@ def test_components_that_were_stopped_are_started_again(cluster, entries, serves
 
 def test_a_full_disk_gets_room_and_etcd_comes_back_by_itself(cluster, code_blocks, serves):
     """The audit logs fill the disk that etcd's data are on, too."""
-    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}
+    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook-controllers.md")}
     node, data, logs = cluster.lab.node("controller-2"), "/var/lib/etcd", "/var/log/kubernetes/kube-apiserver"
     serves.append((node.name, "etcd"))
 

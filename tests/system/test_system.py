@@ -1,4 +1,4 @@
-"""The nodes run the system that was asked for. What they run is printed, for the README's table of supported systems."""
+"""The nodes run the system that was asked for. What they run is printed, for the table in docs/compatibility.md."""
 
 import os
 

@@ -96,10 +96,16 @@ class Advice(NamedTuple):
 
     summary: str  # "" if the detail of a finding says it all
     command: str  # a template with {node}, {subject}, {words} (the subject, split) and {file} (named after the subject)
-    section: str  # of the runbook
+    section: str  # a heading on one of the ``RUNBOOK_PAGES``
     final: bool = False  # waiting cannot help
     breaks: tuple[str, ...] = ()  # the services that it breaks, in addition to ``Finding.component``
     needs: tuple[str, ...] = ()  # the services that it needs, in addition to ``Finding.needs``
+
+    @property
+    def link(self) -> str:
+        """Return the page and the anchor of the runbook's section."""
+        page = next(page for page, sections in RUNBOOK_PAGES.items() if self.section in sections)
+        return f"{page}#{self.section.lower().replace(',', '').replace(' ', '-')}"
 
 
 LOG = "Its log: "
@@ -172,7 +178,7 @@ TABLE = {
         SOUND,
     ),
     Cause.READ_FAILS: Advice(
-        f"This API server fails to read objects whose stored bytes may be sound. {NO_RESTART} Delete nothing.", JOURNAL, SOUND
+        f"This API server fails to read objects whose stored bytes may be intact. {NO_RESTART} Delete nothing.", JOURNAL, SOUND
     ),
     Cause.RBAC_DEFAULTS: Advice(
         "Kubernetes' default RBAC objects are missing.", RUN + "repair", "RBAC defaults are missing", True
@@ -244,6 +250,28 @@ TABLE = {
     Cause.REFUSED: Advice("", RUN + "plan", "A rollout fails"),
     Cause.RISKY: Advice("", RUN + "plan", "A rollout fails"),
 }
+RUNBOOK_PAGES = {
+    "docs/runbook-api.md": (
+        "An object cannot be read",
+        SOUND,
+        "A conversion webhook fails",
+        "An aggregated API is unavailable",
+        "A webhook blocks writes",
+        "RBAC defaults are missing",
+    ),
+    "docs/runbook-controllers.md": (
+        DOWN,
+        HOST,
+        GONE,
+        "A disk is full",
+        "A disk is slow",
+        "The shared address has several holders, or none",
+    ),
+    "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", "etcd is full", "The members of etcd differ"),
+    "docs/runbook-keys.md": ("Everything has expired", LEFT, STALE, UNATTENDED),
+    "docs/runbook-nodes.md": (NODE, NO_PODS),
+    "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
+}
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
 MAY_HAVE_OWN_WRITES = (Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)  # such a member may have served apart from the others
@@ -293,7 +321,7 @@ class Finding(NamedTuple):
             "cause": self.cause.value,
             "message": f"{advice.summary} {self.detail}".strip(),
             "next": f"{command} cluster={cluster}" if cluster and command.startswith(RUN) else command,
-            "runbook": f"docs/runbook.md#{advice.section.lower().replace(',', '').replace(' ', '-')}",
+            "runbook": advice.link,
         }
 
     def explain(self, node: str, message: str = "") -> str:

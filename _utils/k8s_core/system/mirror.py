@@ -187,7 +187,7 @@ def _refuse_to_fill(download: Download, path: str) -> None:
         raise FormulaError(
             f"{download['directory']}: {free} MiB free, expected at least {download['min_free_mib']} "
             f"(kubernetes_controller:rollout:preflight:min_free_mib), so {download['source']} was not fetched. "
-            'Free up space: docs/runbook.md, "A disk is full". '
+            'Free up space: docs/runbook-controllers.md, "A disk is full". '
             f"{messages.override({'preflight': {'min_free_mib': 0}})}"
         )
 

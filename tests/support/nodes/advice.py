@@ -7,12 +7,12 @@ import time
 from tests.support import COMMAND_TIMEOUT_S, ROOT
 from tests.support.nodes import new_master
 
-RUNBOOK = (ROOT / "docs/runbook.md").read_text()
 SECTIONS = {
-    "#" + title.lower().replace(",", "").replace(" ", "-"): text
-    for title, _, text in (section.partition("\n") for section in re.split(r"^##+ ", RUNBOOK, flags=re.M)[1:])
+    f"docs/{page.name}#" + title.lower().replace(",", "").replace(" ", "-"): text
+    for page in ROOT.glob("docs/runbook-*.md")
+    for title, _, text in (section.partition("\n") for section in re.split(r"^## ", page.read_text(), flags=re.M)[1:])
 }
-ETCDCTL = re.search(r"```bash etcdctl\n(.*?)etcdctl member list", RUNBOOK, re.S)[1]
+ETCDCTL = re.search(r"```bash etcdctl\n(.*?)etcdctl member list", (ROOT / "docs/runbook-by-hand.md").read_text(), re.S)[1]
 
 
 def run(cluster, command, *arguments):
@@ -43,7 +43,7 @@ def problem(cluster, cause):
 
 def documented(entry):
     """Return the command of the runbook's section to which a problem links."""
-    return re.search(r"^```bash[^\n]*\n(.*?)\n```$", SECTIONS[entry["runbook"].removeprefix("docs/runbook.md")], re.M | re.S)[1]
+    return re.search(r"^```bash[^\n]*\n(.*?)\n```$", SECTIONS[entry["runbook"]], re.M | re.S)[1]
 
 
 def follow(cluster, command):

@@ -123,7 +123,7 @@ def another_master(cluster, made, code_blocks, name=SET):
     lab = cluster.lab
     former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
     blocks = {
-        words.partition(" ")[2]: text for page in ("docs/runbook.md", "docs/restore.md") for words, text in code_blocks(page)
+        words.partition(" ")[2]: text for page in ("docs/runbook-salt.md", "docs/restore.md") for words, text in code_blocks(page)
     }
     try:
         with installed(lab, keys=False) as master:

@@ -38,7 +38,7 @@ def fetch(run, node, offer, target):
 
 def deliver(run, nodes, order, source):
     if silent := {*nodes} - run.transport.call(nodes, "test.ping").keys():
-        raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not answer.")
+        raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not respond.")
     for node in nodes if order["what"] == "snapshot" else ():
         run.transport.machines[node].snapshots[order["name"]] = writes_in(source)
     return True
@@ -118,7 +118,7 @@ class Node:
     def replace(self):
         machine, step = self.machine, self.noted.get("step")
         if step not in (restore.READY, restore.ASIDE, restore.IN):
-            raise Fault("there are no data of the restore on this node")
+            raise Fault("there are no data of the restore on this controller")
         if step == restore.READY:
             machine.running.clear()
             machine.aside[self.name], machine.data, machine.damaged = machine.data, None, False
@@ -151,7 +151,7 @@ class Node:
 
     def finish(self):
         if self.noted.get("step") not in (None, restore.IN, restore.BACK):
-            raise Fault("the restore is neither complete nor rolled back on this node")
+            raise Fault("the restore is neither complete nor rolled back on this controller")
         if self.noted.get("step"):
             self.note(held=False)
         self.machine.prepared.pop(self.name, None)

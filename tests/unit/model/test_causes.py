@@ -17,7 +17,6 @@ from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome
 from tests.support import ROOT
 
-RUNBOOK = (ROOT / "docs/runbook.md").read_text()
 CONFIG = {"etcd": {"data_dir": "/var/lib/etcd"}}
 STATES = {"etcd": "follower", "kube-apiserver": "ready", "kube-controller-manager": "standby", "kube-scheduler": "leader"}
 
@@ -44,7 +43,8 @@ def shown(entries):
 
 @pytest.mark.parametrize("cause", Cause)
 def test_cause_has_command_and_section(cause):
-    assert causes.TABLE[cause].section in re.findall(r"^## (.+)$", RUNBOOK, re.M)
+    page = ROOT / Finding(cause).problem("c1")["runbook"].partition("#")[0]
+    assert causes.TABLE[cause].section in re.findall(r"^## (.+)$", page.read_text(), re.M)
     assert re.match(r"salt c1 |salt-run k8s_rollout\.|kubectl ", Finding(cause, subject="c1").problem("c1")["next"])
 
 

@@ -67,7 +67,7 @@ def test_a_program_that_is_not_there_is_named():
         ("echo some; echo 'Error: no space\n' >&2; exit 3", "Error: no space"),
         ("echo no space; exit 3", "no space"),
         ("exit 3", "status 3"),
-        ("kill -KILL $$", "it was killed by SIGKILL (is this node out of memory?)"),
+        ("kill -KILL $$", "it was killed by SIGKILL (is this machine out of memory?)"),
         ("kill -SEGV $$", "it was killed by SIGSEGV"),
     ],
 )

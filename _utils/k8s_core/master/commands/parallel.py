@@ -79,7 +79,7 @@ class Processes(Generic[T]):
             return results[0]
         if child.process.exitcode == -signal.SIGKILL and time.monotonic() - child.started > self._timeout_s:
             return self._on_death(child.name, f"its process was killed, as it did not end within {self._timeout_s:g} s")
-        return self._on_death(child.name, f"its process ended without an answer (status {child.process.exitcode})")
+        return self._on_death(child.name, f"its process ended without a result (status {child.process.exitcode})")
 
 
 class _Prefixed(io.TextIOBase):

@@ -44,7 +44,7 @@ def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool
     if not known and minion not in nodes:
         return (
             f"This master never had a controller {minion!r} (the last rollout had {', '.join(nodes) or 'none'}), and has no "
-            "files of such a worker. Correct the name. If you deleted the worker's files: docs/workers.md, 'Remove a worker'."
+            "files of such a worker. Correct the name. If you deleted the worker's files: docs/eviction.md, 'Evict a worker'."
         )
     return other_controllers(mark, controllers, [minion, *evicted])
 

@@ -426,7 +426,7 @@ def _refuse_if_lost(pki: Pki, exists: str) -> None:
         raise FormulaError(
             f"{pki['directory']} has none of the cluster's CAs and keys, but {exists}. A cluster never gets new ones in their "
             "place: mount the directory, or restore all of it from the backup, and run this again. (If you want a new cluster "
-            'with new CAs: docs/runbook.md, "The master has lost its keys".)'
+            'with new CAs: docs/runbook-keys.md, "The master has lost its keys".)'
         )
 
 

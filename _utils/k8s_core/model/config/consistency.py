@@ -403,7 +403,7 @@ def _of_etcd(settings: Settings, address: str) -> Iterator[str]:
         if flags.is_on(settings.get(flag, "false")) is not False:
             yield (
                 f"{here}:{flag}: makes one member a cluster of its own, and is never a flag of a service. Remove it. To "
-                'restore a cluster see docs/runbook.md, "Restore etcd from a snapshot by hand".'
+                'restore a cluster see docs/runbook-by-hand.md, "Restore etcd from a snapshot by hand".'
             )
     if "config-file" in settings:  # etcd reads no flag and no variable beside it
         yield (

@@ -238,7 +238,7 @@ def _mirror(value: Any) -> str:
     if "@" in where.netloc:
         raise Invalid(
             "contains a login, which would appear in logs and events. Leave it out, and write it to .netrc in the home of the "
-            f"minion's user on each node, mode 0600: `machine {where.hostname} login USER password PASSWORD`"
+            f"minion's user on each machine, mode 0600: `machine {where.hostname} login USER password PASSWORD`"
         )
     if where.scheme not in ("http", "https", "salt") or not where.netloc or re.search(r"\s$|\0", word):
         raise ValueError

@@ -100,7 +100,7 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
 
     return [
         f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
-        "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook.md, The master is "
+        "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook-keys.md, The master is "
         "older than the cluster) and list it last in that pillar key; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."
         for node, response in responses.items()

@@ -15,7 +15,7 @@ from k8s_core.model.etcd.types import Answer, Answers, Look, Me, Member, Survey
 
 PAGE = "docs/controllers.md"
 REPAIR = "`salt-run k8s_rollout.repair` does that."
-DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.md, "The members of etcd differ").'
+DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook-etcd.md, "The members of etcd differ").'
 
 
 def unwell(controllers: dict[str, str], cluster: Survey) -> dict[str, str | None]:

@@ -13,7 +13,7 @@ from k8s_core.model.etcd.types import Answer, FirstStart, Me, State, Survey
 FOUNDING_S = 900  # members without data may bootstrap a cluster for this long after the master allowed it
 # A member in these states may belong to an existing cluster, even if none returns a member list.
 STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)
-RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
+RESTORE = 'docs/runbook-by-hand.md, "Restore etcd from a snapshot by hand"'
 HEAL = (
     "Repair the other members first: `salt 'controller-*' k8s_health.status` says what is wrong. If so many have lost their data "
     f"that there is no quorum, restore them ({RESTORE})."

@@ -72,7 +72,7 @@ def beside(etcd: Component) -> list[str]:
     declared = etcd["settings"].get("data-dir", "")
     own, parent = os.path.realpath(declared), os.path.dirname(os.path.realpath(declared))
     logs = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
-    for above in ("", "*", "*/*"):  # docs/runbook.md moves data away to where this does not look
+    for above in ("", "*", "*/*"):  # the runbook moves data away to where this does not look
         logs += glob.glob(os.path.join(glob.escape(parent), above, *WAL))
     logs = [directory for directory in logs if _has_log(directory)]
     return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in logs})

@@ -17,7 +17,7 @@ from k8s_core.model.pki.pairs import InUse
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 
-RUNBOOK = 'docs/runbook.md, "The master is older than the cluster"'
+RUNBOOK = 'docs/runbook-keys.md, "The master is older than the cluster"'
 Texts = Mapping[str, str]  # a directory of certificates: {relative path: content}
 
 

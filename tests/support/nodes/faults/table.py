@@ -121,7 +121,7 @@ REFUSED = [
     ),
     Fault(
         "disk full while promoting", (1, 5), "promote",
-        ("kube-scheduler: /var/lib/kube-scheduler/live: No space left on device; it still leads to",),
+        ("kube-scheduler: /var/lib/kube-scheduler/live: No space left on device; it still points to",),
         over(GOOD_FLAG, NO_ROOM_ASKED, NO_REHEARSAL), inject.full_while_promoting,
     ),
     Fault(

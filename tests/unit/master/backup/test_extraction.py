@@ -120,7 +120,12 @@ def test_service_keeps_only_what_a_client_chose(address, chosen, stays):
 
 @pytest.mark.parametrize(
     ("live", "count", "note"),
-    [(LIVE, 1, "has them"), ({}, 3, "again"), (None, 3, "did not answer"), ({"metadata": {"deletionTimestamp": "1"}}, 3, "wait")],
+    [
+        (LIVE, 1, "has them"),
+        ({}, 3, "again"),
+        (None, 3, "did not respond"),
+        ({"metadata": {"deletionTimestamp": "1"}}, 3, "wait"),
+    ],
 )
 def test_namespace_and_definition_are_added_unless_the_cluster_has_them(live, count, note):
     objects = [stored("Widget"), stored("Namespace", "shop"), stored("CustomResourceDefinition", "widgets.example.com")]

@@ -296,7 +296,7 @@ def test_clusters_are_rolled_out_at_the_same_time_as_many_as_asked():
 
 
 def test_a_process_that_dies_is_a_failure():
-    assert fleet.roll(["killed", "b"], 1, deploy, print) == {"killed": (False, "its process ended without an answer (status 3)")}
+    assert fleet.roll(["killed", "b"], 1, deploy, print) == {"killed": (False, "its process ended without a result (status 3)")}
 
 
 def test_process_that_ignores_its_timeout_is_killed():

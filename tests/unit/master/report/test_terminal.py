@@ -21,7 +21,7 @@ def test_next_command_of_a_node_gets_its_own_line():
     assert terminal.layout(text, 40).splitlines() == [
         "    etcd exits.",
         "      Next: salt controller-1 cmd.run 'journalctl -n 100 -u etcd'",
-        "      See:  docs/runbook.md#a-component-is-down",
+        "      See:  docs/runbook-controllers.md#a-component-is-down",
     ]
 
 

@@ -51,7 +51,7 @@
 - {at: "endpoint:address", pillar: {endpoint: {managed: true, address: 127.0.0.1}}, says: ["127.0.0.1 is not reachable"]}
 - {at: "backups:directory", pillar: {backups: {directory: /srv}}, says: ["/srv belongs to the whole system"]}
 - {at: "backups:sets", pillar: {backups: {sets: /}}, says: ["/ belongs to the whole system"]}
-- {at: "pki:pillar", pillar: {pki: {pillar: kubernetes_controller}}, says: ["kubernetes_controller has what you declare"]}
+- {at: "pki:pillar", pillar: {pki: {pillar: kubernetes_controller}}, says: ["kubernetes_controller holds your settings"]}
 - at: "encryption"
   pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [service-account.key]}}]}]}
   says: ["service-account.key is the name of another key"]

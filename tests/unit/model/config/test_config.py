@@ -704,7 +704,7 @@ def test_a_newer_formula_upgrades_nothing_by_itself(loaded, defaults, tmp_path, 
     assert (
         cfg["notes"] == []
         if said
-        else cfg["notes"][0].startswith(f"kubernetes_controller:{key} is not declared: this node keeps {live}")
+        else cfg["notes"][0].startswith(f"kubernetes_controller:{key} is not declared: this controller keeps {live}")
     )
     assert len(cfg["notes"]) == (not said)
     assert [row["release"] for row in cfg["components"].values() if row["key"] == section] == [found]
@@ -787,7 +787,9 @@ def test_what_goes_on_though_it_is_switched_off_is_told(loaded, tmp_path, key, n
     assert loaded({key: off | home})["notes"] == [], "the formula never ran it here"
     (tmp_path / "live").symlink_to("generations/x")
     (said,) = loaded({key: off | home})["notes"]
-    assert said.startswith(f"kubernetes_controller:{key}:{next(iter(on))} is false, but this node still has the {name} that the")
+    assert said.startswith(
+        f"kubernetes_controller:{key}:{next(iter(on))} is false, but this controller still has the {name} that the"
+    )
     assert f"`systemctl disable --now {name}`, and move {tmp_path} away." in said
     assert loaded({key: on | home})["notes"] == []
 

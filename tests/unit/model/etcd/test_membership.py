@@ -140,10 +140,12 @@ def test_data_of_another_member_are_not_started_with(core, data, listed, words):
     said = core["model.etcd.faults.of_another"](me, data, [member(1), listed, member(3)])
     assert (said is None) is (words is None)
     if words:
-        assert said.startswith("etcd: the data in /var/lib/etcd belong to member 9999, not to this node's (2222, which")
+        assert said.startswith(
+            "etcd: the data in /var/lib/etcd belong to member 9999, not to this controller's member (2222, which"
+        )
         assert words in said
     if data:
-        assert "this node joins as a new member" in core["model.etcd.faults.of_another"](me, data, [member(1), member(3)])
+        assert "this controller joins as a new member" in core["model.etcd.faults.of_another"](me, data, [member(1), member(3)])
         assert "move them away" not in core["model.etcd.faults.of_another"](me, data, [member(7), member(8)]), "it could not join"
     assert core["model.etcd.faults.of_another"](me, data, None) is None
 
@@ -365,7 +367,7 @@ def test_a_cluster_that_exists_is_never_founded_again(start, found, has_master):
     [
         (NOBODY, {}, ["the master has not recorded whether this cluster exists", "kubernetes_controller.orchestrate.pki"]),
         (NOBODY, {**FOUNDING, "controllers": ["controller-1"]}, ["is being bootstrapped by controller-1 without it"]),
-        (NOBODY, {**FOUNDING, "at": NOW - 901}, ["more than 15 minutes off", "the clocks of master and node"]),
+        (NOBODY, {**FOUNDING, "at": NOW - 901}, ["more than 15 minutes off", "the clocks of master and controller"]),
         (NOBODY, {**FOUNDING, "at": NOW + 901}, ["more than 15 minutes off"]),
         (
             ONE_IS_OFF,

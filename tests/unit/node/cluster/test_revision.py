@@ -43,7 +43,7 @@ def component(request, etcd, tmp_path):
 def test_old_copy_never_passes_even_in_a_resumed_run(component, etcd, present):
     etcd.revision, etcd.marker = present, 0
     revision.checkpoint(component)
-    assert f"they are at revision {present}, and lack what this node saw at revision 101" in revision.regression(component)
+    assert f"they are at revision {present}, and lack what this controller saw at revision 101" in revision.regression(component)
 
 
 def test_member_that_lags_passes(component, etcd):

@@ -271,7 +271,7 @@ def test_a_mirror_with_a_ca_and_a_login_of_the_company(binary, row, https_server
     row |= {"source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)}
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / "ca.pem").write_text(authorities["etcd"].crt)
-    with pytest.raises(CommandExecutionError, match="Put the mirror's CA on each node, and its path into .*:binaries:ca$"):
+    with pytest.raises(CommandExecutionError, match="Put the mirror's CA on each machine, and its path into .*:binaries:ca$"):
         binary.install(row)
     row["ca"] = str(tmp_path / "public.pem")
     (tmp_path / "public.pem").write_text(authorities["kubernetes"].crt)

@@ -21,7 +21,7 @@ def test_timeout_blames_the_load(error):
 
 def test_other_failure_blames_the_input():
     error = Failed("kube-apiserver", "cannot list secrets: 500 cannot decrypt", 500)
-    assert "Correct the declaration" in steps.explain(error)
+    assert "Correct the pillar" in steps.explain(error)
     assert steps.explain_on("the snapshot", error) == f"kube-apiserver fails on the snapshot: {error}"
 
 

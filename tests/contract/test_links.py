@@ -1,0 +1,57 @@
+"""The places in the manual that a release has printed still exist, because logs, records and tickets keep them."""
+
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.support import ROOT, interface
+
+RELEASES = interface.releases()
+LINK = re.compile(r"docs/[\w-]+\.md(?:#[\w-]+)?")
+RUNBOOK_SECTION = re.compile(r"""(docs/runbook[\w-]*\.md), ["']([^"'\n]+)["']""")
+PRINT_CAUSES = "from k8s_core.model.causes import Cause, Finding; print(*(Finding(c).problem('c1')['runbook'] for c in Cause))"
+
+
+def anchor(heading):
+    return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+
+
+def printed_links(root):
+    """Return the pages, anchors and runbook sections that the messages, alerts and causes of a formula name."""
+    paths = [path for pattern in (*interface.SOURCES, "monitoring/*", "tools/*") for path in root.glob(pattern)]
+    text = "\n".join(path.read_text() for path in paths if path.is_file())
+    if (root / interface.CORE / "model/causes.py").exists():
+        text += subprocess.check_output([sys.executable, "-c", PRINT_CAUSES], cwd=root / "_utils", text=True)
+    return {*LINK.findall(text), *(f"{page}#{anchor(heading)}" for page, heading in RUNBOOK_SECTION.findall(text))}
+
+
+@pytest.fixture(scope="module")
+def targets():
+    links = set()
+    for page in ROOT.glob("docs/*.md"):
+        prose = re.sub(r"^ *```.*?^ *```$", "", page.read_text(), flags=re.M | re.S)
+        links.add(f"docs/{page.name}")
+        links.update(f"docs/{page.name}#{anchor(heading)}" for heading in re.findall(r"^#+ (.+)$", prose, re.M))
+    return links
+
+
+@pytest.mark.parametrize("version", RELEASES)
+def test_released_links_resolve(version, targets, tmp_path):
+    interface.export(RELEASES[version]["commit"], tmp_path)
+    links = printed_links(tmp_path)
+    assert links
+    assert links - targets == ({"docs/reference.md"} if version == "0.2.0" else set())  # 1.0.0 has split that page
+
+
+def test_current_links_resolve_without_the_index(targets):
+    links = printed_links(ROOT)
+    assert "docs/runbook-etcd.md#a-member-of-etcd-is-broken" in links
+    assert links - targets == set()
+    assert [link for link in links if link.startswith("docs/runbook.md#")] == []
+
+
+def test_package_has_the_whole_runbook():
+    packaged = re.findall(r"^  - docs/(runbook.*)", (ROOT / "FORMULA").read_text(), re.M)
+    assert set(packaged) == {page.name for page in ROOT.glob("docs/runbook*.md")}
