@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import socket
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,6 +21,7 @@ from k8s_core.node.backup import records, scheduled
 from k8s_core.node.etcd import hold
 from k8s_core.node.operations import preview
 from k8s_core.node.report import metrics
+from tests.support import TIMEOUT_S
 
 NAME, HOUR = "20261217T201500Z", 3600
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
@@ -362,11 +364,27 @@ def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
 def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, rows, serves):
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
     node.fake("node.clients.readiness.serves", return_value=serves)
+    node.fake("node.etcd.leader.leads", return_value=False)
     told, components, order = node.fake("system.processes.systemctl"), rows(), {"name": NAME}
     node.core["node.etcd.hold.note"](components["etcd"], NAME, step="ready")
     node.core["node.operations.restoration.stop"](components, order)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
+
+
+def test_leader_stops_after_the_other_members(node, rows, monkeypatch):
+    """Otherwise it would wait 7 s for a successor that is stopping, too."""
+    monkeypatch.setitem(node.core.names("node.etcd.leader"), "FOLLOWERS_S", TIMEOUT_S)
+    node.fake("node.clients.readiness.serves", return_value=True)
+    node.fake("node.etcd.leader.leads", return_value=True)
+    with socket.create_server(("127.0.0.1", 0)) as follower:
+        components, stops = rows({"etcd": {"peer_port": follower.getsockname()[1]}}), {}
+        components["etcd"]["neighbours"] = {"controller-2": "127.0.0.1"}
+        node.fake("system.observations.pause", lambda seconds: follower.close())
+        node.fake("node.operations.restoration._stop_units", lambda _, names: stops.update({names[-1]: follower.fileno() < 0}))
+        node.core["node.etcd.hold.note"](components["etcd"], NAME, step="ready")
+        node.core["node.operations.restoration.stop"](components, {"name": NAME})
+    assert stops == {"kube-apiserver": False, "etcd": True}
 
 
 def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(node, rows):

@@ -1,12 +1,19 @@
 """Whether this node's member of etcd leads, and how it hands that over."""
 
+import time
+import urllib.parse
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
+from k8s_core.model import net
 from k8s_core.model.config.types import Component
+from k8s_core.model.etcd.types import State
 from k8s_core.node.clients import etcdctl
+from k8s_core.system import observations
+
+FOLLOWERS_S, POLL_S = 3, 0.1
 
 
 def leads(etcd: Component) -> bool:
@@ -17,6 +24,19 @@ def leads(etcd: Component) -> bool:
 def is_isolated(etcd: Component) -> bool:
     """Tell whether this node's member responds, and knows no leader."""
     return any(not status.get("leader") for status in own_statuses(etcd).values())
+
+
+def wait_for_followers_to_stop(etcd: Component) -> None:
+    """
+    Wait briefly until the other members have closed their peer ports.
+
+    A leader that stops transfers its leadership first. If the successor is stopping too, the leader waits 7 s for it.
+    """
+    port = urllib.parse.urlsplit(etcd["settings"].get("listen-peer-urls", "").partition(",")[0]).port
+    urls = [net.url(address, port) for address in etcd["neighbours"].values()] if port else []
+    deadline = time.monotonic() + FOLLOWERS_S
+    while time.monotonic() < deadline and any(etcdctl.reach(url, POLL_S)["state"] == State.ANSWERS for url in urls):
+        observations.pause(POLL_S)
 
 
 def hand_over(etcd: Component) -> str | None:

@@ -2,6 +2,7 @@
 
 import os
 import time
+from collections.abc import Sequence
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -15,7 +16,7 @@ from k8s_core.model.order import Order
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients import etcdctl, progress, readiness
 from k8s_core.node.cluster import encrypted, identity
-from k8s_core.node.etcd import exchange, hold, members, quota, snapshot
+from k8s_core.node.etcd import exchange, hold, leader, members, quota, snapshot
 from k8s_core.node.generation import disk, keys, service
 from k8s_core.node.operations import preview
 from k8s_core.node.preflight import published
@@ -249,7 +250,13 @@ def _stop(components: Components, kill: bool) -> None:
     if kill and API in components:
         processes.systemctl("stop", "--no-block", f"{API}.service", check=False)  # so that systemd does not start it again
         processes.systemctl("kill", "--signal=SIGKILL", f"{API}.service", check=False)
-    for names in (ORDER[:0:-1], ORDER[:1]):
-        units = [f"{name}.service" for name in names if name in components and files.text(f"{service.UNITS}/{name}.service")]
-        if units:
-            processes.systemctl("stop", *units)
+    is_leader = not kill and leader.leads(components["etcd"])
+    _stop_units(components, ORDER[:0:-1])
+    if is_leader:
+        leader.wait_for_followers_to_stop(components["etcd"])
+    _stop_units(components, ["etcd"])
+
+
+def _stop_units(components: Components, names: Sequence[str]) -> None:
+    if units := [f"{name}.service" for name in names if name in components and files.text(f"{service.UNITS}/{name}.service")]:
+        processes.systemctl("stop", *units)
