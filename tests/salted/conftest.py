@@ -86,7 +86,10 @@ def salt_factories_config(tmp_path_factory):
 
     def log_less(manager, config, role):
         tweak(manager, config, role)
-        config["log_level_logfile"] = config[f"pytest-{role}"]["log"]["level"] = "info"
+        config["log_level_logfile"] = config[f"pytest-{role}"]["log"]["level"] = "warning"
+        config |= {"enable_fqdns_grains": False, "enable_gpu_grains": False}
+        if role == "master":
+            config["worker_threads"] = 3  # each loads all of Salt at its start
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONDONTWRITEBYTECODE", "")

@@ -151,10 +151,15 @@ def test_a_minion_that_was_never_synced_gets_the_modules_by_state_apply_and_the_
 CERTIFICATES = "Issue the certificates"
 
 
+@pytest.fixture(scope="module")
+def _synced(_salted):
+    _salted.pillar(_salted.declared)
+    _salted.orchestrate(PKI, "pillar={kubernetes_controller: {controllers: null}}")
+
+
 @pytest.fixture
-def synced(salted):
+def synced(_synced, salted):
     """The master has the modules and states of the formula, as after its first run."""
-    salted.orchestrate("kubernetes_controller.orchestrate.pki", "pillar={kubernetes_controller: {controllers: null}}")
     return salted
 
 
