@@ -22,7 +22,7 @@ from k8s_core.master.pki import admin
 from k8s_core.master.report import page, rehearsal, store, summary
 from k8s_core.master.report import plan as planned
 from k8s_core.master.workflows import adopt as adoption
-from k8s_core.model import arguments, extraction, request
+from k8s_core.model import arguments, extraction, messages, request
 from k8s_core.model.arguments import (
     Address,
     ExactName,
@@ -944,7 +944,7 @@ def last(cluster: KnownName = None, **environments: Any) -> Record:
     """
     record = store.last_rollout(_record_dir(cluster, **environments))
     heading = f"The last {summary.noun(record)} started at {record.get('started')}."
-    RUNNER.show(record.get("error") or f"{heading}\n\n{summary.summary(record)}")
+    RUNNER.show(record.get("error") or f"{heading}\n\n{messages.for_cluster(summary.summary(record), cluster)}")
     if "error" not in record and summary.is_running(record):
         record["retcode"] = 2
     return RUNNER.answer(record)

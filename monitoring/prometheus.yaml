@@ -1,4 +1,4 @@
-# A part of Prometheus' configuration for three controllers, to be merged into yours: docs/monitoring.md.
+# A part of Prometheus' configuration for three controllers and two workers, to be merged into yours: docs/monitoring.md.
 # A test runs a real Prometheus with it against three controllers.
 rule_files:
   - /etc/prometheus/kubernetes_controller.rules.yaml
@@ -8,6 +8,11 @@ scrape_configs:
   - job_name: controller
     static_configs:
       - targets: ["10.8.0.101:9100", "10.8.0.102:9100", "10.8.0.103:9100"]
+
+  # The workers' node exporters, with what `k8s_node.metrics` wrote. Leave this job out if you have no workers.
+  - job_name: worker
+    static_configs:
+      - targets: ["10.8.0.201:9100", "10.8.0.202:9100"]
 
   # etcd on a port that has nothing but metrics. Its client port would give the data away with them.
   - job_name: etcd

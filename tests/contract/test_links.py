@@ -42,7 +42,8 @@ def test_released_links_resolve(version, targets, tmp_path):
     interface.export(RELEASES[version]["commit"], tmp_path)
     links = printed_links(tmp_path)
     assert links
-    assert links - targets == ({"docs/reference.md"} if version == "0.2.0" else set())  # 1.0.0 has split that page
+    broken = {link.removeprefix("docs/") for link in links - targets}
+    assert broken == ({"reference.md"} if version == "0.2.0" else set())  # that page is gone since 1.0.0
 
 
 def test_current_links_resolve_without_the_index(targets):

@@ -72,3 +72,16 @@ def test_options_of_a_foreign_unit_are_named_without_values(tmp_path, monkeypatc
     )
     monkeypatch.setattr(incumbent.processes, "of_unit", lambda name: Process(unit=str(unit)))
     assert incumbent.options() == {str(unit): ["RequiresMountsFor", "$A", "$B", "ExecStart"], str(variables): ["$TOKEN"]}
+
+
+def test_outdated_copy_of_release_1_1_follows_after_the_documented_steps(directories, monkeypatch):
+    packaged, installed = directories
+    monkeypatch.setattr(layout, "OWN_RUNTIME", str(packaged))  # any path that exists
+    (installed / "bridge").write_text("an older package")
+    plugins.install()
+    assert not plugins.has_update()
+    shutil.copy(packaged / "bridge", installed)
+    os.remove(plugins.RECORD)
+    assert plugins.is_due() and plugins.install() == []
+    (packaged / "bridge").write_text("the second")
+    assert plugins.has_update()

@@ -118,3 +118,8 @@ def test_the_dashboard_counts_a_pod_that_waits_once(tmp_path):
     test = {"input_series": [{"series": name, "values": values} for name, values in series.items()], "promql_expr_test": told}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": ["rules.yaml"], "tests": [test]}))
     promtool("test", "rules", tmp_path / "test.yaml")
+
+
+def test_node_exporters_of_controllers_and_workers_are_scraped():
+    jobs = yaml.safe_load((ROOT / "monitoring/prometheus.yaml").read_text())["scrape_configs"]
+    assert [job["job_name"] for job in jobs if ":9100" in job["static_configs"][0]["targets"][0]] == ["controller", "worker"]

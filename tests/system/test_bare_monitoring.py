@@ -64,6 +64,7 @@ def prometheus(bare_shared, declared, applied, tmp_path_factory):
     rules = (MONITORING / "kubernetes_controller.rules.yaml").read_text()
     (directory / "kubernetes_controller.rules.yaml").write_text(re.sub(r"\bfor: \w+", "for: 5s", rules))
     shipped = (MONITORING / "prometheus.yaml").read_text().replace("/etc/prometheus", str(directory))
+    shipped = re.sub(r"  - job_name: worker\n(    .*\n)+", "", shipped)  # this cluster has no workers
     (directory / "prometheus.yml").write_text("global: {scrape_interval: 5s, evaluation_interval: 5s}\n" + shipped)
 
     for node in bare_shared.nodes:

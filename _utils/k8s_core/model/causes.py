@@ -221,7 +221,7 @@ TABLE = {
     Cause.NODE_SILENT: Advice("", "salt {node} test.ping", NODE),
     Cause.NODE_CREDENTIALS: Advice("The node lacks its current certificate or CAs.", RUN + "deploy", NODE),
     Cause.NODE_CUT_OFF: Advice("The node has missed a rotation, and needs its script.", "kubectl describe node {node}", NODE),
-    Cause.NODE_SETTING: Advice("", "salt {node} mount.swaps", NO_PODS),
+    Cause.NODE_SETTING: Advice("", "salt {node} {words}", NO_PODS),
     Cause.NODE_UNVERIFIED: Advice("", RUN + "deploy", NO_PODS),
     Cause.NODE_ROLLED_BACK: Advice("The declared change was rolled back. Fix or revert it.", RUN + "plan", NO_PODS),
     Cause.NODE_SKEW: Advice("", RUN + "deploy", NODE),

@@ -199,11 +199,15 @@ def report(target: Target, machine: Machine) -> str:
     if not machine["foreign_settings"]:
         return " ".join([UNKNOWN, *_other_changes(target, machine)])
     settings: dict[str, Any] = {}
-    replaced, unlisted, own = [], [], dict[str, Any]()
+    replaced, unlisted, changed, uncompared, own = [], [], [], [], dict[str, Any]()
     for path, value, new in differences(target, machine):
         if node_files.is_private(path[0]) or path[0] in ("providerID", "--provider-id", "podCIDR", "--pod-cidr"):
             if new is None:
                 unlisted.append(path[0])
+            elif node_files.is_private(path[0]):  # the node hides the running value
+                uncompared.append(path[0])
+            else:
+                changed.append(f"{path[0]} from {json.dumps(value)} to {json.dumps(new, default=str)}")
             continue
         if path == ("--node-labels",):
             labels = dict(label.partition("=")[::2] for label in flags.as_text(value).split(",") if label)
@@ -232,6 +236,10 @@ def report(target: Target, machine: Machine) -> str:
         sentences.append(
             f"It would lose {', '.join(unlisted)}, which may be secret or only for this node. Use a pool to keep that."
         )
+    if changed:
+        sentences.append(f"The pillar would change {', '.join(changed)}. Use a pool to keep a value that is only for this node.")
+    if uncompared:
+        sentences.append(f"It would get the declared {', '.join(uncompared)}. Its own value may be secret, and was not compared.")
     sentences += _other_changes(target, machine)
     return (f"To keep its settings, merge this into the pillar:{pasted(pillar)}" if pillar else "") + " ".join(sentences)
 

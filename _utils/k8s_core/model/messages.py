@@ -63,3 +63,15 @@ def override(name: str | dict[str, Any]) -> str:
 def once(rollout: dict[str, Any]) -> str:
     """Return the argument that gives one run other values below ``rollout``."""
     return f"pillar={shlex.quote(json.dumps({'kubernetes_controller': {'rollout': rollout}}))}"
+
+
+def for_cluster(text: str, cluster: str | None) -> str:
+    """
+    Add ``cluster=NAME`` to each command of ``k8s_rollout`` in a text that lacks it. Most messages do not know their cluster.
+
+    The argument follows the function's name, because the end of a command within a sentence cannot be found reliably.
+    """
+    if not cluster:
+        return text
+    unnamed = r"salt-run k8s_rollout\.(?!fleet\b|unpack\b)\w+\b(?![^`\n]* cluster=)"
+    return re.sub(unnamed, lambda match: f"{match[0]} cluster={shlex.quote(cluster)}", text)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.master.nodes import changes
-from k8s_core.model import handover, inventory
+from k8s_core.model import handover, inventory, node_files
 from k8s_core.model.config import workers
 from k8s_core.model.formats import systemd
 from k8s_core.node.kubelet import incumbent
@@ -82,3 +82,18 @@ def test_no_part_of_a_value_passes_for_a_name():
     assert systemd.variable_names(r""""A=Authorization=Basic c2U==" B="x\" c2U=" 'C=x c2U=' "D=open c2U=""") == [*"ABCD"]
     text = "# it's X=1\nA=Basic c2U==\n B = \"x\\\"\nc2U=\"\nC='x\nc2U='\nD=x\\\nc2U=\nE=it's\nF=\nG=\"open\nc2U="
     assert systemd.variable_names_in_file(text) == [*"ABCDEFG"]
+
+
+@pytest.mark.parametrize(
+    ("name", "old", "new"), [("providerID", "x://1", "x://2"), ("podCIDR", "10.200.1.0/24", "10.200.2.0/24")]
+)
+def test_changed_setting_of_one_node_is_named(target, name, old, new):
+    declared = target(files={"kubelet.yaml": {name: new}})
+    assert f'{name} from "{old}" to "{new}"' in handover.report(declared, machine({name: old}))
+    assert name not in handover.report(declared, machine({name: new}))
+
+
+def test_replaced_secret_is_named_without_its_value(target):
+    declared = target(files={"kubelet.yaml": {"staticPodURL": "https://pods.example/sesame"}})
+    text = handover.report(declared, machine({"staticPodURL": node_files.HIDDEN}))
+    assert "the declared staticPodURL" in text and "sesame" not in text

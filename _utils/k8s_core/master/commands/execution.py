@@ -14,6 +14,7 @@ from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary, terminal
 from k8s_core.master.state import task_log
 from k8s_core.master.workflows.catalog import WORKFLOWS
+from k8s_core.model import messages
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request
 
@@ -31,7 +32,7 @@ def run(
     """
     progress = terminal.printer(declaration.opts, aside=answer is not None)
     reporter = _execute(request, declaration, what, progress)
-    text = (answer or summary.summary)(reporter.record)
+    text = messages.for_cluster((answer or summary.summary)(reporter.record), request.cluster)
     reporter.append_to_log(text)
     if reporter.location:
         progress(reporter.location)
@@ -42,7 +43,8 @@ def run(
 def query(request: Request, declaration: Declaration) -> Record:
     """Run a workflow that only reads, and print its answer. The exit status is 1 if it has ``problems``."""
     record = _execute(replace(request, test=True), declaration, None, log.info).record
-    terminal.printer(declaration.opts)(record["summary"] if record["result"] == "ok" else summary.failures(record))
+    text = record["summary"] if record["result"] == "ok" else summary.failures(record)
+    terminal.printer(declaration.opts)(messages.for_cluster(text, request.cluster))
     record["retcode"] = record["retcode"] or int(bool(record.get("problems")))
     return record
 
@@ -50,7 +52,7 @@ def query(request: Request, declaration: Declaration) -> Record:
 def run_as_state(name: str, request: Request, declaration: Declaration, jid: str | None = None) -> dict[str, Any]:
     """Run a workflow for ``state.orchestrate``. Salt lists each step as a state of its own, after the one that is returned."""
     reporter = _execute(request, declaration, None, log.info, log.warning, jid)
-    record, text = reporter.record, summary.summary(reporter.record)
+    record, text = reporter.record, messages.for_cluster(summary.summary(reporter.record), request.cluster)
     reporter.append_to_log(text)
     steps, changes, repeats = [], {}, collections.Counter[str]()
     for step, result, seconds in reporter.results:

@@ -14,7 +14,7 @@ from k8s_core.master.engine import hold, loop
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import status as overview
 from k8s_core.master.report import summary, terminal
-from k8s_core.model import globs
+from k8s_core.model import globs, messages
 from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request
@@ -31,7 +31,7 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
 
     def deploy_cluster(name: str) -> Outcome:
         record = execution.run(replace(request, cluster=name), declaration.reload())
-        lines = [summary.verdict(record), *summary.outage(record)]
+        lines = [messages.for_cluster(line, name) for line in (summary.verdict(record), *summary.outage(record))]
         if record["result"] != "ok":
             lines.append(f"Next: `salt-run k8s_rollout.{'plan' if request.test else 'last'} {name}`")
         return record["result"] == "ok", " ".join(lines)

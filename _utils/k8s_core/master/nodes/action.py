@@ -42,6 +42,7 @@ class Action:
     name: ClassVar[str]  # a noun; trials are stored under it
     affects_pods: ClassVar[bool] = True  # False: nothing restarts, so the gate needs no test pod
     can_roll_back: ClassVar[bool] = False
+    rollback_advice: ClassVar[str] = ""  # a sentence that says what to do after a rollback has helped
     removes: ClassVar[bool] = False  # the nodes do not return, so only their workloads are judged
     is_sequential: ClassVar[bool] = False  # one node at a time, in the order of the tasks
 

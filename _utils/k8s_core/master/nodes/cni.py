@@ -20,6 +20,7 @@ class PluginUpdate(Action):
 
     name = "update of CNI plugins"
     can_roll_back = True
+    rollback_advice = "Install another version of the package on the nodes, and deploy again."
 
     def title(self, batch: Batch) -> str:
         return f"Update the CNI plugins on {some(task.name for task in batch)}"

@@ -91,7 +91,7 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
     if node.is_unsynced and node.target:
         yield Finding(Cause.NOT_SYNCED)
     if machine and machine["installed"]:
-        yield from (Finding(Cause.NODE_SETTING, error) for error in preflight.restart_errors(machine, machine["tolerated"]))
+        yield from preflight.restart_findings(machine, machine["tolerated"])
         if node.target and (failure := node.target.failure(machine)):
             yield Finding(Cause.NODE_ROLLED_BACK, f"Reason: {failure.rstrip('.')}.")
     if node.target and (relation := _skew(node, servers)):

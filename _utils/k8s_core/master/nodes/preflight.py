@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 
 from k8s_core.model import handover, messages, nodes
+from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import election, fields, runtime
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
@@ -110,13 +111,22 @@ def warnings(target: Target, machine: Machine) -> Iterator[str]:
 
 def restart_errors(machine: Machine, tolerated: Collection[str]) -> Iterator[str]:
     """Yield why a kubelet would not start. ``tolerated`` has the checks that its settings turn off."""
+    return (finding.detail for finding in restart_findings(machine, tolerated))
+
+
+def restart_findings(machine: Machine, tolerated: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each host setting that would stop a kubelet. Its subject is the Salt call that shows the setting."""
     if machine["swap"] and "failSwapOn" not in tolerated:
-        yield (
+        yield Finding(
+            Cause.NODE_SETTING,
             f"swap is on ({', '.join(machine['swap'])}), so the kubelet would not start. Run `swapoff -a` and remove it from "
-            f"/etc/fstab, or set failSwapOn: false in {SETTINGS}."
+            f"/etc/fstab, or set failSwapOn: false in {SETTINGS}.",
+            "mount.swaps",
         )
     if machine["cgroup_v1"] and "failCgroupV1" not in tolerated:
-        yield (
+        yield Finding(
+            Cause.NODE_SETTING,
             "uses cgroup v1, so the kubelet would not start. Boot with systemd.unified_cgroup_hierarchy=1, or set "
-            f"failCgroupV1: false in {SETTINGS}."
+            f"failCgroupV1: false in {SETTINGS}.",
+            "file.read /proc/cmdline",
         )

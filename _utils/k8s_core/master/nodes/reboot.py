@@ -146,7 +146,7 @@ class Reboot(NodeStep):
         node = self.node
         if run.test:
             self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
-            return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
+            return Result(f"{node} would be rebooted.", Outcome.PLANNED, changes={node: "reboot"})
         with run.transport.limited(jobs.QUESTION_S):
             boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
         self.progress.times[node] = time.time()

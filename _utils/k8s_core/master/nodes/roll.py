@@ -394,6 +394,8 @@ class PassGate(Step):
             node.notes["rollback"] = {"change": action.change(node), "error": errors[node.name], "has_killed": has_killed}
             error = later.get(node.name, gate.Verdict()).error
             errors[node.name] += f" It was rolled back, but {error}." if error else " It was rolled back."
+            if action.rollback_advice and not error:
+                errors[node.name] += f" {action.rollback_advice}"
         gate.forget_killed(run, action.name, later)
         gate.fail_trials(run, action.name, errors)
         # Without a rollback, a node may still have the change, so it keeps its trial.

@@ -51,5 +51,5 @@ def _old_and_new(what: str, change: object) -> list[str]:
         sign = {"added": "+", "removed": "-"}.get(str(change), " ")
         return [f"{sign} {what}{change}"]
     body = [line for line in text if not line.startswith(("---", "+++"))]
-    body = body[1:] if body[0].startswith("@@") else body
+    body = body[1:] if body and body[0].startswith("@@") else body
     return [f"  {what}".rstrip(), *("  …" if line.startswith("@@") else f"{line[:1]} {line[1:]}".rstrip() for line in body)]

@@ -236,7 +236,10 @@ def _pins(cfg: Declared) -> Iterator[str]:
     ):
         for name in pins:
             if name not in names and not (section == "binaries" and downloads.RUNTIME_FILE.fullmatch(name)):
-                yield f"{PILLAR}:{section}:checksums:{name}: no download has this name{messages.nearest(name, names)}."
+                error = f"{PILLAR}:{section}:checksums:{name}: no download has this name{messages.nearest(name, names)}."
+                if section == "etcd":
+                    error += " A pin fits only one release, so change etcd:release and its pins together in the pillar."
+                yield error
 
 
 def served(cfg: Config, file_roots: Iterable[str], resolve_links: Callable[[str], str] = str) -> list[str]:

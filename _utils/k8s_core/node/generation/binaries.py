@@ -226,7 +226,7 @@ def install(download: Download) -> list[str]:
             if sums[algorithm] != wanted:
                 raise FormulaError(
                     f"{download['source']}: {algorithm} is {sums[algorithm]}, but {_authority(download)} says {wanted}. "
-                    "Nothing was installed."
+                    f"Nothing was installed.{_pin_advice(download)}"
                 )
             paths = _extract(download, fetched, scratch) if download["members"] else {download["name"]: fetched}
             return _place(download, paths, sums)
@@ -269,6 +269,17 @@ def _leads_to(path: str) -> str | None:
     if os.path.islink(path):
         return os.readlink(path)
     return "a file that is not a link" if os.path.lexists(path) else None
+
+
+def _pin_advice(download: Download) -> str:
+    """Return advice on a pin that does not match. Only Kubernetes' binaries need it: the keys of their pins name no release."""
+    if not download["checksum"] or not download["checksum_key"].endswith(f":{download['name']}"):
+        return ""
+    release = os.path.basename(os.path.dirname(download["directory"]))
+    return (
+        f" A pin fits only one release. If yours is not for {release}, write both the release and its pins into the pillar, "
+        f"even for a rehearsal: `salt-run k8s_release.pin {release}`. Otherwise, do not trust this file."
+    )
 
 
 def _authority(download: Download) -> str:

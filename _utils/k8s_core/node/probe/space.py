@@ -30,7 +30,7 @@ def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
         if _free_mib(stat) < least_mib:
             errors.append(
                 f"{named}: {_free_mib(stat)} MiB free, expected at least {least_mib} "
-                '(kubernetes_controller:rollout:preflight:min_free_mib). Free up space: '
+                "(kubernetes_controller:rollout:preflight:min_free_mib). Free up space: "
                 'docs/runbook-controllers.md, "A disk is full".'
             )
     return [Finding(Cause.DISK_FULL, error) for error in errors]

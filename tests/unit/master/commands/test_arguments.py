@@ -124,6 +124,7 @@ PROD = {"cluster": "prod"}
         (f"deploy {PILLAR} True", {**ADOPT, "test": True}),
         ("deploy None True", {"test": True}),
         ("deploy null null True", {"cluster": None, "test": True}),
+        ("rotate_ca cluster=eu etcd overlap=False", {"cluster": "eu", "authority": ["etcd"], "overlap": False}),
         ("deploy cluster=None pillarenv=null", {"cluster": None, "pillarenv": None}),
         ("extract etcd.db 1e3 kind=no name=007,a", {"selection": request.Selection(("1e3",), ("no",), ("007", "a"))}),
         ("extract etcd.db name=007", {"selection": request.Selection(names=("007",))}),

@@ -3,16 +3,20 @@
 import multiprocessing
 import os
 import time
+from unittest import mock
 
 import pytest
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.master.commands import fleet
+from k8s_core.master.commands import execution, fleet
 from k8s_core.master.commands.parallel import Processes
 from k8s_core.master.engine import loop
+from k8s_core.master.engine.step import refusal
 from k8s_core.master.pki import links
+from k8s_core.model import messages
 from k8s_core.model.config import clusters
+from k8s_core.model.request import Request, Workflow
 from k8s_core.system import archives
 from tests.support import TIMEOUT_S
 
@@ -306,3 +310,29 @@ def test_process_that_ignores_its_timeout_is_killed():
         while not (results := processes.collect(stop=False)):
             pass
     assert results == {"a": "its process was killed, as it did not end within 0.1 s"}
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        "Run `salt-run k8s_rollout.rotate_ca{} etcd overlap=False confirm=True`.",
+        "See `salt-run k8s_rollout.plan{}`, then `salt-run k8s_rollout.deploy cluster=eu`.",
+        "Next: salt-run k8s_rollout.status{}\nNext: salt-run k8s_rollout.repair confirm=True cluster=eu",
+        "`salt-run k8s_rollout.fleet`, `salt-run k8s_rollout.unpack FILE DIRECTORY`, `salt-run saltutil.sync_all`",
+    ],
+)
+def test_commands_name_their_cluster_once(template):
+    assert messages.for_cluster(template.format(""), "eu") == template.format(" cluster=eu")
+    assert messages.for_cluster(template.format(""), None) == template.format("")
+
+
+def test_runs_queries_and_states_print_commands_for_their_cluster(monkeypatch):
+    step, texts = refusal("Find", "There is no backup. Next: `salt-run k8s_rollout.backups`"), []
+    monkeypatch.setattr(loop, "run", lambda steps, request, declaration, reporter: reporter.refused(step))
+    monkeypatch.setattr(execution.task_log, "record", lambda *_: None)
+    monkeypatch.setattr(execution.terminal, "printer", lambda *_, **__: texts.append)
+    arguments = Request(Workflow.DRILL, cluster="eu"), mock.Mock(opts={})
+    execution.run(*arguments)
+    execution.query(*arguments)
+    texts.append(execution.run_as_state("drill", *arguments)["comment"])
+    assert sum("k8s_rollout.backups cluster=eu" in text for text in texts) == 3

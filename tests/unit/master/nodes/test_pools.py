@@ -231,5 +231,6 @@ def test_cni_plugins_pass_the_gate_and_restart_nothing(cluster, interruption):
     deploy("no-sandbox", interruption)
     errors, versions = deploy("no-sandbox")
     assert re.search("w1: .*containernetworking-plugins.* It was rolled back", errors[0][0]) and versions == {""}
+    assert "Install another version of the package" in errors[0][0]
     assert deploy("2") == ([], {"2"}) and of_kubelets(cluster, "restarts") == before
     assert cluster.run("status", test=True).results[-1].fields["problems"] == []

@@ -279,3 +279,8 @@ def test_overdue_backup_is_no_problem(monkeypatch):
     monkeypatch.setattr(health.scheduled, "checks", lambda cfg: {"last backup": failed("overdue", Cause.BACKUP)})
     assert list(health.run({"components": {}})) == ["disk", "last backup"]
     assert health.before_reboot({"components": {}}) == ["disk: full"]
+
+
+def test_preview_announces_no_drain_without_a_kubelet(cluster):
+    text = "\n".join(result.message for result in run(cluster, test=True).results)
+    assert "c1 would be rebooted." in text and "drained" not in text

@@ -349,3 +349,13 @@ def test_rollback_is_forgotten_once_an_eviction_has_made_the_change(cluster):
     cluster.machines["w2"].kubelet.is_crashing = True
     assert cluster.run("renew", scheduled=True).errors == []
     assert working(cluster) == WORKERS
+
+
+def test_each_host_setting_has_its_own_command(cluster):
+    cluster.machines["w3"].kubelet.facts = {"swap": ["/swap"], "cgroup_v1": True}
+    commands = [problem["next"] for problem in cluster.run("status", test=True).results[-1].fields["problems"]]
+    assert commands == ["salt w3 mount.swaps", "salt w3 file.read /proc/cmdline"]
+
+
+def test_eviction_of_an_unknown_worker_names_its_section(cluster):
+    assert "docs/eviction.md, 'Evict a worker'" in cluster.run("evict", evict="w9").text

@@ -178,6 +178,7 @@ def test_facts_of_an_unexpected_type_do_not_prevent_the_page(data, strange):
         ({"owners": {"/a": {"old": "root", "new": "etcd"}}}, ["- /a: root", "+ /a: etcd"]),
         ({"generation": DIGEST, "process": "restart"}, []),
         ({"unit": "not enabled"}, ["  unit: not enabled"]),
+        ({"unit": "--- a\n+++ b"}, ["  unit:"]),
         ("said by hand", []),
     ],
 )  # fmt: skip

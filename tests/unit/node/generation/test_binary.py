@@ -525,3 +525,16 @@ def test_what_was_fetched_is_taken_away_whatever_the_release_and_nothing_else(no
     if not testmode:
         assert [one.name for one in releases.iterdir()] == ["somebody-elses"]
         assert not (tmp_path / "kubectl").is_symlink()
+
+
+def test_pin_of_another_release_is_explained(binary, row, resolve, tmp_path):
+    config = resolve({"binaries": {"checksums": {"kubectl": f"sha512:{digest(b'the former release')}"}}})
+    (declared,) = [download for download in config["downloads"] if download["name"] == "kubectl"]
+    row |= {key: declared[key] for key in ("checksum", "checksum_key")} | {"directory": str(tmp_path / "1.37.2/bin")}
+    with pytest.raises(CommandExecutionError, match=r"fits only one release.*`salt-run k8s_release.pin 1.37.2`"):
+        binary.install(row)
+
+
+def test_pin_of_another_etcd_release_is_explained(resolve):
+    with pytest.raises(CommandExecutionError, match="change etcd:release and its pins together"):
+        resolve({"etcd": {"checksums": {"etcd-v3.6.0-linux-amd64.tar.gz": f"sha512:{digest(b'')}"}}})
