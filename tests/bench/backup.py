@@ -135,7 +135,9 @@ def compare_outages(lab, backup, confirm):
     with outage(lab, results, "command"):
         command(lab, "restore", backup, confirm)
     blocks = dict(
-        re.findall(r"^```bash restore: every controller, (\w+)\n(.*?)^```", (ROOT / "docs/runbook.md").read_text(), re.M | re.S)
+        re.findall(
+            r"^```bash restore: every controller, (\w+)\n(.*?)^```", (ROOT / "docs/runbook-by-hand.md").read_text(), re.M | re.S
+        )
     )
     snapshot = lab.master.root / "root/etcd.db"
     lab.master.exec(["sh", "-ec", f"age -d -i {IDENTITY} {backup} | tar -xO etcd.db.gz | gunzip >/root/etcd.db"])
