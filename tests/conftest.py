@@ -138,6 +138,13 @@ def minion(tmp_path):
     return make
 
 
+@pytest.fixture
+def _restart_event_listener(request):
+    """Start the listener of pytest-salt-factories only for tests with a daemon. It is slow to stop, and may block the exit."""
+    if "salt_factories" in request.fixturenames:
+        request.getfixturevalue("event_listener").start_server()
+
+
 @pytest.fixture(autouse=True)
 def _fakes_end():
     yield

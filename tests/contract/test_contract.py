@@ -117,6 +117,7 @@ def loaders(node, runners):
 def salt_run(runners, monkeypatch):
     """Call a runner with the arguments that Salt makes of a command line."""
     monkeypatch.setattr(Runner, "sync", lambda self, declaration: None)
+    monkeypatch.setattr("k8s_core.renew", lambda caller: None)  # it would list all files of the core for each call
 
     def call(name, *args, **kwargs):
         args, kwargs = salt.minion.load_args_and_kwargs(runners[name], [*args, {"__kwarg__": True, **kwargs}])
@@ -133,6 +134,7 @@ def removed():
     return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_functions(release, kind, loaders, removed):
     errors = []
@@ -151,6 +153,7 @@ def test_only_internal_functions_were_removed(node, removed):
     assert {name for name in removed if INTERNAL_ARGUMENTS.isdisjoint(parameters(signatures[name])[0])} == RETURNED_KEYS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("version", "name"),
     [

@@ -63,7 +63,7 @@ def in_tables(root):
     """Yield (name, pillar) for the valid pillars in a checkout's tables of tests."""
     for name, cluster in yaml.safe_load((root / "tests/render/clusters.yaml").read_text()).items():
         yield name, cluster["pillar"]
-    for row in yaml.safe_load((root / "tests/unit/model/config/config_faults.yaml").read_text()):
+    for row in yaml.safe_load(next(root.glob("tests/unit/**/config_faults.yaml")).read_text()):
         if row.get("ok"):
             yield str(row["pillar"]), row["pillar"]
 

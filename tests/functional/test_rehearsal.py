@@ -25,6 +25,8 @@ class Stage:
             minion.fake(f"node.rehearsal.exercises.{name}", return_value=None)
         minion.fake("system.processes.of_unit", return_value=Process(pid=1))
         minion.fake("system.processes.complaint", return_value="its last words")
+        minion.fake("node.clients.readiness.serves", return_value=False)
+        minion.fake("node.clients.neighbours.read", return_value={})
         minion.fake("node.clients.progress.tell", return_value=None)
 
     def build(self, addresses, timeout_s, directory):

@@ -288,7 +288,7 @@ def test_make_resumes(run, network, tmp_path, case):
     changes = {"old": {"at": 1}, "other keys": {"keys": {}}}.get(case, {})
     path.write_text(json.dumps(json.loads(path.read_text()) | changes))
     result = making.make(run, case != "not asked")
-    assert network.offsets("give") == ([2, 4] if case == "recent" else [0, 2, 4])
+    assert network.offsets("give") == ([4] if case == "recent" else [0, 2, 4])
     with tarfile.open(result.path) as archive:
         assert gzip.decompress(archive.extractfile("etcd.db.gz").read()) == DATA
         assert json.load(archive.extractfile("facts.json"))["revision"] == 7

@@ -56,7 +56,7 @@ def test_scenario_must_exist_and_pass(tmp_path, test, status, output):
     system.mkdir(parents=True)
     shutil.copy(ROOT / "tests/system/conftest.py", system)
     shutil.copytree(ROOT / "tests/support", tmp_path / "tests/support")
-    for name in ("lab", "pyproject.toml"):
+    for name in ("_utils", "lab", "pyproject.toml"):
         (tmp_path / name).symlink_to(ROOT / name)
     (system / "test_sample.py").write_text(SAMPLE)
     (tmp_path / "tests/scenarios.txt").write_text(f"tests/system/test_sample.py::{test}\n")

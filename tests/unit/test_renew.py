@@ -41,6 +41,7 @@ def core(tmp_path, helpers, monkeypatch):
         del sys.modules[name]
 
 
+@pytest.mark.slow
 def test_an_edit_of_the_same_size_right_after_an_import_is_taken_up(core):
     for number in (1, 2, 3):
         core.edit(number)
@@ -54,6 +55,7 @@ def test_a_sync_that_begins_while_the_core_is_imported_leaves_no_mixture(core, m
     assert core.load() == [2] * 3
 
 
+@pytest.mark.slow
 def test_a_sync_that_is_under_way_is_waited_for(core):
     core.edit(1)
     assert core.load() == [1] * 3

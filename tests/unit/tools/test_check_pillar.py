@@ -165,6 +165,7 @@ def test_each_cluster_is_checked(check):
     assert (status, [line.split(": ")[1] for line in output.splitlines()[:-1]]) == (1, ["cluster a", "cluster c"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_pillar_beyond_a_limit_is_refused_with_its_file(check, stored, case):
     text, words = CASES[case]
@@ -311,6 +312,7 @@ NODE_CASES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "counts", "words"), NODE_CASES, ids=[case[0] for case in NODE_CASES])
 def test_input_for_nodes(check, text, counts, words):
     if 'containerd: "' in text:

@@ -162,6 +162,7 @@ def test_backup_ends_with_its_file(cluster, runner, backup_file, capsys):
     assert (backup_file in text.splitlines()[-1], text.count(backup_file), "component" in text) == (True, 1, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "arguments", "fact"),
     [

@@ -39,11 +39,13 @@ def problems(cluster):
     return cluster.run("status", test=True).results[-1].fields["problems"]
 
 
+@pytest.mark.slow
 def test_any_sequence_keeps_the_promises(original):
     """tests/soak/operations searches for longer, and shows that this finds the bugs whose fixes it takes out."""
     operator_machine.search(original, number=1, examples=6, steps=8)
 
 
+@pytest.mark.slow
 def test_any_sequence_keeps_the_nodes_working(tmp_path):
     operator_nodes.search(operator_nodes.healthy(tmp_path), number=1, examples=5, steps=5)
 

@@ -47,6 +47,7 @@ def test_dry_run_changes_nothing(cluster):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["stop", "kill"])
 def test_upgrade_resumes_after_any_step(tmp_path, kind):
     start = founded(tmp_path / "pki", ["w1", "w2"])
@@ -80,6 +81,7 @@ def test_timer_does_not_repeat_its_own_failed_change(cluster):
     assert [(trace.outcome, batches(trace)) for trace in traces] == [(Outcome.FAILED, [["w1"]]), (Outcome.FAILED, [])]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "step"), [("stop", "Survey"), ("stop", "Apply"), ("stop", "PassGate"), ("kill", "PassGate")])
 def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
     cluster.declare(worker=MORE_PODS, scheduler={"settings": {"v": 3}})
@@ -162,6 +164,7 @@ def test_change_that_takes_a_minion_down_reaches_no_further_node(cluster):
     assert batches(cluster.run("deploy"))[0] == ["w2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("facts", [{"files": None}, {"runtime": {}}, {"releases": [1]}, {"credentials": {"a": []}}])
 def test_nonsense_of_a_worker_stops_no_replacement_of_keys(cluster, facts):
     cluster.machines["w2"].kubelet.facts = facts
@@ -216,6 +219,7 @@ def test_refused_newcomer_leaves_no_trace(cluster):
     assert shares.managed(cluster.config["pki"]) == ["c1", "c2", *WORKERS]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workflow", "arguments"),
     [

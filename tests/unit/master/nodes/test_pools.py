@@ -218,6 +218,7 @@ def test_nodes_that_a_refused_run_has_not_taken_over_stay_as_they_were(cluster):
     assert (shares(), of_kubelets(cluster, "restarts")) == before and all(map(cluster.kubelets.works, ("w6", "w7")))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interruption", [None, Interruption("kill", "PassGate", "w1")])
 def test_cni_plugins_pass_the_gate_and_restart_nothing(cluster, interruption):
     def deploy(version, interruption=None, **arguments):

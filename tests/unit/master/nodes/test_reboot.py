@@ -44,6 +44,7 @@ def progress(cluster):
     return next((entry["data"] for entry in json.loads(path.read_text())["operations"]), None) if path.exists() else None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["stop", "kill", "fail"])
 def test_resumes_after_any_step(cluster, tmp_path, kind):
     for after in range(len(run(cluster.copy(tmp_path / "whole")).steps)):

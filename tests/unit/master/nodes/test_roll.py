@@ -66,6 +66,7 @@ def add_manual(cluster, name, **machine):
 # -- the gate
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm", HARMS)
 def test_harm_behind_a_ready_node_is_rolled_back(cluster, harm):
     configure(cluster, harm=harm)

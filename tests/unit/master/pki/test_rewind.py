@@ -69,6 +69,7 @@ def test_step_follows_the_slowest_controller(pki, name, master, controllers, exp
     assert not back or files.text(back.former) == former
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize(("ahead", "step"), [("sign", "trust"), ("drop", "trust"), ("drop", "sign")])
 def test_rewind_restores_the_files_even_if_it_is_killed(pki, tmp_path, monkeypatch, name, ahead, step):

@@ -156,6 +156,7 @@ def assert_rotated(master, name, key, half_before):
     assert [path for path in open_to_others if "hosts" not in path.parts] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["kubernetes", "front-proxy", "service-account"])
 def test_a_rotation_that_is_killed_between_any_two_changes_goes_on_to_its_end(master, kill, monkeypatch, name):
     base, kind = half(name)
@@ -725,6 +726,7 @@ def test_only_what_cannot_be_made_again_is_restored(master, name):
         master.core["master.pki.archive.restore"](str(master.root), name, "/etc/hostname")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [b"`step: sign`", b"step: [", b"\0", b"\xff", b"step: 2026-99-99", b"nonsense"])
 def test_a_step_that_cannot_be_read_is_one_sentence_with_what_to_write(master, node, text):
     list(master.run(["signer"], until="trust"))

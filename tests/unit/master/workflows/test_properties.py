@@ -126,6 +126,7 @@ def assert_no_later_step(trace):
     assert [step for step in later if step not in remedies and not isinstance(step, cleanup)] == []
 
 
+@pytest.mark.slow
 @seeded(15)
 @given(situations())
 @example(Situation(3, {"c3": "etcd stopped"}, [], False, ETCD_CHANGE, "c1"))
@@ -138,6 +139,7 @@ def test_deploy_keeps_quorum_and_converges(healthy, situation):
     assert [step for step in cluster.run("deploy").steps if isinstance(step, Apply)] == []
 
 
+@pytest.mark.slow
 @seeded(12)
 @given(situations(), interruptions(21))
 def test_interrupted_deploy_resumes(healthy, situation, interruption):
@@ -150,6 +152,7 @@ def test_interrupted_deploy_resumes(healthy, situation, interruption):
 AUTHORITIES = st.lists(st.sampled_from([name.partition(".")[0].removesuffix("-ca") for name in BUNDLES]), min_size=1, unique=True)
 
 
+@pytest.mark.slow
 @seeded(5)
 @given(AUTHORITIES, st.booleans(), st.data())
 def test_interrupted_rotation_resumes(healthy, names, overlap, data):
@@ -178,6 +181,7 @@ def commands(kinds, count):
     return st.lists(st.tuples(kinds, st.none() | interruptions(40)), max_size=count)
 
 
+@pytest.mark.slow
 @seeded(5)
 @given(commands(ROTATIONS, 1), commands(st.sampled_from([REMOVE, EVICT]) | ROTATIONS, 3), commands(ROTATIONS, 1))
 @example([], [(REMOVE, None), (rotate("all", "sign"), None)], [])

@@ -30,6 +30,7 @@ def problems(cluster):
     return cluster.run("status", test=True).results[-1].fields["problems"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", OUTAGE_STEPS)
 def test_request_to_stop_a_restore_waits_for_the_api(cluster, step):
     token, trace = interrupted_restore(cluster, Interruption("stop", step))

@@ -105,6 +105,7 @@ def prepare(directory, workflow, case, authority):
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_steps(name, tmp_path, monkeypatch, authorities):
     for step in FAKED:
@@ -120,6 +121,7 @@ def test_steps(name, tmp_path, monkeypatch, authorities):
     assert cluster.violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     [

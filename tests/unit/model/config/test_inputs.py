@@ -294,6 +294,7 @@ def test_normalising_twice_changes_nothing(pillar):
     assert repr(pillar) == before
 
 
+@pytest.mark.slow
 @SEEDED
 @given(PILLARS | VALUES.filter(bool), st.sampled_from([NODE, None]))
 def test_any_value_gives_a_configuration_or_an_error_with_its_key(pillar, node):
