@@ -88,6 +88,7 @@ def pin(
     text = pins.text(entries, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
     if path:
         files.write(os.path.abspath(path), text, mode="0644")
+        RUNNER.show("Wrote the pins. In top.sls, assign this file to the controllers and the master:", aside=True)
     return path or text
 
 

@@ -91,7 +91,8 @@ def untrusted(download: Download) -> str | None:
         return None
     return (
         f"{download['mirror_key']}: {download['source']} is plain http, and so is its checksum: an attacker in the network could "
-        f"replace both. Use https, or pin the file: {download['checksum_key']}. {messages.override('plain-mirror')}"
+        f"replace both. Use https, or pin the file: {download['checksum_key']}. `salt-run k8s_release.pin verify=False` "
+        f"prints all pins that the pillar needs (docs/air-gap.md). {messages.override('plain-mirror')}"
     )
 
 

@@ -321,3 +321,10 @@ def test_input_for_nodes(check, text, counts, words):
         text += f"\n  workers: {{w1: {{address: 10.8.0.201{', pool: gpu' if 'pools:' in text else ''}}}}}"
     _, output = check({"site.sls": f"{GOOD}  {text}\nsite: {{password: open-sesame}}\n"})
     assert counts in output and words in output and "sesame" not in output, output
+
+
+def test_python_without_salt_restarts_with_the_python_of_salt(write):
+    write({"good.sls": GOOD})
+    command = [sys.executable, "-S", ROOT / "tools/check-pillar", "good.sls"]
+    process = subprocess.run(command, env={"PATH": str(Path(sys.executable).parent)}, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr

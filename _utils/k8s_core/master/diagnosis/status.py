@@ -2,6 +2,8 @@
 
 import concurrent.futures
 import math
+import os
+import shlex
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -34,9 +36,9 @@ from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
 NO_RENEWAL = (
-    "No renewal is scheduled, so certificates expire unless you renew them. "
-    "Next: `tools/configure-master --renewal 03:00` (docs/schedule.md)"
+    "No renewal is scheduled, so certificates expire unless you renew them. Next: `{tool} --renewal 03:00` (docs/schedule.md)"
 )
+TOOL, CLONE = "tools/configure-master", "/srv/formulas/kubernetes_controller"
 RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its response to return
 
 
@@ -154,7 +156,8 @@ class ShowStatus(Step):
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
         )
         overview["kubelets"] = kubelets
-        overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
+        notes = [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL.format(tool=configuration_tool(run.transport.opts))]
+        overview |= {"tasks": states, "destination": uploaded, "notes": notes}
         if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
             overview["notes"].append(note)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
@@ -228,3 +231,10 @@ class Diagnose(Step):
     def execute(self, run: Run) -> Result:
         run.cluster.problems = diagnose(run, None)[1]
         return Result(f"{summary.count(run.cluster.problems, 'problem')}.", fields={"problems": run.cluster.problems})
+
+
+def configuration_tool(opts: Mapping[str, Any]) -> str:
+    """Return the command of ``configure-master``, from a clone or a package of spm. Without one, return its path in a clone."""
+    roots = [root for paths in (opts.get("file_roots") or {}).values() for root in paths]
+    paths = [os.path.join(root, package, TOOL) for root in (*roots, CLONE) for package in ("", "kubernetes_controller")]
+    return shlex.quote(next(filter(os.path.isfile, paths), TOOL))

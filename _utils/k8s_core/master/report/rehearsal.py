@@ -18,5 +18,6 @@ def text(record: Record) -> str:
     blocks = [*map(summary.section, summary.headed(record, "failures")), *record["warnings"]]
     if report["already_failing"]:
         blocks.append(f"Not counted, as they fail with the live configuration, too: {impact.names(report['already_failing'])}.")
-    is_complete = record["result"] == "ok" or report["affected"]
-    return "\n\n".join([*blocks, LIMITS, impact.summary(report) if is_complete else summary.verdict(record)])
+    if record["result"] == "ok":
+        return "\n\n".join([*blocks, LIMITS, f"Nothing was rolled out.\nThe rehearsal passed: {impact.summary(report)}"])
+    return "\n\n".join([*blocks, LIMITS, impact.summary(report) if report["affected"] else summary.verdict(record)])

@@ -110,7 +110,7 @@ def _adopt(run: Run) -> Iterator[Step]:
     if request.is_preview:
         declared = run.declaration.declared(request.cluster, request.pillar)
         changes = report.text(inspections, report.findings(inspections, proposed, defaults, declared))
-        plan = f"The master imports the keys and takes a backup. After a rehearsal, {', '.join(inspections)} are adopted in turn."
+        plan = f"The master imports the keys and takes a backup. After a rehearsal, it adopts {', then '.join(inspections)}."
         yield question(TITLE, f"{changes}\n\n{plan}")
         return
     yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt"))
