@@ -15,7 +15,7 @@ def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):
         cluster.populate()
         output, pillar = cluster.generate()
         assert pillar["pki"]["authorities"] == {"kubernetes": {"managed": False}, "etcd": {"managed": False}}
-        assert "cannot renew" in output and "-enable-v2" in output and "name=controller-2 (now etcd2)" in output
+        assert "cannot renew" in output and "-enable-v2" in output and "name=controller-2 (until now etcd2)" in output
         backup = re.search(r"from before this change is (\S+?)\.? ", cluster.run("adopt", "confirm=True"))[1]
         assert (cluster.adopted(), cluster.etcd_identity()) == ([COMPONENTS] * 3, cluster.identity)
         assert (lab.master.root / PKI.lstrip("/") / "brought/apiserver.crt").read_text() == files["cert-k8s-apiserver.pem"]

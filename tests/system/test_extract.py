@@ -124,7 +124,7 @@ def test_deleted_namespace_comes_back(cluster, backup, output):
     assert (result.returncode, output.stat().st_mode & 0o777) == (0, 0o600)
     assert not cluster.renewed(before)
     assert f"Next: kubectl apply -f {OUTPUT}" in result.stdout
-    assert re.search(r"controllers make them again: .*replicasets.apps 1", result.stdout)
+    assert re.search(r"Kubernetes recreates them: .*replicasets.apps 1", result.stdout)
     assert "tokens of service accounts: secrets 1" in result.stdout
 
     for _ in range(2):

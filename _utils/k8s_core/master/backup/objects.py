@@ -11,6 +11,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.model import backup
+from k8s_core.model.manifests import Omission
 from k8s_core.model.request import Selection
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files
@@ -95,6 +96,7 @@ def _output(run: Run) -> str:
 
 
 def _remarks(report: dict[str, Any]) -> list[str]:
-    omitted = [f"  {reason}: {extraction.counted(counts)}" for reason, counts in report["omitted"].items()]
+    titles = {Omission.RECREATED.value: "Kubernetes recreates them"}  # records keep the released value
+    omitted = [f"  {titles.get(reason, reason)}: {extraction.counted(counts)}" for reason, counts in report["omitted"].items()]
     heading = ["Left out, unless you name them with kind=:"] if omitted else []
     return [*heading, *omitted, *report["notes"]]

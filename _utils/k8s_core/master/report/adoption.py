@@ -20,7 +20,7 @@ ALWAYS = [
     "Each component gets its own account and a sandboxed unit (docs/security.md), and owns its data or log directory.",
     "Root gets the directories of the releases. Abandoning the adoption restores all owners and modes.",
     "The rollout adds the RBAC objects of the pillar's `objects`. They stay if you abandon the adoption.",
-    "The pillar schedules no backup (docs/schedule.md), and pins no checksum (`k8s_release.pin`).",
+    "Scheduled backups (docs/backup.md) and pinned checksums (docs/air-gap.md) are not generated. Add them if you have not yet.",
 ]
 
 
@@ -77,7 +77,7 @@ def text(inspections: Mapping[str, Inspection], lines: Mapping[str, Any]) -> str
         sections.append(f"Merge what you need into the pillar, or save it as a second pillar file:\n{_yaml(lines['additions'])}")
     listings = {"Differences between the controllers:": lines["differences"], "Kept in the generated units:": lines["carried"]}
     for name, _, line in (line.partition(": ") for line in lines["changes"]):
-        listings.setdefault(f"Flags of {name} that change (+ added, - removed):", []).append(line)
+        listings.setdefault(f"Flags of {name} that change (+ added, - removed, no sign: another value):", []).append(line)
     sections += [_section(title, own) for title, own in listings.items()]
     return "\n\n".join(section.rstrip() for section in (*sections, " ".join(ALWAYS)) if section)
 

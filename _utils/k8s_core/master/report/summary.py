@@ -178,7 +178,7 @@ def verdict(record: Record) -> str:
             return f"{subject} is waiting for {record['turn']} to end."
         return f"{subject} is still running: {record['awaits']}." if record.get("awaits") else f"{subject} is still running."
     if asks(record):
-        return f"{subject} is not confirmed: nothing was changed."
+        return "This command needs your confirmation: nothing was changed."
     if record["result"] == "ok" and record.get("pending"):
         return f"{subject} {record['pending']}.\n{record.get('summary', '')}".rstrip()
     if record["result"] == "ok":

@@ -37,9 +37,9 @@ PHASES = [
     ("etcd", ["etcd"], ["etcd"]),
 ]
 FINISH = (
-    "After you finish, the adoption can no longer be abandoned. The master keeps the static pods or units, and the CA keys that "
-    "it has are deleted from the controllers. kubeadm can then renew no certificate, and kubespray's playbooks no longer work, "
-    "not even for workers."
+    "After you finish, the adoption can no longer be abandoned. The former manifests or units move to the master. The imported "
+    "CA keys are deleted from the controllers, and the master keeps its copies. kubeadm can then renew no certificate, and "
+    "kubespray's playbooks no longer work, not even for workers."
 )
 NEW_SIGNER = f"The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
 

@@ -53,7 +53,7 @@ OF_COMPONENT: dict[str, dict[tuple[str, ...], str]] = {
         settings.OBSOLETE: "etcd has no such flag any more.",
         (outdated.EXPERIMENTAL, "feature-gates", *outdated.RENAMED): "etcd 3.7 has only the successors of experimental flags.",
     },
-    SCHEDULER: {("config", "kubeconfig", "leader-elect", "kube-api-"): "It is in scheduler:config."},
+    SCHEDULER: {("config", "kubeconfig", "leader-elect", "kube-api-"): "These move to the scheduler's configuration file."},
 }
 
 
@@ -102,4 +102,4 @@ def _change(flag: str, before: object, after: object, is_file: bool) -> str:
     value = "" if is_file or len(flags.as_text(after)) > MAX_VALUE else f"={flags.as_text(after)}"
     if not before:
         return f"+{flag}{value}"
-    return flag if is_file else f"{flag}{value} (now {flags.as_text(before)})"
+    return flag if is_file else f"{flag}{value} (until now {flags.as_text(before)})"

@@ -86,7 +86,7 @@ def _process_error(component: Component, since: float | None) -> str:
     unit = processes.of_unit(unit_name)
     if not unit.pid:
         complaint = processes.complaint(unit_name)
-        return f"no process (unit is {unit.state})" + (f": {complaint}" if complaint else "")
+        return f"no process (unit is {unit.state})" + (f": {complaint}" if complaint else f", see `journalctl -u {unit_name}`")
     if since is not None and (unit.started or 0) < since:
         return "the old process is still running"
     if unit.binary and os.path.basename(unit.binary).split(" ")[0] != name:

@@ -112,7 +112,7 @@ def test_majority_decides_a_difference(cluster):
     assert components(proposed)[API]["settings"]["event-ttl"] == "1h"
     output = text(cluster, proposed)
     assert "event-ttl: 2h on controller-1; 1h on controller-2, controller-3" in output
-    assert "* controller-1: event-ttl=1h (now 2h), -max-requests-inflight. Other controllers" in output
+    assert "* controller-1: event-ttl=1h (until now 2h), -max-requests-inflight. Other controllers" in output
 
 
 @pytest.mark.parametrize(
@@ -499,7 +499,7 @@ def test_settings_of_kubespray_are_translated(cluster):
     settings = proposed.pillar["etcd"]["settings"]
     assert (settings["feature-gates"], settings["watch-progress-notify-interval"]) == ("A=true,InitialCorruptCheck=true", "5s")
     assert "experimental" not in str(settings) and "scheduler" not in proposed.pillar
-    assert "-experimental-enable-v2v3" in text(cluster, proposed) and "(now False)" not in text(cluster, proposed)
+    assert "-experimental-enable-v2v3" in text(cluster, proposed) and "(until now False)" not in text(cluster, proposed)
 
 
 def test_old_releases_get_their_steps(cluster):
