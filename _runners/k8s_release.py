@@ -102,7 +102,9 @@ def _cluster(declaration: Declaration, cluster: str | None, release: str | None,
                 declared[section] = {**declared.get(section, {}), "checksums": {}, **more}
     cfg = declaration.resolve(declared)
     if "release" in cfg["unsaid"]:
-        raise FormulaError(f"The pillar names no release. Name one:\n  salt-run k8s_release.pin {cfg['release']}")
+        raise FormulaError(
+            f"The pillar names no release. Name one before any other arguments:\n  salt-run k8s_release.pin {cfg['release']}"
+        )
     return cfg
 
 

@@ -6,8 +6,8 @@ What clients notice of a rollout: real clients under bounded load, behind HAProx
 
 The lab must be up (``./lab/lab --name LAB up``). HAProxy's configuration is the one of docs/endpoint.md. Prints for
 each client what was sent, what failed, what it retried by itself and its longest stall, and for each node how long it
-was not ready and how long it refused connections. Exits with 1 when a request failed, or a pinned client stalled longer
-than 3 s and what a 429 told it to wait. See tests/bench/README.md for how the clients behave.
+was not ready and how long it refused connections. Exits with 1 only if a promise of docs/endpoint.md is broken.
+See tests/bench/README.md for how the clients behave.
 """
 
 import argparse

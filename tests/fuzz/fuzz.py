@@ -1,5 +1,7 @@
 """
-Fuzz one of the formula's own parsers with atheris: ``python tests/fuzz/fuzz.py PARSER CORPUS [options of libFuzzer]``.
+Fuzz one of the formula's own parsers with atheris.
+
+Usage: PYTHONPATH=_utils python tests/fuzz/fuzz.py PARSER CORPUS [options of libFuzzer]
 
 Any exception but FormulaError is a finding. CORPUS is a directory, which gets the seeds.
 """

@@ -186,6 +186,12 @@ def test_fetch_resumes(fetch, run, network, tmp_path):
 
 
 @pytest.mark.parametrize("fetch", ["push"], indirect=True)
+def test_controller_with_little_room_uploads_one_window_at_a_time(fetch, run, network):
+    interrupt(run, lambda: fetch(free=3 * PIECE))
+    assert len(network.wire) == 1
+
+
+@pytest.mark.parametrize("fetch", ["push"], indirect=True)
 def test_incomplete_second_upload_is_repeated(fetch, network):
     network.alter = lambda data: data[:100] if len(network.wire) == 2 else data
     assert fetch() == DATA

@@ -67,11 +67,11 @@ def once(rollout: dict[str, Any]) -> str:
 
 def for_cluster(text: str, cluster: str | None) -> str:
     """
-    Add ``cluster=NAME`` to each command of ``k8s_rollout`` in a text that lacks it. Most messages do not know their cluster.
+    Add ``cluster=NAME`` to each command of a runner in a text that lacks it. Most messages do not know their cluster.
 
     The argument follows the function's name, because the end of a command within a sentence cannot be found reliably.
     """
     if not cluster:
         return text
-    unnamed = r"salt-run k8s_rollout\.(?!fleet\b|unpack\b)\w+\b(?![^`\n]* cluster=)"
+    unnamed = r"salt-run k8s_(?:rollout|release)\.(?!fleet\b|unpack\b)\w+\b(?![^`\n]* cluster=)"
     return re.sub(unnamed, lambda match: f"{match[0]} cluster={shlex.quote(cluster)}", text)

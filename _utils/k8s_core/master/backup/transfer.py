@@ -97,7 +97,7 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
             run.say(NO_PUSH)
             advised = True
         before, length = offset, min(WINDOW, limit) or EVENT_WINDOW
-        has_room = limit and shutil.disk_usage(opts["cachedir"]).free > 2 * PUSHES * length
+        has_room = limit and min(shutil.disk_usage(opts["cachedir"]).free, offer.get("free", 0)) > 2 * PUSHES * length
         end = min(size, offset + (PUSHES if has_room else 1) * length)
         windows = [_window(node, offer, start, min(end, start + length)) for start in range(offset, end, length)]
         for piece in _pushed(run, node, windows) if limit else _published(run, node, *windows[0]):

@@ -88,7 +88,10 @@ def _refusal(run: Run, changes: list[str]) -> str:
 
 def _notice(changes: list[str]) -> Iterator[Step]:
     if changes:
-        lines = ["This command also rolls out these pending changes of the pillar:", *(f"- {change}" for change in changes)]
+        lines = [
+            "This command also rolls out these pending changes of the pillar, in the components that it updates:",
+            *(f"- {change}" for change in changes),
+        ]
         yield warning(TITLE, "\n".join(lines))
 
 

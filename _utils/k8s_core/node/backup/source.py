@@ -1,7 +1,7 @@
 """The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -58,6 +58,33 @@ def save(component: Component, path: str, sources: list[Member]) -> dict[str, An
         raise FormulaError("the snapshot is empty")
     origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
     return facts | origin
+
+
+def save_compared(component: Component, path: str, neighbours: Sequence[str], needs_quorum: bool) -> dict[str, Any]:
+    """
+    Save a snapshot of a member whose data was compared with that of the others. The result also lists the ``diverged`` members.
+
+    Hashing a large etcd takes as long as a snapshot, so both run at once. The snapshot is taken again if its member turns out
+    not to be among the best.
+    """
+
+    def save_early() -> dict[str, Any]:
+        with suppress(FormulaError):  # the second attempt reports it
+            if neighbours and not quota.is_small(component):
+                return save(component, path, members(component, neighbours)[:1])
+        return {}
+
+    tasks: list[Callable[[], Any]] = [save_early, lambda: members(component, neighbours, scan=True)]
+    facts, candidates = observations.parallel(lambda task: task(), tasks).values()
+    best = [
+        member.url for member in candidates if member.quorum and not member.diverged and member.digest == candidates[0].digest
+    ]
+    if not facts.get("quorum") or facts["member"] not in best:
+        files.remove(path)
+        if not (sources := [member for member in candidates if member.quorum or not needs_quorum]):
+            raise FormulaError("it reaches no member of the cluster's quorum.")
+        facts = save(component, path, sources)
+    return {**facts, "diverged": [member.url for member in candidates if member.diverged]}
 
 
 def _out_of_step(component: Component, access: etcdctl.Access, revisions: Mapping[str, int]) -> list[str]:

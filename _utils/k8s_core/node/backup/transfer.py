@@ -53,7 +53,8 @@ def gzip(path: str) -> str:
 
 def offer(path: str, sha256: str = "") -> dict[str, Any]:
     """Return what the master needs to fetch a file."""
-    return {"path": path, "size": os.path.getsize(path), "sha256": sha256 or _sha256(path), "public": public_key()}
+    sizes = {"size": os.path.getsize(path), "free": shutil.disk_usage(path).free}
+    return {"path": path, **sizes, "sha256": sha256 or _sha256(path), "public": public_key()}
 
 
 def give(job: Job, order: Order) -> dict[str, Any]:

@@ -76,12 +76,8 @@ def save(components: Components, order: Order) -> dict[str, Any]:
         clients = stamps.sources(components)
         if not clients:
             raise FormulaError("no component of the formula is live here, so etcd cannot be queried")
-        candidates = source.members(clients[0], etcdctl.neighbours(components["etcd"]) if "etcd" in components else (), scan=True)
-        sources = [member for member in candidates if member.quorum or not order.get("quorum")]
-        if not sources:
-            raise FormulaError("it reaches no member of the cluster's quorum.")
-        facts = source.save(clients[0], path, sources)
-        facts["diverged"] = [member.url for member in candidates if member.diverged]
+        neighbours = etcdctl.neighbours(components["etcd"]) if "etcd" in components else ()
+        facts = source.save_compared(clients[0], path, neighbours, bool(order.get("quorum")))
     binaries = {name: disk.binary(component["home"]) for name, component in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = encrypted.configured(components[API])
