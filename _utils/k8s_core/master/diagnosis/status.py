@@ -156,8 +156,8 @@ class ShowStatus(Step):
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
         )
         overview["kubelets"] = kubelets
-        notes = [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL.format(tool=configuration_tool(run.transport.opts))]
-        overview |= {"tasks": states, "destination": uploaded, "notes": notes}
+        remarks = [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL.format(tool=configuration_tool(run.transport.opts))]
+        overview |= {"tasks": states, "destination": uploaded, "notes": remarks}
         if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
             overview["notes"].append(note)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
