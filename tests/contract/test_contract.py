@@ -117,7 +117,6 @@ def loaders(node, runners):
 def salt_run(runners, monkeypatch):
     """Call a runner with the arguments that Salt makes of a command line."""
     monkeypatch.setattr(Runner, "sync", lambda self, declaration: None)
-    monkeypatch.setattr("k8s_core.renew", lambda caller: None)  # it would list all files of the core for each call
 
     def call(name, *args, **kwargs):
         args, kwargs = salt.minion.load_args_and_kwargs(runners[name], [*args, {"__kwarg__": True, **kwargs}])

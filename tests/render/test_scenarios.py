@@ -61,6 +61,7 @@ def test_scenario_must_exist_and_pass(tmp_path, test, status, output):
     (system / "test_sample.py").write_text(SAMPLE)
     (tmp_path / "tests/scenarios.txt").write_text(f"tests/system/test_sample.py::{test}\n")
     command = [sys.executable, "-m", "pytest", "tests/system", "--scenarios", "--disable-plugin-autoload", "-p", "xdist"]
+    command.append("--import-mode=append")  # the usual mode needs tests/conftest.py, which removes an import hook of Salt
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert result.returncode == status, result.stdout + result.stderr
     assert output in result.stdout + result.stderr
