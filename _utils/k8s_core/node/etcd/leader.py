@@ -1,7 +1,6 @@
 """Whether this node's member of etcd leads, and how it hands that over."""
 
 import time
-import urllib.parse
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -32,7 +31,7 @@ def wait_for_followers_to_stop(etcd: Component) -> None:
 
     A leader that stops transfers its leadership first. If the successor is stopping too, the leader waits 7 s for it.
     """
-    port = urllib.parse.urlsplit(etcd["settings"].get("listen-peer-urls", "").partition(",")[0]).port
+    _, port = net.place(etcd["settings"].get("listen-peer-urls", "").partition(",")[0])
     urls = [net.url(address, port) for address in etcd["neighbours"].values()] if port else []
     deadline = time.monotonic() + FOLLOWERS_S
     while time.monotonic() < deadline and any(etcdctl.reach(url, POLL_S)["state"] == State.ANSWERS for url in urls):
