@@ -28,7 +28,7 @@ def farewell(lab):
     lab_command = "./lab/lab" if lab.name == "lab" else f"./lab/lab --name {lab.name}"
     print(f"""
 Try
-  {lab_command} kubectl get --raw '/readyz?verbose'
-  {lab_command} salt 'controller-*' state.apply kubernetes_controller test=True
-  {lab_command} exec controller-1 journalctl -f -u kube-apiserver""")
+  sudo {lab_command} kubectl get --raw '/readyz?verbose'
+  sudo {lab_command} salt 'controller-*' state.apply kubernetes_controller test=True
+  sudo {lab_command} exec controller-1 journalctl -f -u kube-apiserver""")
     return health.returncode
