@@ -16,9 +16,10 @@ from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model import displacement, node_files, node_gate, nodes
 from k8s_core.model.config import downloads
+from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
 from k8s_core.model.displacement import Limits
-from k8s_core.model.inventory import Kind, Node, Rollback
+from k8s_core.model.inventory import Kind, Node, Rollback, Target
 from k8s_core.model.nodes import Update
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import mirror, pillar
@@ -254,3 +255,11 @@ class FetchBinaries(Step):
         if errors := {name: error_of(response) for name, response in responses.items() if response is not True}:
             raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
         return Result("Their checksums are right.", warnings=downloads.unverified(used, run.config["release"]))
+
+
+def forecast(target: Target) -> Iterator[str]:
+    """Yield what the pillar alone tells about the downloads of a new machine, which a dry run cannot survey."""
+    for rows in zip(*(target.downloads(arch) for arch in sorted({*ARCHITECTURES.values()})), strict=True):
+        # The machine's architecture is unknown, and the pillar needs pins only for that one.
+        if all(errors := [row["unsupported"] or mirror.untrusted(row) for row in rows]):
+            yield f"deploy will refuse this download: {errors[0]}"

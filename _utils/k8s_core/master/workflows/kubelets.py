@@ -426,6 +426,13 @@ def _gaps(registering: Collection[str], run: Run) -> Iterator[Step]:
     ]:
         yield warning(roll.PREFLIGHT, *by_reason(remarks))
     if run.test:
+        if remarks := [
+            (node.name, text)
+            for node in declared
+            if node.target and node.is_unsynced and node.name in registering
+            for text in update.forecast(node.target)
+        ]:
+            yield warning(roll.PREFLIGHT, *by_reason(remarks))
         unsynced = [node.name for node in declared if node.is_unsynced and node.name not in registering]
         unknown |= dict.fromkeys(unsynced, "no modules of this version of the formula. A real run sends them.")
     if unknown and run.test:

@@ -35,6 +35,17 @@ def test_one_node_then_batches_then_each_controller(cluster):
     assert batches(cluster.run("deploy")) == []
 
 
+@pytest.mark.parametrize("is_pinned", [False, True])
+def test_dry_run_names_refused_downloads_of_a_machine_without_modules(cluster, is_pinned):
+    checksums = {name: {"arm64": f"sha256:{'a' * 64}"} for name in ("kubelet", "kube-proxy") if is_pinned}
+    cluster.declare(workers={"w5": address("w5")}, binaries={"mirror": "http://mirror", "checksums": checksums})
+    cluster.machines["w5"] = Machine()
+    cluster.responses["k8s_node.survey"] = "'k8s_node.survey' is not available."
+    warnings = [warning for result in cluster.run("deploy", test=True).results for warning in result.warnings]
+    refusals = [warning for warning in warnings if warning.startswith("w5: deploy will refuse") and "plain http" in warning]
+    assert len(refusals) == (0 if is_pinned else 2)
+
+
 def test_dry_run_changes_nothing(cluster):
     cluster.declare(release=NEW, workers={"w4": None, "w5": address("w5")})
     cluster.machines["w5"] = Machine()
