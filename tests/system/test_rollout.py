@@ -13,7 +13,8 @@ def test_lab_up_shows_what_it_did_and_can_be_repeated(cluster, rollout):
         for node in cluster.nodes:
             for component in COMPONENTS:
                 rows = [line for line in lines if line.startswith(f"{node.name} ") and line.split()[1:2] == [component]]
-                assert [row.endswith(" ready") for row in rows] == [True] * count, rows
+                assert [row.split()[-2:] for row in rows] == [["-", "ready"]] * count, "a first start has no downtime"
+        assert process.stdout.count("To use the cluster: export KUBECONFIG=/") == count
         assert summary in process.stdout
         assert process.stdout.count("ok  https://") == len(COMPONENTS) * len(cluster.nodes)
         assert "Server Version: v" in process.stdout

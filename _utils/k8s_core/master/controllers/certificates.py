@@ -1,6 +1,7 @@
 """This module has the steps that issue certificates on the master and deliver them to the controllers."""
 
 import os
+import shlex
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -228,4 +229,6 @@ class WriteKubeconfig(Step):
         if not run.test:
             kubeconfig.write(path, text, keep=run.config["pki"]["directory"])
         warnings = kubeconfig.unknown_server(path, admin["server"]).get("warnings", [])
-        return Result(f"{path} {'would be' if run.test else 'was'} written.", run.changed, changes, warnings)
+        is_first = "file" in changes and run.request.workflow == "deploy" and not run.test
+        summary = f"  To use the cluster: export KUBECONFIG={shlex.quote(path)}" if is_first else ""
+        return Result(f"{path} {'would be' if run.test else 'was'} written.", run.changed, changes, warnings, summary=summary)

@@ -35,9 +35,7 @@ from k8s_core.model.tasks import Task
 from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
-NO_RENEWAL = (
-    "No renewal is scheduled, so certificates expire unless you renew them. Next: `{tool} --renewal 03:00` (docs/schedule.md)"
-)
+NO_RENEWAL = "No renewal is scheduled, so certificates expire unless you renew them."
 TOOL, CLONE = "tools/configure-master", "/srv/formulas/kubernetes_controller"
 RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its response to return
 
@@ -156,7 +154,7 @@ class ShowStatus(Step):
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
         )
         overview["kubelets"] = kubelets
-        remarks = [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL.format(tool=configuration_tool(run.transport.opts))]
+        remarks = [] if log.schedule(tasks.RENEWAL) else [f"{NO_RENEWAL} {renewal_advice(run.transport.opts)}"]
         overview |= {"tasks": states, "destination": uploaded, "notes": remarks}
         if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
             overview["notes"].append(note)
@@ -233,8 +231,10 @@ class Diagnose(Step):
         return Result(f"{summary.count(run.cluster.problems, 'problem')}.", fields={"problems": run.cluster.problems})
 
 
-def configuration_tool(opts: Mapping[str, Any]) -> str:
-    """Return the command of ``configure-master``, from a clone or a package of spm. Without one, return its path in a clone."""
+def renewal_advice(opts: Mapping[str, Any]) -> str:
+    """Return how to schedule the renewal. With gitfs, the master has no copy of the tool, so there is no command to print."""
     roots = [root for paths in (opts.get("file_roots") or {}).values() for root in paths]
     paths = [os.path.join(root, package, TOOL) for root in (*roots, CLONE) for package in ("", "kubernetes_controller")]
-    return shlex.quote(next(filter(os.path.isfile, paths), TOOL))
+    if path := next(filter(os.path.isfile, paths), ""):
+        return f"Next: `{shlex.quote(path)} --renewal 03:00` (docs/schedule.md)"
+    return f"Run {TOOL} from a clone as you did for the installation, and add `--renewal 03:00` (docs/schedule.md)."

@@ -27,12 +27,15 @@ def summary(record: Record) -> str:
     listed = {row["node"] for row in rows} | {
         failure["node"] for failure in record["failures"] if failure.get("kind") == "silence"
     }
-    others = {message["node"] for message in record.get("others", [])}
-    so_far = " so far" if is_running(record) else ""
-    for heading, has_others in (("other changes", True), (f"unchanged{so_far}", False)):
-        nodes = [node for node in record["nodes"] if node not in listed and (node in others) is has_others]
-        if nodes and (rows or has_others):
-            blocks.append(f"{heading}: {', '.join(nodes)}")
+    unlisted = [node for node in record["nodes"] if node not in listed]
+    parts: dict[str, set[str]] = {}
+    for message in record.get("others", []):
+        parts.setdefault(message["node"], set()).add(message.get("part", message["state"]))
+    if changed := [node for node in unlisted if node in parts]:
+        subjects = sorted({part for node in changed for part in parts[node]})
+        blocks.append(f"other changes: {', '.join(changed)} ({', '.join(subjects)})")
+    if rows and (unchanged := [node for node in unlisted if node not in parts]):
+        blocks.append(f"unchanged{' so far' if is_running(record) else ''}: {', '.join(unchanged)}")
     blocks += map(section, [*headed(record, "unknown"), *headed(record, "failures")])
     ending = [verdict(record), *record.get("behind", []), *outage(record)]
     return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(ending)])

@@ -272,13 +272,13 @@ def _stop_s(cfg: Shared) -> int:
 
 
 def _killed(cfg: Shared) -> list[str]:
-    """Return a list with one note if systemd or the gate would time out during an API server's graceful shutdown."""
-    if not (short := [f"{PILLAR}:{place} to {least}" for place, least in short_timeouts(cfg).items()]):
-        return []
+    """Return a note for each timeout that would end during an API server's graceful shutdown."""
     return [
-        f"{PILLAR}:apiserver:settings:{DELAY}: {cfg['apiserver']['settings'].get(DELAY, '')}, so an API server takes "
-        f"{_stop_s(cfg)} seconds to stop, and would be killed while it serves requests, or a rollout would time out. Raise "
-        f"{' and '.join(short)}."
+        f"{PILLAR}:{place}: is too short, so "
+        f"{'a rollout may time out' if place.startswith('rollout:') else 'systemd would kill a serving API server'}. An API "
+        f"server takes {_stop_s(cfg)} seconds to stop, as its {DELAY} is {cfg['apiserver']['settings'].get(DELAY, '')}. "
+        f"Raise the timeout to {least}."
+        for place, least in short_timeouts(cfg).items()
     ]
 
 

@@ -338,7 +338,7 @@ def _facts(component: Component) -> dict[str, str | None]:
 def _report(component: Component, plan: Plan, check: Check, before: dict[str, str | None], result: Result, message: str) -> None:
     """Report the result of a change to the master, with its duration and downtime."""
     facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(component)}
-    facts |= {"seconds": check.seconds, "away_s": check.downtime_s}
+    facts |= {"seconds": check.seconds, "away_s": check.downtime_s if before["generation"] else None}
     progress.tell(component["job"], component["name"], "done" if result == "new serving" else "failed", message, **facts)
 
 

@@ -140,7 +140,7 @@ def test_node_with_other_changes_is_not_unchanged(recorder):
     assert recorder.record["others"] == [
         {"node": "controller-2", "state": "links", "part": "links", "said": "kubectl was linked."}
     ]
-    assert "other changes: controller-2\n\nunchanged: controller-3\n" in end(recorder)
+    assert "other changes: controller-2 (links)\n\nunchanged: controller-3\n" in end(recorder)
 
 
 def test_interrupted_component_names_its_last_step(recorder):

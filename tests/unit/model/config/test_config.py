@@ -738,10 +738,11 @@ def test_a_newer_formula_upgrades_nothing_by_itself(loaded, defaults, tmp_path, 
         ({"pki": {"days_valid": 1}}, "pki:days_valid: 1 day: all certificates expire before a daily renewal"),
         ({"pki": {"days_valid": 2}}, None),
         ({"apiserver": {"settings": {"shutdown-delay-duration": "1m"}}}, None),
-        ({"apiserver": {"settings": {"shutdown-delay-duration": "70s"}}}, "unit:Service:TimeoutStopSec to 85."),
+        ({"apiserver": {"settings": {"shutdown-delay-duration": "70s"}}}, "TimeoutStopSec: is too short, so systemd would kill"),
+        ({"rollout": {"gate": {"timeout_s": 30}}}, "rollout:gate:timeout_s: is too short, so a rollout may time out"),
         (
-            {"apiserver": {"settings": {"shutdown-delay-duration": "2m9s"}}},
-            "TimeoutStopSec to 144 and kubernetes_controller:rollout:gate:timeout_s to 204.",
+            {"apiserver": {"settings": {"shutdown-delay-duration": "2m9s"}, "unit": {"Service": {"TimeoutStopSec": 144}}}},
+            "takes 144 seconds to stop, as its shutdown-delay-duration is 2m9s. Raise the timeout to 204.",
         ),
         (
             {
