@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.nodes.variants import UNREHEARSED, variant
 
+LONGER_RETENTION = {"apiserver": {"settings": {"audit-log-maxage": 41}}}
 SAMPLER = """
 import http.client, json, ssl, sys, threading, time
 context, samples, asking = ssl._create_unverified_context(), [], []
@@ -47,7 +48,7 @@ def test_three_runs_at_the_same_second_change_one_flag_and_never_leave_fewer_tha
     sampler = subprocess.Popen(
         [*inside, *(node.address for node in cluster.nodes)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
-    cluster.pillar({"apiserver": {"settings": {"audit-log-maxage": 41}}})
+    cluster.pillar(LONGER_RETENTION)
     answers = cluster.apply()
     samples = json.loads(sampler.communicate("")[0])
     assert sorted(answers) == [node.name for node in cluster.nodes]
@@ -115,7 +116,8 @@ def test_what_serves_is_adopted_under_the_turn_and_only_while_the_neighbours_are
     first, second = cluster.nodes[0], cluster.nodes[1]
     home, key = "/var/lib/kubernetes-moved", (first.name, "kube-apiserver")
     before, api = cluster.processes(), "kubernetes_controller.apiserver"
-    cluster.pillar({"conf_dir": home, "rollout": {"adopt": True, "turn": {"neighbours_timeout_s": 2}}})
+    # An adoption refuses to shorten the retention that the first test has set.
+    cluster.pillar({**LONGER_RETENTION, "conf_dir": home, "rollout": {"adopt": True, "turn": {"neighbours_timeout_s": 2}}})
     second.exec(["systemctl", "stop", "kube-apiserver"])
     refused = cluster.apply(sls=api, target=first.name)[first.name]
     second.exec(["systemctl", "start", "kube-apiserver"])
