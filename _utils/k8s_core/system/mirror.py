@@ -96,6 +96,11 @@ def untrusted(download: Download) -> str | None:
     )
 
 
+def refusal(download: Download) -> str | None:
+    """Return why a file will not be downloaded, as far as that is known without a request to the mirror."""
+    return download["unsupported"] or untrusted(download)
+
+
 def unreachable(download: Download) -> str | None:
     """Return an error if the mirror does not respond. Any response counts, even 404."""
     if download["source"].startswith(MASTER):

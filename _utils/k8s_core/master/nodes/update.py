@@ -60,7 +60,7 @@ class KubeletUpdate(Action):
         members = [node] if node.api or not machine["foreign"] else run.nodes.of(Kind.FOREIGN)
         yield from preflight.errors(target, machine, {other.name: other.api for other in members if other.api}, api_serves)
         for row in target.downloads(machine["arch"]) if machine["downloads"] else ():
-            if row["name"] in machine["downloads"] and (error := row["unsupported"] or mirror.untrusted(row)):
+            if row["name"] in machine["downloads"] and (error := mirror.refusal(row)):
                 yield error
 
     def draining(self, run: Run, batch: Batch) -> list[Node]:
@@ -261,5 +261,5 @@ def forecast(target: Target) -> Iterator[str]:
     """Yield what the pillar alone tells about the downloads of a new machine, which a dry run cannot survey."""
     for rows in zip(*(target.downloads(arch) for arch in sorted({*ARCHITECTURES.values()})), strict=True):
         # The machine's architecture is unknown, and the pillar needs pins only for that one.
-        if all(errors := [row["unsupported"] or mirror.untrusted(row) for row in rows]):
+        if all(errors := [mirror.refusal(row) for row in rows]):
             yield f"deploy will refuse this download: {errors[0]}"

@@ -32,7 +32,7 @@ def fetch(downloads: Sequence[Download]) -> None:
     for download in downloads:
         binaries.fix_permissions(download)
         if binaries.missing(download):
-            if error := download["unsupported"] or mirror.untrusted(download):
+            if error := mirror.refusal(download):
                 raise FormulaError(error)
             binaries.install(download)
 

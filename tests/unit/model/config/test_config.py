@@ -776,6 +776,16 @@ def test_what_few_mean_is_told_and_not_refused(loaded, layer, says):
 
 
 @pytest.mark.parametrize(
+    ("delay", "minimums"), [("70s", {"TimeoutStopSec": 85}), ("2m9s", {"TimeoutStopSec": 144, "timeout_s": 204})]
+)
+def test_each_short_timeout_gets_a_note_with_its_minimum(loaded, delay, minimums):
+    notes = loaded({"apiserver": {"settings": {"shutdown-delay-duration": delay}}})["notes"]
+    for note, (key, minimum) in zip(notes, minimums.items(), strict=True):
+        assert f":{key}: is too short" in note
+        assert note.endswith(f"Raise the timeout to {minimum}.")
+
+
+@pytest.mark.parametrize(
     ("key", "name", "on", "off"),
     [
         ("etcd", "etcd", {"managed": True}, {"managed": False, "servers": ["https://10.8.0.101:2379"]}),
