@@ -79,6 +79,13 @@ base:
     - workers
     - overlay
 """
+# By default, a kubelet evicts pods and deletes images when less than 15 % of its disk is free. Here, that is the host's disk.
+KUBELET_SETTINGS = {
+    "failCgroupV1": False,
+    "failSwapOn": False,
+    "evictionHard": {"memory.available": "100Mi"},
+    "imageGCHighThresholdPercent": 100,
+}
 PILLAR = f"""\
 #!yaml
 # Written by the lab; `lab pillar FILE` lays another file over it.
@@ -93,8 +100,8 @@ kubernetes_controller:
   rollout: {{{{ignore: [plain-mirror]}}}}
   worker:
     files:
-      # The host's kernel, swap and cgroups are none of a worker's.
-      kubelet.yaml: {{{{failCgroupV1: false, failSwapOn: false}}}}
+      # A worker shares the host's kernel, swap, cgroups and disk.
+      kubelet.yaml: {json.dumps(KUBELET_SETTINGS).replace("{", "{{").replace("}", "}}")}
       kube-proxy.yaml: {{{{conntrack: {{{{maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}}}}}}}}
 """
 EMPTY_OVERLAY = "#!yaml\n{}\n"

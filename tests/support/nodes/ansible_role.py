@@ -239,7 +239,7 @@ def _join(node, files, kubelet):
     for name in ("ca-k8s-apiserver.pem", "cert-worker.pem", "cert-worker-key.pem"):
         node.write(f"{home}/{name}", files[name], 0o600)
     settings = {
-        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "failCgroupV1": False, "failSwapOn": False,
+        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **master.KUBELET_SETTINGS,
         "authentication": {"x509": {"clientCAFile": f"{home}/ca-k8s-apiserver.pem"}},
         "authorization": {"webhook": {"cacheUnauthorizedTTL": "1s"}},
         "tlsCertFile": f"{home}/cert-worker.pem", "tlsPrivateKeyFile": f"{home}/cert-worker-key.pem",

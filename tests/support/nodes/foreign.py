@@ -44,7 +44,7 @@ OVERLAY = {
     "etcd": {"mirror": f"{master.MIRROR}/etcd"},
     "rollout": {"ignore": ["plain-mirror"]},
     "unit": {"Service": {"ExecStartPre": "/usr/bin/test ! -e /etc/fail-%N"}},
-    "worker": {"files": {"kubelet.yaml": {"failCgroupV1": False, "failSwapOn": False}}},
+    "worker": {"files": {"kubelet.yaml": master.KUBELET_SETTINGS}},
 }
 
 

@@ -46,10 +46,8 @@ apiServer:
 ---
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
-cgroupDriver: cgroupfs # as containerd has it here; the host's kernel and swap are none of a node's
-failCgroupV1: false
-failSwapOn: false
-"""
+cgroupDriver: cgroupfs # as containerd has it here
+{yaml.safe_dump(master.KUBELET_SETTINGS)}"""
 FILES = {
     "encryption.yaml": foreign.ENCRYPTION,
     "audit.yaml": "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, resources: [{resources: [secrets]}]}]",
