@@ -91,5 +91,6 @@ def test_downgrade_names_the_kinds_that_it_leaves_behind(controller):
     controller.pillar({"release": OLD, "rollout": {"ignore": ["downgrade", "plain-mirror"]}})
     output = controller.orchestrate(sls=["k8s_rollout.deploy"]).stdout
     kinds = output.partition(f"{OLD} does not serve ")[2].partition(", so ")[0].split(", ")
-    assert "storageversionmigrations.storagemigration.k8s.io (new)" in kinds  # beside those that the new release created by itself
+    # The new release also creates objects by itself.
+    assert "storageversionmigrations.storagemigration.k8s.io (new)" in kinds
     assert f"v{OLD}" in controller.kubectl("get", "--raw", "/version").stdout
