@@ -23,6 +23,7 @@ from kclab.lab import Lab
 from kclab.shell import LabError, last_lines, say
 
 from tests.support import interface
+from tests.support.nodes.cluster import Cluster
 
 HERE = Path(__file__).resolve().parent
 ROWS = ("noop", "rollout", "flag", "growth", "silent")
@@ -46,7 +47,7 @@ class Line(NamedTuple):
 
 
 TABLE = (
-    Line("noop", "deploy, nothing to do", "deploy", "nop", "2x"),
+    Line("noop", "deploy, nothing to do", "deploy", "nop", "1.7x"),
     Line("noop", "plan, nothing to do", "plan", "nop", "2x"),
     Line("noop", "status", "status", "nop", "1.5x"),
     Line("rollout", "first rollout", "rollout", "rollout", "1.5x"),
@@ -132,7 +133,7 @@ class Bench:
                 with self.timed("floor", "rollout", restarts=COMPONENTS) as sample:
                     sample["phases"] = floor.run(self.lab, kit)[1]
         for _ in range(self.runs("flag")):
-            # A bare restart may last long enough for a leader to lose its lease and exit.
+            # Nothing waits here for a leader that has lost its lease to run again.
             with self.timed("floor", "flag", restarts=["kube-apiserver"], components=("etcd", "kube-apiserver")):
                 for node in self.lab.nodes:
                     node.exec(["sh", "-ec", RESTART.format(node.address)], timeout=120)
@@ -223,9 +224,12 @@ class Bench:
         sample |= {name: round(value - start[name], 2) for name, value in clocks().items()}
         after = {key: pid for key, pid in running_processes(lab).items() if key[1] in components}
         expect(f"{work}: running components", sorted(after), on_all_nodes(lab, components))
-        expect(
-            f"{work}: new processes", sorted(key for key in after if after[key] != before.get(key)), on_all_nodes(lab, restarts)
-        )
+        replaced = {key for key in after if after[key] != before.get(key)}
+        if "kube-apiserver" in restarts:  # a leader exits if its API server takes long to start: see docs/concepts.md
+            leaders = {key for key in replaced & before.keys() if Cluster(lab).lost_lease(*key, [f"MainPID={before[key]}"])}
+            sample["lost_leases"] = sorted(leaders)
+            replaced -= leaders
+        expect(f"{work}: new processes", sorted(replaced), on_all_nodes(lab, restarts))
         self.samples[contender].setdefault(work, []).append(sample)
         say(f"{contender} {work}: {sample['seconds']:.1f} s, load {sample['load']}")
 

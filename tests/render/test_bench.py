@@ -45,12 +45,20 @@ def test_speed_table_ratios():
 
 
 @pytest.mark.parametrize(
-    ("restarted", "accepted"), [([], False), (["kube-apiserver"], True), (["kube-apiserver", "etcd"], False)]
+    ("restarted", "accepted"),
+    [
+        ([], False),
+        (["kube-apiserver"], True),
+        (["kube-apiserver", "etcd"], False),
+        (["kube-apiserver", "kube-controller-manager"], False),
+        (["kube-apiserver", "kube-scheduler"], True),  # it has lost its lease
+    ],
 )
 def test_speed_sample_needs_the_expected_restarts(monkeypatch, restarted, accepted):
     node = SimpleNamespace(name="controller-1", cgroup=SimpleNamespace(directories=[]))
     pids = {(node.name, name): "1" for name in speed.COMPONENTS}
     monkeypatch.setattr(speed, "running_processes", lambda lab: dict(pids))
+    monkeypatch.setattr(speed.Cluster, "lost_lease", lambda self, node, component, properties: component == "kube-scheduler")
     bench = speed.Bench(SimpleNamespace(nodes=[node], master=node), options=None)
     with bench.keep_going("tree"), bench.timed("tree", "flag", restarts=["kube-apiserver"]):
         pids.update({(node.name, name): "2" for name in restarted})
