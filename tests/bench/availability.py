@@ -297,8 +297,13 @@ class Balancer:
         path = scratch / "haproxy.cfg"
         path.write_text(text)
         self.events, self.said = [], []
+        # Linux shares busy processors between sessions. In that of the clients, HAProxy runs too late for its own health checks.
         self.process = subprocess.Popen(
-            inside(lab, ["haproxy", "-db", "-f", path]), stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+            inside(lab, ["haproxy", "-db", "-f", path]),
+            stdin=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
         )
         threading.Thread(target=self.follow, daemon=True).start()
 
