@@ -52,6 +52,8 @@ class Roll:
     suspects: list[Node] = field(default_factory=list)  # the result of ``_suspects`` when the roll began
     # The nodes that an earlier gate has cordoned, and that have not been checked again yet.
     cordoned: list[Node] = field(default_factory=list)
+    # The nodes that took pods when the roll began. The open trial of another action does not keep them cordoned after a drain.
+    schedulable: set[str] = field(default_factory=set)
     _errors: Errors | None = None
 
     def steps(self, run: Run) -> Iterator[Step]:
@@ -60,6 +62,7 @@ class Roll:
         self.cordoned = [
             node for node in run.nodes if node.cordon == "formula" and node.trials and node.name not in self._leaving
         ]
+        self.schedulable = {node.name for node in run.nodes if not node.cordon}
         errors, optional = self.errors(run), {task.name for task in self.tasks if task.is_optional}
         if self.is_required and (fatal := [error for error in errors if error[0] not in optional]):
             yield refuse(fatal)
@@ -233,7 +236,7 @@ class Roll:
             yield PassGate(
                 action.title(batch) or f"Check that {some(node.name for node in members)} works as before", self, batch, alone
             )
-        yield from _release(action.name, members)
+        yield from _release(action.name, members, schedulable=self.schedulable)
         yield from action.finish(run, batch)
 
     def _begin(self, members: Sequence[Node], drained: Collection[str] = ()) -> Iterator[Step]:
@@ -266,12 +269,17 @@ def recheck_all(run: Run, candidates: Iterable[Node], but: str = "") -> Iterator
         yield from recheck(run, action, members, min(gate.TEST_POD_S, run.config["worker"]["ready_timeout_s"]), is_required=False)
 
 
-def _release(action: str, members: Sequence[Node], is_required: bool = True) -> Iterator[Step]:
-    """Yield the step that uncordons the nodes that have passed, waits for their drained workloads, and closes their trials."""
+def _release(action: str, members: Sequence[Node], is_required: bool = True, schedulable: Collection[str] = ()) -> Iterator[Step]:
+    """
+    Yield the step that uncordons the nodes that have passed, waits for their drained workloads, and closes their trials.
+
+    A node that also has a trial of another action stays cordoned, unless it was ``schedulable`` before this action.
+    """
 
     def expand(run: Run) -> Iterator[Step]:
         passed = _passed(action, members)
-        if names := [node.name for node in passed if node.cordon == "formula" and len(node.trials) == 1]:
+        cordoned = [node for node in passed if node.cordon == "formula"]
+        if names := [node.name for node in cordoned if len(node.trials) == 1 or node.name in schedulable]:
             yield drain.uncordon(names)
         if drained := [node for node in passed if node.trials[action]["is_drained"]]:
             yield gate.AwaitWorkloads(
@@ -357,7 +365,7 @@ class PassGate(Step):
         result = action.report(
             run, self.batch, {name: outcome | {"seconds": time.monotonic() - began} for name, outcome in outcomes.items()}
         )
-        sound = [task.node for task in self.batch if not any(trial["error"] for trial in task.node.trials.values())]
+        sound = [task.node for task in self.batch if self._can_return(task.node)]
         drain.keep_cordoned(run, but=[node.name for node in sound if node.cordon == "formula"])
         if not (fatal := {task.name: errors[task.name] for task in self.batch if task.name in errors and self._halts(run, task)}):
             if errors:
@@ -372,6 +380,13 @@ class PassGate(Step):
         return replace(
             result, message=_halt(run, fatal, any(verdict.losses for verdict in verdicts.values())), outcome=Outcome.FAILED
         )
+
+    def _can_return(self, node: Node) -> bool:
+        """Tell whether a node may take pods again even if the run ends here."""
+        failures = {action for action, trial in node.trials.items() if trial["error"]}
+        if node.name in self.roll.schedulable:
+            return self.roll.action.name not in failures
+        return not failures
 
     def _halts(self, run: Run, task: Task) -> bool:
         """Tell whether a node's failure fails the run. A certificate that could not be delivered has harmed nothing."""

@@ -152,6 +152,21 @@ def test_bad_patch_reaches_one_node(cluster, moment):
     assert (problems(cluster), cluster.run("deploy").errors, problems(cluster)) == ([("w1", "NodeChangeUnverified")], [], [])
 
 
+@pytest.mark.parametrize("is_fixed", [True, False], ids=["fixed", "unfixed"])
+@pytest.mark.parametrize("harm", [None, "no-sandbox"], ids=["passes", "rolled back"])
+def test_earlier_failure_without_a_cordon_leaves_none_after_a_drain(cluster, is_fixed, harm):
+    kubelet = cluster.machines["w1"].kubelet
+    cluster.machines["w1"].requires_reboot = False
+    assert reboot(cluster, sls=("site.now.no-logs",), if_required=True).outcome is Outcome.FAILED
+    assert not kubelet.cordon
+    if is_fixed:
+        kubelet.damage = ""
+    configure(cluster, cgroupRoot="/pods", harm=harm)
+    assert (cluster.run("deploy").outcome is Outcome.FAILED) is bool(harm)
+    assert (restarted(cluster), kubelet.cordon) == (["w1"] if harm else WORKERS, "")
+    assert is_fixed or ("w1", "NodeChangeUnverified") in problems(cluster)
+
+
 def test_plan_has_the_changed_lines_and_no_password(cluster):
     configure(cluster, maxPods=200)
     cluster.declare(worker={"containerd": {"auth": {"password": "sesame"}}})
