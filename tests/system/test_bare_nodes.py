@@ -146,6 +146,29 @@ def test_states_are_idempotent(cluster, service):
             assert states.ok and not states.changes, states.answer
 
 
+@pytest.mark.parametrize("policy", ["static", "none"])
+def test_cpu_manager_policy_changes_by_the_steps_of_the_manual(cluster, service, policy):
+    node, state = cluster.lab.node("worker-1"), "/var/lib/kubelet/cpu_manager_state"
+    pool = {
+        "pools": {"pinned": {"files": {"kubelet.yaml": {"cpuManagerPolicy": "static", "reservedSystemCPUs": "0"}}}},
+        "workers": {node.name: {"address": node.address, "pool": "pinned"}},
+    }
+    cluster.pillar(pool if policy == "static" else {})
+    running = pods(cluster)
+    assert "It was rolled back" in run(cluster, "deploy", status=1)
+    assert pods(cluster) == running
+
+    cluster.kubectl("drain", node.name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=120s")
+    node.exec(["sh", "-ec", f"systemctl stop kubelet; rm {state}"])
+    run(cluster, "deploy")
+    cluster.kubectl("uncordon", node.name)
+    assert json.loads(node.exec(["cat", state]).stdout)["policyName"] == policy
+    cluster.kubectl("rollout", "restart", "deployment/web")
+    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=120s")
+    cluster.wait_for("the former pods to end", lambda: len(objects(cluster, "pods", "--selector=app=web")) == len(running))
+    assert node.name in [name for name, _ in pods(cluster).values()]
+
+
 def test_labels_and_taints_restart_nothing(cluster, service):
     before, marks = (
         pids(cluster),
