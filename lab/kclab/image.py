@@ -17,7 +17,7 @@ from .shell import LabError, run, say
 SUITES = {"bookworm": "main", "trixie": "main", "noble": "main,universe"}
 ASKED = os.environ.get("KUBERNETES_CONTROLLER_LAB_SUITE")
 SUITE = ASKED or "bookworm"
-SALT = "3008.3"
+SALT = "3008.7"
 ASKED_MINION_SALT = os.environ.get("KUBERNETES_CONTROLLER_LAB_MINION_SALT")
 MINION_SALT = ASKED_MINION_SALT or SALT
 # The Python that the official packages of each series of Salt bring.
@@ -85,10 +85,14 @@ exec chroot "$1/merged" /bin/sh -ec '
   apt-get -q update
   DEBIAN_FRONTEND=noninteractive apt-get -qy install --no-install-recommends {packages}
 """
+# Salt asks for the newest certifi, which a package index may not have yet. No node of the lab needs a public CA.
 INSTALL_SALT = f"""\
 {IN_LAYER}\
   {{python}} -m venv /opt/salt
-  /opt/salt/bin/pip install --no-cache-dir --no-compile salt=={{salt}}
+  /opt/salt/bin/pip install --no-cache-dir --no-compile --no-deps salt=={{salt}}
+  sed -n -e "s/^Requires-Dist: certifi.*/certifi/p" -e "s/^Requires-Dist: //p" \\
+    /opt/salt/lib/*/site-packages/salt-*.dist-info/METADATA >/tmp/requirements.txt
+  /opt/salt/bin/pip install --no-cache-dir --no-compile -r /tmp/requirements.txt
   /opt/salt/bin/python -m compileall -q -j 0 /opt/salt || true
 '
 """
