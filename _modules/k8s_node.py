@@ -9,6 +9,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.errors import FormulaError
 from k8s_core.model import node_files
 from k8s_core.model.config.types import Component, Download
 from k8s_core.model.displacement import Limits
@@ -16,7 +17,7 @@ from k8s_core.model.drain import Blocker
 from k8s_core.model.node_check import Complaint
 from k8s_core.model.node_gate import Observation, Workload
 from k8s_core.model.nodes import Machine, Marks, NodeObject, Question, Update, Vitals
-from k8s_core.node.cluster import canary, nodes, workloads
+from k8s_core.node.cluster import canary, nodes, probes, volumes, workloads
 from k8s_core.node.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
 from k8s_core.node.operations import reboot as boot
 from k8s_core.node.report import metrics as as_metrics
@@ -128,8 +129,8 @@ def renew(expected: dict[str, dict[str, str]], timeout_s: float, servers: dict[s
 
 
 def health() -> Vitals:
-    """Internal. Return whether kubelet, container runtime and kube-proxy work, and what the test pod needs."""
-    return vitals.report()
+    """Internal. Return the results of the checks that this node makes itself, and what the test pod needs."""
+    return vitals.report(JOB)
 
 
 def texts() -> dict[str, str]:
@@ -150,7 +151,7 @@ def journals() -> dict[str, Any]:
 
 def metrics(path: str | None = None) -> str:
     """
-    Return the health of kubelet, container runtime and kube-proxy as Prometheus metrics, or write them to a file.
+    Return the health of this node's machine and programs as Prometheus metrics, or write them to a file.
 
     path
         Absolute path of a ``.prom`` file in the node exporter's textfile collector directory (default: return the metrics).
@@ -183,9 +184,16 @@ def reboot(boot_id: str) -> bool:
     return True
 
 
-def listed(names: list[str] | None = None) -> dict[str, NodeObject]:
-    """Internal. On a controller: return the named Nodes, or all Nodes."""
-    return nodes.listed(_api(), names)
+def listed(names: list[str] | None = None, kubelets: list[str] | None = None) -> dict[str, NodeObject]:
+    """
+    Internal. On a controller: return the named Nodes, or all Nodes. With ``kubelets``, the Nodes are probed too, and the API
+    server tries to reach these kubelets.
+    """
+    api = _api()
+    objects = nodes.listed(api, names)
+    with contextlib.suppress(FormulaError):  # the Nodes are needed for a repair, even if no event can be read
+        return objects if kubelets is None else probes.probed(api, objects, kubelets)
+    return objects
 
 
 def mark(marks: dict[str, tuple[Marks, Marks]], obstacles: dict[str, str] | None = None) -> dict[str, Any]:
@@ -200,6 +208,26 @@ def mark(marks: dict[str, tuple[Marks, Marks]], obstacles: dict[str, str] | None
 def observe(names: list[str], images: dict[str, str], owners: dict[str, list[str]], timeout_s: float) -> dict[str, Observation]:
     """Internal. On a controller: check what works on these nodes. ``k8s_core.node.cluster.canary`` has the details."""
     return canary.observe(_api(), names, images, owners, timeout_s)
+
+
+def test_pod_error(name: str, image: str) -> dict[str, str]:
+    """Internal. On a controller: return why the API would refuse a test pod with this image on a node."""
+    return {"error": canary.refusal(_api(), name, image)}
+
+
+def unscheduled(owners: list[str]) -> dict[str, str]:
+    """Internal. On a controller: return why the scheduler finds no node for a pod of these workloads."""
+    return workloads.unscheduled(_api(), owners)
+
+
+def handler_users(handlers: dict[str, list[str]]) -> dict[str, dict[str, list[str]]]:
+    """Internal. On a controller: return by node the pods that use these runtimes of containerd. "" is the default runtime."""
+    return workloads.handler_users(_api(), handlers)
+
+
+def stranded_claims(names: list[str]) -> dict[str, list[str]]:
+    """Internal. On a controller: return by node the claims whose volumes no node could reach if these nodes were removed."""
+    return volumes.stranded(_api(), names)
 
 
 def readiness(owners: list[str]) -> dict[str, Workload]:

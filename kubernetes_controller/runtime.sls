@@ -72,14 +72,14 @@ The CNI plugins are where pod networks expect them:
 The kernel modules are loaded at boot:
   file.append:
     - name: /etc/modules-load.d/kubernetes.conf
-    - text: [overlay, br_netfilter]
+    - text: {{ needs.modules | json }}
     - makedirs: True
 
 {# kmod.present fails for a module that is built into a kernel without /lib/modules. #}
 The kernel modules are loaded:
   cmd.run:
-    - name: modprobe --all overlay br_netfilter
-    - unless: test -d /proc/sys/net/bridge && grep -qw overlay /proc/filesystems
+    - name: modprobe --all {{ needs.modules | join(" ") }}
+    - unless: test -d /proc/sys/net/bridge && test -e /proc/sys/net/netfilter/nf_conntrack_count && grep -qw overlay /proc/filesystems
 {% for name, value in needs.sysctls.items() %}
 
 The kernel has {{ name }} as pods need it:

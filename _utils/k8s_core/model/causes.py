@@ -54,21 +54,31 @@ class Cause(str, enum.Enum):
     CONVERSION_WEBHOOK = "ConversionWebhookFails"
     AGGREGATED_API = "AggregatedAPIUnavailable"
     NO_NODE_READY = "NoNodeReady"
+    NODE_DISK_FULL = "NodeDiskFull"
     KUBELET = "KubeletFailing"
+    NODE_ADDRESS = "NodeAddressMissing"
+    NODE_FORWARDING = "NodeForwardingOff"
     NODE_MISSING = "NodeNotRegistered"
     NODE_NOT_READY = "NodeNotReady"
+    NODE_PRESSURE = "NodeUnderPressure"
+    NODE_OUT_OF_SERVICE = "NodeOutOfService"
     NODE_TAINTED = "NodeUninitialized"
     SANDBOX = "PodSandboxFailing"
     PROXY = "KubeProxyFailing"
+    NODE_POD_RULES = "PodRulesMissing"
+    NODE_UNREACHABLE = "KubeletUnreachable"
     NODE_SILENT = "NodeNoResponse"
     NODE_CREDENTIALS = "NodeCredentialsOutdated"
     NODE_CUT_OFF = "NodeMissedRotation"
     NODE_SETTING = "NodeHostSetting"
+    NODE_FILES = "NodeFilesEdited"
+    NODE_UNPREPARED = "NodeUnprepared"
     NODE_UNVERIFIED = "NodeChangeUnverified"
     NODE_ROLLED_BACK = "NodeChangeRolledBack"
     NODE_SKEW = "NodeVersionSkew"
     NODE_CORDONED = "NodeLeftCordoned"
     NO_POD_NETWORK = "PodNetworkMissing"
+    DNS = "ClusterDNSDown"
     CERTIFICATE = "CertificateExpiring"
     LEFTOVER = "LeftoverCertificateDue"
     LEFTOVER_IN_USE = "LeftoverCertificateInUse"
@@ -114,7 +124,7 @@ JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A controller is gone"
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
 UNATTENDED, NODE = "A renewal or drill is overdue", "A node is not ready"
-NO_PODS = "A node is ready but does not work"
+NO_PODS, NO_DNS = "A node is ready but does not work", "The DNS server of the cluster is down"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
 LEFT = "A certificate of the former installer is due"
@@ -213,12 +223,24 @@ TABLE = {
     Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
     Cause.NO_NODE_READY: Advice("No Node is Ready, so no pod can start.", "kubectl describe node {node}", NODE),
     Cause.KUBELET: Advice("", JOURNAL, NO_PODS),
-    Cause.NODE_TAINTED: Advice("The node is tainted until a rollout has started a pod there.", RUN + "deploy", NO_PODS),
-    Cause.SANDBOX: Advice(
-        "Pods cannot get a sandbox.", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS
+    Cause.NODE_DISK_FULL: Advice("", "salt {node} cmd.run 'df -h; df -i'", NO_PODS),
+    Cause.NODE_ADDRESS: Advice("", "salt {node} cmd.run 'ip -brief address'", NO_PODS),
+    Cause.NODE_FORWARDING: Advice("", RUN + "deploy", NO_PODS),
+    Cause.NODE_PRESSURE: Advice("The kubelet evicts pods, and takes no new ones:", "kubectl describe node {subject}", NO_PODS),
+    Cause.NODE_OUT_OF_SERVICE: Advice(
+        "The node is back, but runs no pods:", "kubectl taint node {subject} node.kubernetes.io/out-of-service-", NO_PODS
     ),
+    Cause.NODE_TAINTED: Advice("The node is tainted until a rollout has started a pod there:", RUN + "deploy", NO_PODS),
+    Cause.SANDBOX: Advice("", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS),
     Cause.PROXY: Advice("Services may fail on this node:", JOURNAL, NO_PODS),
-    Cause.NODE_SILENT: Advice("", "salt {node} test.ping", NODE),
+    Cause.NODE_POD_RULES: Advice("", RUN + "reboot {node}", NO_PODS),
+    Cause.NODE_UNREACHABLE: Advice(
+        "", "salt {node} cmd.run 'ss -ltn; nft list ruleset | grep -B 8 -wE \"drop|reject\"'", NO_PODS
+    ),
+    Cause.NODE_FILES: Advice("", RUN + "plan", NO_PODS),
+    Cause.NODE_UNPREPARED: Advice("", RUN + "deploy", NO_PODS),
+    Cause.DNS: Advice("Pods cannot resolve names.", "kubectl describe {words}", NO_DNS),
+    Cause.NODE_SILENT: Advice("", "ssh root@{subject} 'df -h /var; systemctl restart salt-minion'", NODE),
     Cause.NODE_CREDENTIALS: Advice("The node lacks its current certificate or CAs.", RUN + "deploy", NODE),
     Cause.NODE_CUT_OFF: Advice("The node has missed a rotation, and needs its script.", "kubectl describe node {node}", NODE),
     Cause.NODE_SETTING: Advice("", "salt {node} {words}", NO_PODS),
@@ -269,7 +291,7 @@ RUNBOOK_PAGES = {
     ),
     "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", "etcd is full", "The members of etcd differ"),
     "docs/runbook-keys.md": ("Everything has expired", LEFT, STALE, UNATTENDED),
-    "docs/runbook-nodes.md": (NODE, NO_PODS),
+    "docs/runbook-nodes.md": (NODE, NO_PODS, NO_DNS),
     "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
@@ -300,6 +322,8 @@ class Finding(NamedTuple):
     component: str = ""  # the component on the same machine that this fault puts out of service
     needs: tuple[str, ...] = ()  # services whose failure explains it
     uncertain: bool = False  # the evidence is not enough to act on
+    command: str = ""  # a template that replaces the cause's, where that command cannot work
+    section: str = ""  # likewise, of the runbook
 
     @classmethod
     def load(cls, fields: Sequence[Any]) -> "Finding":
@@ -312,7 +336,8 @@ class Finding(NamedTuple):
 
     def problem(self, node: str, cluster: str | None = None) -> Problem:
         """Return the finding with its message, its next command and its link to the runbook."""
-        advice = TABLE[self.cause]
+        usual = TABLE[self.cause]
+        advice = usual._replace(command=self.command or usual.command, section=self.section or usual.section)
         fields = {"node": node, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
         quoted = {name: shlex.quote(value) for name, value in fields.items()}
         command = advice.command.format(**quoted, words=shlex.join(self.subject.split()))
@@ -411,7 +436,8 @@ def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None
     groups: dict[tuple[str, ...], list[tuple[str, Finding]]] = {}
     for node, finding in sorted(roots(findings), key=lambda entry: list(Cause).index(entry[1].cause)):
         is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each controller has its own evidence of one fault
-        groups.setdefault((finding.cause, finding.subject, "" if is_shared else finding.detail), []).append((node, finding))
+        key = (finding.cause, finding.subject, finding.command, "" if is_shared else finding.detail)
+        groups.setdefault(key, []).append((node, finding))
     merged = []
     for group in groups.values():
         nodes, fullest = [*dict.fromkeys(node for node, _ in group)], max(group, key=lambda entry: len(entry[1].detail))[1]

@@ -109,15 +109,23 @@ def _requested(spec: Mapping[str, Any], resource: str) -> float:
 
 def _selects(pod: drain.Pod, labels: Mapping[str, str | None]) -> bool:
     """Tell whether a Node with these labels satisfies a pod's node selector and required node affinity."""
+    required = pod["spec"].get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    return pod["spec"].get("nodeSelector", {}).items() <= labels.items() and fits(required, labels)
 
-    def matches(expression: Mapping[str, Any]) -> bool:
-        value, values = labels.get(expression["key"]), expression.get("values", ())
+
+def fits(selector: Mapping[str, Any], labels: Mapping[str, str | None], name: str = "") -> bool:
+    """Tell whether a Node satisfies the terms of a node affinity. Without its ``name``, terms about that name are met."""
+
+    def matches(expression: Mapping[str, Any], facts: Mapping[str, str | None]) -> bool:
+        value, values = facts.get(expression["key"]), expression.get("values", ())
         results = {"In": value in values, "NotIn": value not in values, "DoesNotExist": value is None}
         return results.get(expression["operator"], value is not None)
 
-    required = pod["spec"].get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", {})
-    terms = [term.get("matchExpressions", ()) for term in required.get("nodeSelectorTerms", [{}])]
-    return pod["spec"].get("nodeSelector", {}).items() <= labels.items() and any(all(map(matches, term)) for term in terms)
+    return any(
+        all(matches(expression, labels) for expression in term.get("matchExpressions", ()))
+        and all(matches(expression, {"metadata.name": name}) for expression in term.get("matchFields", ()) if name)
+        for term in selector.get("nodeSelectorTerms", [{}])
+    )
 
 
 def _tolerates(pod: drain.Pod, taint: Mapping[str, str]) -> bool:

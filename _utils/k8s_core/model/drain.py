@@ -8,6 +8,7 @@ from k8s_core.model import messages
 Pod = Mapping[str, Any]
 UNMANAGED = "No controller would recreate it"
 TERMINATING = "It is terminating"
+DENIED = "The API refuses its eviction"  # for another reason than a budget
 MIRROR = "kubernetes.io/config.mirror"
 TEST_POD = "kubernetes-controller/test-pod"  # the label of the gate's own pods
 TEST_NAMESPACE = "kube-system"  # which most webhooks and policies exempt
@@ -93,6 +94,9 @@ def describe(blockers: Mapping[str, Sequence[Blocker]]) -> list[str]:
 
 def advice(blockers: Mapping[str, Sequence[Blocker]]) -> str:
     """Return what the operator can do to let a blocked drain finish."""
-    if all(entry["reason"].startswith(TERMINATING) for entries in blockers.values() for entry in entries):
+    reasons = [entry["reason"] for entries in blockers.values() for entry in entries]
+    if any(reason.startswith(DENIED) for reason in reasons):
+        return "Remove that cause, such as an admission policy or a second budget, or move the pod yourself"
+    if all(reason.startswith(TERMINATING) for reason in reasons):
         return "Find out why the pod does not end, or raise that timeout"
     return "Make room for the pod elsewhere, or relax its budget"

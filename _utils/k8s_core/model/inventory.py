@@ -7,11 +7,12 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import TypedDict, cast
 
-from k8s_core.model import node_gate, nodes
+from k8s_core.model import node_health, nodes
 from k8s_core.model.config import downloads, runtime, workers
 from k8s_core.model.config.sections import NodeSettings
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.node_gate import Baseline
+from k8s_core.model.node_health import Impact
 from k8s_core.model.nodes import Machine, NodeObject, Question
 
 
@@ -122,6 +123,7 @@ class Node:
     api: NodeObject | None = None
     machine: Machine | None = None
     error: str = ""  # why it could not be surveyed
+    remedy: str = ""  # the command that lets its minion respond, if its Salt key is the cause of the error
     is_unsynced: bool = False  # it lacks this version of the formula, which a test run does not send
 
     @property
@@ -152,13 +154,35 @@ class Node:
         return bool(self.api and nodes.STARTUP_TAINT in self.api["taints"])
 
     @property
+    def failures(self) -> dict[str, str]:
+        """Return the errors of all checks that are known to fail, by their names in ``node_health.CHECKS``."""
+        results = node_health.of_object(self.api) | self.api["probes"] if self.api else {}
+        if self.machine:
+            declared = node_health.of_declaration(self.target.node.addresses, self.machine) if self.target else {}
+            results = self.machine["problems"] | declared | node_health.failures(results)
+        return node_health.failures(results)
+
+    @property
     def is_broken(self) -> bool:
         """Tell whether the kubelet or the container runtime is known to be down. The Node may still be Ready."""
-        return bool(self.machine and self.machine["problems"].keys() & {nodes.KUBELET, node_gate.RUNTIME})
+        return node_health.impact(self.failures) is Impact.DOWN
+
+    @property
+    def serves(self) -> bool:
+        """Tell whether the pods that the node already has can do their work."""
+        return bool(self.api) and not self.is_uninitialized and node_health.impact(self.failures) < Impact.CUT_OFF
 
     @property
     def works(self) -> bool:
-        return self.is_ready and not self.is_broken and not self.is_uninitialized
+        """Tell whether the node can take more pods, and run them."""
+        return bool(self.api) and node_health.impact(self.failures) < Impact.UNFIT
+
+    @property
+    def trouble(self) -> str:
+        """Return the gravest reason why the node does not work; "" if it works."""
+        errors = node_health.roots(self.failures)
+        reason = errors[max(errors, key=lambda name: node_health.CHECKS[name].impact)] if errors else "it has no Node"
+        return "" if self.works else reason.rstrip(".")
 
     @property
     def trials(self) -> dict[str, Trial]:
@@ -179,6 +203,7 @@ class Inventory:
 
     nodes: dict[str, Node] = field(default_factory=dict)
     listing_error: str = "the API was not asked"  # "" once the Nodes are listed
+    test_pod_error: str | None = None  # why the API refuses the gate's test pod; None until it was asked
 
     def __iter__(self) -> Iterator[Node]:
         return iter(self.nodes.values())

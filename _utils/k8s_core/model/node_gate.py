@@ -4,15 +4,14 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, TypedDict
 
-from k8s_core.model import clock, drain, messages
+from k8s_core.model import clock, drain, messages, node_health
+from k8s_core.model.node_health import CHECKS, NEW_POD, READY, SANDBOX, Impact
 from k8s_core.model.nodes import KUBELET, PROXY, NodeObject
 
-RUNTIME, READY, PRESSURE, SANDBOX, NEW_POD, LOGS = "container runtime", "Ready", "pressure", "sandbox", "new pod", "logs"
-CHECKS = (KUBELET, RUNTIME, READY, PROXY, PRESSURE, SANDBOX, NEW_POD, LOGS)  # causes come before their symptoms
 OF_TEST_POD = (SANDBOX, NEW_POD)
 PODS = "pods"  # the key under which lost pods are reported, beside the CHECKS
 UNKNOWN = "unknown"  # the key under which a failed observation is reported
-FULL = "the node has no room for another pod"
+FULL, REFUSED = "the node has no room for another pod", "the API refuses the test pod"  # reasons to skip the test pod
 # In the status message of a pod that the kubelet has ended for exceeding its own limit.
 OWN_LIMIT = re.compile(r"exceeds the (total )?limit|exceeded its local ephemeral")
 CRASH_LOOP_S = 600  # a kubelet forgets a container's crashes after this time
@@ -153,9 +152,10 @@ def merged(earlier: Baseline, present: Baseline, is_same_change: bool) -> Baseli
 def unchecked(before: Baseline, observation: Observation) -> Iterator[str]:
     """Yield what the gate will not check, and why."""
     reasons = observation["checks"] | observation["skipped"]
-    for check in (KUBELET, RUNTIME, PROXY, NEW_POD, LOGS):
-        if reasons.get(check) and check not in before["checks"]:
-            yield f"{check} ({reasons[check].rstrip('.')})"
+    for check, reason in node_health.failures(reasons).items():
+        is_implied = check in (READY, SANDBOX, node_health.INITIALIZED)  # by the reason of NEW_POD
+        if CHECKS[check].impact > Impact.RISK and not is_implied and check not in before["checks"]:
+            yield f"{check} ({reason.rstrip('.')})"
     if names := [pod["name"] for key, pod in observation["pods"].items() if key not in before["pods"] and not pod["is_killed"]]:
         yield f"pod {messages.some(names, MAX_PODS)} (not working before)"
 
@@ -175,7 +175,7 @@ def restarted(before: Baseline, after: Observation) -> list[str]:
 
 def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, str]:
     """Return what worked before and does not work now, by check."""
-    errors = {check: after["checks"][check] for check in CHECKS if check in before["checks"] and after["checks"].get(check)}
+    errors = {check: error for check, error in node_health.failures(after["checks"]).items() if check in before["checks"]}
     if (
         PROXY in before["checks"]
         and PROXY not in after["checks"]

@@ -18,11 +18,13 @@ RUNTIME_PATHS = {
     RUNTIME_UNIT: "/etc/systemd/system/containerd.service.d/10-kubernetes.conf",
     RUNTIME_PROXY: "/etc/containerd/kubernetes.env",
 }
+EDITED = ".edited"  # the suffix of the copy of a file that was edited on a node, and then replaced
 REGISTRIES = "/etc/containerd/certs.d"
 RUNTIME_PROGRAMS = ("containerd", "runc")  # the formula can download these
 COMMAND = re.compile(r"^ExecStart=(?=\S)((?:.*\\\n)*.*)", re.M)  # in a unit
 AUTHORITIES = ("ca.crt", "client-ca.crt")
-CREDENTIALS = (*AUTHORITIES, "kubelet.key", "kubelet.crt")  # no part of a generation, so a rollback never brings back a CA
+PAIR = ("kubelet.key", "kubelet.crt")
+CREDENTIALS = (*AUTHORITIES, *PAIR)  # no part of a generation, so a rollback never brings back a CA
 CONTAINERD = "unix:///run/containerd/containerd.sock"
 SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
 NO_NETWORK = "NetworkReady=false"
@@ -60,20 +62,33 @@ class Vitals(TypedDict):
     """Holds the facts that a node itself contributes to its gate."""
 
     boot_id: str
-    checks: dict[str, str]  # an error or "" for kubelet and container runtime, and for kube-proxy if there is one
+    checks: dict[str, str]  # an error or "" for each check of ``node_health`` that the machine makes
     sandbox_image: str  # "" if it is not known
     pod_ranges: list[str]  # that its pod network has set up
 
 
-class Machine(TypedDict):
+class Host(TypedDict):
+    """Holds the settings of a machine on which its kubelet depends."""
+
+    addresses: list[str]
+    kubelet_addresses: list[str]  # that its running kubelet was told to use
+    swap: list[str]
+    cgroup_v1: bool
+    tolerated: list[str]  # the checks of the machine that the kubelet's present settings turn off
+    disabled: list[str]  # the kernel settings for pod traffic that are off
+    overridden: dict[str, str]  # the files that undo a kernel setting of the formula at the next boot, by setting
+    unwritable: dict[str, str]  # by directory, why its disk takes no more data
+    edited: list[str]  # the paths of the live generation's files that have other content in their places,
+    deleted: list[str]  # and of those that are gone
+
+
+class Machine(Host):
     """Holds a node's response to the survey."""
 
+    boot_id: str
     test: bool  # Salt's setting forbids changes
     arch: str
     is_debian: bool
-    addresses: list[str]
-    swap: list[str]
-    cgroup_v1: bool
     advertised: list[str]  # interfaces that would lose their IPv6 default route when forwarding is enabled
     runtime: Runtime
     problems: dict[str, str]  # the failed checks of ``Vitals``
@@ -81,14 +96,17 @@ class Machine(TypedDict):
     server: str  # the API's URL that its kubelet uses now
     is_server_gone: bool  # ``server`` is not the declared server, and does not respond
     container_settings: list[str]
-    tolerated: list[str]  # the checks of the machine that the kubelet's present settings turn off
+    good_container_settings: list[str]  # that a rollback would bring back
+    handlers: dict[str, str]  # containerd's runtimes, each with the file that defines it
+    default_handler: str  # "" unless containerd's file names one
+    stacks_profiles: bool  # its kernel gives the processes of `kubectl exec` a stacked AppArmor profile
+    package_lock: str  # the process that holds a lock of apt, if the machine is unprepared
     untrusted: str  # an error if another account could replace what root runs
     foreign: str  # the unit of a kubelet that has none of the formula's files
     foreign_settings: dict[str, str]  # that kubelet's flags and configuration fields, each value as JSON
     foreign_server: str  # the API's URL that this foreign kubelet uses
     foreign_options: dict[str, list[str]]  # by file, what its unit sets. Variables are named as $NAME, and no value is shown
     static_pods: list[str]  # the manifests that it runs
-    overridden: dict[str, str]  # the files that undo a kernel setting of the formula at the next boot, by setting
     unprepared: list[str]  # what ``runtime.sls`` would change
     has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate
     downloads: list[str]  # programs that are to be fetched
@@ -114,6 +132,8 @@ class NodeObject(TypedDict):
     taints: list[str]
     cordon: Literal["", "operator", "formula"]
     pressure: list[str]  # conditions such as DiskPressure
+    network_error: str  # the reason of the condition NetworkUnavailable, if that is true
+    probes: dict[str, str]  # an error or "" for the checks that a controller has made through the API
     pod_ranges: list[str]
     volumes: int  # the number of volumes in use
     obstacle: str  # why it keeps the STARTUP_TAINT
@@ -199,9 +219,8 @@ def server_of(kubeconfig: str) -> str:
 
 def summarize(node: Mapping[str, Any]) -> NodeObject:
     metadata, spec, status = node["metadata"], node.get("spec", {}), node.get("status", {})
-    ready: Mapping[str, str] = next(
-        (condition for condition in status.get("conditions") or () if condition["type"] == "Ready"), {}
-    )
+    conditions: dict[str, Mapping[str, str]] = {entry["type"]: entry for entry in status.get("conditions") or ()}
+    ready, network = conditions.get("Ready", {}), conditions.get("NetworkUnavailable", {})
     # The API server records who last set each field, so a node that the operator has uncordoned and cordoned again is theirs.
     owners = [entry["manager"] for entry in metadata.get("managedFields", ()) if _has_cordoned(entry)]
     return {
@@ -215,6 +234,8 @@ def summarize(node: Mapping[str, Any]) -> NodeObject:
         "taints": [*map(taint_text, spec.get("taints") or ())],
         "cordon": "" if not spec.get("unschedulable") else "formula" if owners == [CORDON_MANAGER] else "operator",
         "pressure": [entry["type"] for entry in status.get("conditions") or () if _is_pressure(entry)],
+        "network_error": (network.get("message") or "no reason is given") if network.get("status") == "True" else "",
+        "probes": {},
         "pod_ranges": spec.get("podCIDRs", []),
         "volumes": len(status.get("volumesInUse") or ()),
         "obstacle": metadata.get("annotations", {}).get(UNINITIALIZED, ""),

@@ -112,6 +112,7 @@ class Record(TypedDict, total=False):
     progress: list[Progress]
     warnings: list[str]
     pending: str  # what is left to do although all steps ran, as a phrase that follows the name of the run
+    unrenewed: list[str]  # the working machines that still lack a renewed certificate
     unfinished: bool  # it has left an operation unfinished, and a warning has the next command
     api_down: list[str]  # after a failure or a stop at which no API server is ready: the controllers that reported so
     certificates: dict[str, Any]  # at the end, by minion and component

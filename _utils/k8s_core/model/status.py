@@ -80,6 +80,16 @@ class EtcdStatus(TypedDict):
     quota: int  # in bytes; 0 for no quota
 
 
+class Dns(TypedDict):
+    """Describes the Service at the address that kubelets give to pods as their DNS server."""
+
+    address: str
+    namespace: str
+    name: str  # "" if there is no such Service
+    selector: str  # as kubectl takes it
+    ready: int  # the number of its ready endpoints
+
+
 class Diagnosis(TypedDict, total=False):
     """Holds a controller's part of the status. With an invalid pillar it has only ``findings``, which Salt delivers as lists."""
 
@@ -92,7 +102,8 @@ class Diagnosis(TypedDict, total=False):
     notes: dict[str, str]  # the texts of the notes among them
     tasks: dict[str, Task]
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
-    sandboxes: dict[str, str]  # by node, why pods cannot get a sandbox; missing if the API server did not respond
+    sandboxes: dict[str, str]  # by node, why pods cannot get a sandbox; only up to release 1.2.0, whose Nodes have no probes
+    dns: Dns  # missing if the API server did not respond
     drift: dict[str, str]  # by component, what differs from the pillar
     leftovers: list[Any]  # each a ``Leftover`` of an adoption
     restore: Note  # of the last restore

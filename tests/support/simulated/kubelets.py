@@ -24,3 +24,12 @@ def of_kubelets(cluster, field):
 def batches(trace, action=KubeletUpdate):
     gates = [step for step in trace.steps if isinstance(step, PassGate) and isinstance(step.roll.action, action)]
     return [[task.name for task in step.batch] for step in gates]
+
+
+def problems(cluster):
+    """Return the problems of the status."""
+    return cluster.run("status", test=True).results[-1].fields["problems"]
+
+
+def configure(cluster, **settings):
+    cluster.declare(worker={"files": {"kubelet.yaml": settings}})

@@ -1,15 +1,19 @@
 """
 The operator of ``operator_machine`` with nodes of each kind, an adoption, and a second cluster on the same master.
 
-Two more promises hold here: a run that succeeds loses no working node, and a bad change reaches at most one.
+More promises hold here: a run that succeeds loses no working node, a bad change reaches at most one, the status names each node
+that does not work, and no node keeps another from getting its certificate.
 """
 
+import copy
 import functools
 import re
 
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
+from k8s_core.master.pki import workers as shares
+from k8s_core.model import nodes
 from k8s_core.model.config import workers
 from k8s_core.model.request import Reboot, Worker
 from k8s_core.model.result import Outcome
@@ -21,7 +25,17 @@ from tests.support.simulated.simulation import Cluster, Interruption, Machine, a
 DECLARED, MINION, BY_HAND, FOREIGN = ["w1", "w2", "w3"], "w4", "w5", "w6"
 FINISH_STEPS = ["ApproveLeftovers", "RemovePredecessors", "Apply"]
 POOLED = {"address": address("w2"), "node_name": "second", "pool": "gpu"}
-ROLL_STEPS = ["RecordBaseline", "Drain", "PassGate", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode"]
+ROLL_STEPS = ["RecordBaseline", "Drain", "PassGate", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode", "RenewNodes"]
+FAULTS = {  # of a machine, each as the fields of its kubelet
+    "crash": {"is_crashing": True, "is_fragile": True},
+    "idle proxy": {"damage": "idle-proxy"},
+    "no sandbox": {"damage": "no-sandbox"},
+    "pressure": {"annotations": {"pressure": ["DiskPressure"]}},
+    "full disk": {"facts": {"unwritable": {"/var/lib/kubelet": "no space left"}}},
+    "no forwarding": {"facts": {"disabled": ["net.ipv4.ip_forward"]}},
+    "lost address": {"facts": {"addresses": ["10.8.9.9"]}},
+    "flushed firewall": {"has_lost_table": True},
+}
 INTERRUPTIONS = st.none() | st.builds(
     Interruption, st.sampled_from(["stop", "kill", "crash", "silence"]), st.sampled_from(ROLL_STEPS), st.just("w1")
 )
@@ -81,9 +95,12 @@ class NodeOperator(Operator):
         return trace
 
     def _follow(self, command):
-        if "journalctl" in command and BY_HAND in command:  # it shows that the worker has missed a rotation
+        if command.startswith("ssh"):  # it restarts a minion
+            for name, machine in self.cluster.machines.items():
+                machine.responds |= f"@{address(name)} " in command
+        if "describe node" in command and BY_HAND in command:  # it shows that the worker has missed a rotation
             self._join_by_hand(BY_HAND)
-        return [] if command.startswith("kubectl") else super()._follow(command.replace(".plan", ".deploy"))
+        return [] if command.startswith(("kubectl", "ssh")) else super()._follow(command.replace(".plan", ".deploy"))
 
     def _settle(self):
         """Bring the cluster to where a promise about one fault can be judged."""
@@ -203,14 +220,49 @@ class NodeOperator(Operator):
             assert self.run("reboot", reboot=Reboot(timeout_s=0), confirm=True).errors == []
             self.cluster.replacement_s = 0
 
-    @rule(harm=st.sampled_from(["crash", "idle-proxy"]))
-    def node_breaks_by_itself(self, harm):
+    @rule(fault=st.sampled_from([*FAULTS]), interruption=INTERRUPTIONS, has_bad_change=st.booleans())
+    def node_breaks_by_itself(self, fault, interruption, has_bad_change):
+        """The node stays broken during two renewals, of which the first may be interrupted."""
         if self._settle():
-            kubelet = self.cluster.machines["w2"].kubelet
-            kubelet.damage, kubelet.is_crashing, kubelet.is_fragile = harm, harm == "crash", harm == "crash"
-            self.run("status", test=True)
-            assert self.run("renew", scheduled=True, force=True).errors == []
-            kubelet.damage, kubelet.is_crashing, kubelet.is_fragile = "", False, False
+            cluster, kubelet = self.cluster, self.cluster.machines["w1"].kubelet
+            sound = {field: copy.deepcopy(getattr(kubelet, field)) for field in FAULTS[fault]}
+            vars(kubelet).update(copy.deepcopy(FAULTS[fault]))
+            assert self.run("status", test=True).results[-1].fields["problems"], "the status hides a node that does not work"
+            cluster.declare(pools={"gpu": {"files": {"kubelet.yaml": {"maxPod": 200 if has_bad_change else None}}}})
+            self.run("renew", interruption, scheduled=True, force=True)
+            cluster.machines["w1"].responds = True
+            assert self.run("renew", scheduled=True).errors == [] or has_bad_change
+            for name in (*DECLARED[1:], MINION):
+                current = shares.credentials(cluster.config["pki"], name)
+                assert cluster.machines[name].kubelet.credentials["kubelet.crt"] == current["kubelet.crt"], (
+                    "a certificate was held up"
+                )
+            cluster.declare(pools={"gpu": {"files": {"kubelet.yaml": {"maxPod": None}}}})
+            vars(kubelet).update(sound)
+
+    @rule(is_used=st.booleans(), scheduled=st.booleans())
+    def somebody_adds_a_runtime(self, is_used, scheduled):
+        if self._settle():
+            kubelet, table = self.cluster.machines["w3"].kubelet, '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.gpu]'
+            kubelet.edits = {nodes.RUNTIME_CONFIG: f'{kubelet.live[nodes.RUNTIME_CONFIG]}{table}\nruntime_type = "gpu"\n'}
+            kubelet.handlers = {"gpu": ["ml/train"]} if is_used else {}
+            self.run("renew", scheduled=scheduled)
+            assert kubelet.edits, "a renewal has replaced an edited file"
+            self.run("deploy")
+            assert bool(kubelet.edits) is is_used, "a deploy has dropped a runtime that a pod uses, or has kept an edit"
+            kubelet.handlers = {}
+
+    @rule(is_master_lost=st.booleans())
+    def reboot_meets_an_interrupted_change(self, is_master_lost):
+        """The next deploy must not roll the node back while it has its pods, which the simulation reports as a violation."""
+        if self._settle():
+            self.change_the_nodes(True, Interruption("crash", "PassGate", "w1"))
+            if is_master_lost:
+                self.master_is_lost()
+            self.run("reboot", reboot=Reboot(("w3",), timeout_s=0), confirm=True)
+            kubelet = self.cluster.machines["w1"].kubelet
+            assert is_master_lost or kubelet.cordon or kubelet.live == kubelet.good, "a node takes pods with an open change"
+            self.run("deploy")
 
     @rule(how=st.sampled_from(["deleted", "removed", "leaving"]), interruption=INTERRUPTIONS)
     def node_leaves_and_returns(self, how, interruption):

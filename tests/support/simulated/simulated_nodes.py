@@ -9,7 +9,7 @@ import functools
 import json
 from dataclasses import dataclass, field
 
-from k8s_core.model import drain, net, node_check, node_files, node_gate, nodes
+from k8s_core.model import drain, handlers, net, node_check, node_files, node_gate, node_health, nodes
 from k8s_core.model.config import workers
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import API
@@ -17,7 +17,9 @@ from k8s_core.model.pki import pem
 
 HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods")
 WORKLOAD, REPLICAS = "shop/ReplicaSet/web", 9
+DNS = {"address": "10.32.0.10", "namespace": "kube-system", "name": "dns", "selector": "app=dns", "ready": 2}
 BLANK = nodes.summarize({"metadata": {}})
+defined_handlers = functools.cache(handlers.defined)
 public_keys = functools.cache(pem.public_keys)
 ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
 ON_NODES += ("update_plugins", "conclude_plugins")
@@ -66,10 +68,14 @@ class Kubelet:
     blockers: list = field(default_factory=list)
     unmount_s: float = 0
     mounted_until: float = 0
+    edits: dict = field(default_factory=dict)  # the texts that somebody has put in the places of its files
+    handlers: dict = field(default_factory=dict)  # its pods, by the runtime that they use
+    claims: list = field(default_factory=list)  # of its local volumes
+    has_lost_table: bool = False  # of kube-proxy, until that restarts
 
     @property
     def files(self):
-        return nodes.fingerprints(self.live, True)
+        return nodes.fingerprints(self.live | self.edits, True)
 
     @property
     def harms(self):
@@ -113,7 +119,9 @@ class Nodes:
     def works(self, name):
         own = self.kubelet(name)
         is_open = own.marks is not None and nodes.STARTUP_TAINT not in own.marks["taints"]
-        return is_open and self.reports(name) and not (own.harms or own.is_crashing)
+        is_cut_off = own.facts.get("disabled") or self.address(name) not in self._host(name)["addresses"]
+        is_unfit = own.annotations.get("pressure") or own.facts.get("unwritable") or own.has_lost_table
+        return is_open and self.reports(name) and not (own.harms or own.is_crashing or is_cut_off or is_unfit)
 
     def _share(self, name):
         return {path.name: path.read_text() for path in (self.cluster.directory / f"hosts/{name}/{nodes.SHARE}").iterdir()}
@@ -127,6 +135,7 @@ class Nodes:
             subject = pem.certificates(self._share(name)["kubelet.crt"])[0].subject.rfc4514_string()
             assert f"CN=system:node:{own.name}," in subject
         own.restarts, own.started, own.is_crashing = own.restarts + 1, self.cluster.now() + 1, own.is_fragile
+        own.has_lost_table = False
         if trusts:
             own.trusts, own.issuers = tuple(trusts), (self._signing_key("kubernetes"), self._signing_key("signer"))
         if own.marks is None and self.reports(name):
@@ -137,7 +146,11 @@ class Nodes:
 
     def _activate(self, name, texts):
         own = self.kubelet(name)
-        own.live, own.server = texts, nodes.server_of(texts["bootstrap.kubeconfig"])
+        if own.server and minor(own.release) != minor(json.loads(texts[nodes.MANIFEST])["release"]):
+            self._require_drained(name, "changed its minor release")
+        if own.live and nodes.container_settings(own.live, True) != nodes.container_settings(texts, True):
+            self._require_drained(name, "changed how it runs containers")
+        own.live, own.edits, own.server = texts, {}, nodes.server_of(texts["bootstrap.kubeconfig"])
         own.release = json.loads(texts[nodes.MANIFEST])["release"]
         node = json.loads(texts[nodes.MANIFEST])["name"]
         own.name = "" if node == name else node
@@ -181,20 +194,34 @@ class Nodes:
 
     # -- on a node
 
+    def _host(self, name):
+        own, address = self.kubelet(name), self.address(name)
+        host = {
+            **{"addresses": [address], "kubelet_addresses": [address] if own.server else [], "swap": [], "cgroup_v1": False},
+            **{"tolerated": [], "disabled": [], "overridden": {}, "unwritable": {}, "deleted": []},
+            "edited": [nodes.RUNTIME_PATHS.get(file, f"/etc/kubernetes/{file}") for file in own.edits],
+        }
+        return {key: own.facts.get(key, value) for key, value in host.items()}
+
     def survey(self, name, code, question, servers, downloads, **_):
         own, wanted, health = self.kubelet(name), servers.get(name, question["server"]), self.health(name)
+        configuration = (own.live | own.edits).get(nodes.RUNTIME_CONFIG, "")
         return {
-            **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [self.address(name)], "swap": []},
-            **{"cgroup_v1": False, "server_error": "", "advertised": [], "downloads": [], "stopped": [], "tolerated": []},
+            **self._host(name),
+            **{"test": False, "arch": "amd64", "is_debian": True, "boot_id": health["boot_id"], "stacks_profiles": False},
+            **{"server_error": "", "advertised": [], "downloads": [], "stopped": [], "package_lock": ""},
+            "good_container_settings": nodes.container_settings(own.good or own.live, True),
+            "handlers": dict.fromkeys(defined_handlers(configuration), handlers.PATH),
+            "default_handler": handlers.default(configuration),
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
-            **{"foreign_server": "", "foreign_options": {}, "overridden": {}},
+            **{"foreign_server": "", "foreign_options": {}},
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
             "container_settings": nodes.container_settings(own.live, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "has_plugin_update": len({own.packaged_plugins, own.plugins, own.good_plugins}) > 1,
-            "unprepared": [] if own.prepared else ["containerd"],
+            "unprepared": ["kernel settings"] if own.facts.get("disabled") else [] if own.prepared else ["containerd"],
             "releases": [json.loads(texts[nodes.MANIFEST])["release"] for texts in (own.live, own.good) if texts],
             "installed": bool(own.credentials),
             "unfinished": own.live != own.good,
@@ -209,6 +236,8 @@ class Nodes:
         checks = {
             nodes.KUBELET: "kubelet keeps exiting" if own.is_crashing else "",
             nodes.PROXY: "kube-proxy has written no rules" if "idle-proxy" in own.harms else "",
+            **({nodes.PROXY: node_health.NO_TABLE} if own.has_lost_table else {}),
+            **node_health.of_host(self._host(name)),
         }
         ranges = [f"10.200.{own.bridge}.1/24"] if own.bridge else []
         return {
@@ -234,10 +263,6 @@ class Nodes:
         own, share = self.kubelet(name), self._share(name)
         assert nodes.fingerprints({file: share[file] for file in expected[name]}, True) == expected[name]
         release = json.loads(share[nodes.MANIFEST])["release"]
-        if own.server and minor(own.release) != minor(release):
-            self._require_drained(name, "changed its minor release")
-        if own.live and len({nodes.runtime_line(texts.get(nodes.RUNTIME_UNIT, "")) for texts in (own.live, share)}) > 1:
-            self._require_drained(name, "changed its containerd")
         if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.nodes):
             self.cluster.violations.append(f"{name} is newer than an API server")
         own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}
@@ -260,14 +285,16 @@ class Nodes:
         if not errors[name]:
             own.good, own.failures, result = own.live, {}, "new serving"
         elif own.good not in ({}, own.live):
-            own.failures[nodes.generation(own.files)] = errors[name]
+            own.failures[nodes.generation(nodes.fingerprints(own.live, True))] = errors[name]
             result = "not serving" if self._activate(name, own.good) else "old serving"
         return {"result": result, "error": errors[name], "seconds": 1}
 
     def renew(self, name, expected, timeout_s, servers):
         own = self.kubelet(name)
-        restarts = name in servers or any(own.credentials[file] != expected[name][file] for file in nodes.AUTHORITIES)
-        own.credentials, former, own.server = dict(expected[name]), own.server, servers.get(name, own.server)
+        restarts = name in servers or any(
+            own.credentials[file] != expected[name][file] for file in expected[name] if "ca" in file
+        )
+        own.credentials, former, own.server = own.credentials | expected[name], own.server, servers.get(name, own.server)
         own.live, own.good = (
             {file: text.replace(former, own.server) for file, text in texts.items()} for texts in (own.live, own.good)
         )
@@ -293,8 +320,29 @@ class Nodes:
 
     # -- on a controller
 
-    def listed(self, _, names=None):
-        return {name: self._object(name) for name in names or self.cluster.machines if self.kubelet(name).marks is not None}
+    def listed(self, _, names=None, kubelets=None):
+        objects = {name: self._object(name) for name in names or self.cluster.machines if self.kubelet(name).marks is not None}
+        for name, node in objects.items() if kubelets is not None else ():
+            harms = self.kubelet(name).harms
+            node["probes"] = {node_health.SANDBOX: "pods cannot get a sandbox" if "no-sandbox" in harms else ""}
+            if name in kubelets and node["reports"]:
+                node["probes"][node_health.LOGS] = "logs cannot be read" if "no-logs" in harms else ""
+        return objects
+
+    def test_pod_error(self, _, name, image):
+        return {"error": self.cluster.test_pod_error and f"{node_gate.REFUSED}: {self.cluster.test_pod_error}"}
+
+    def unscheduled(self, _, owners):
+        return {WORKLOAD: "shop/web-9 is Pending: 0/4 nodes are available: 3 Insufficient cpu"}
+
+    def handler_users(self, _, dropped):
+        users = {
+            name: {key: pods for key, pods in self.kubelet(name).handlers.items() if key in dropped[name]} for name in dropped
+        }
+        return {name: own for name, own in users.items() if own}
+
+    def stranded_claims(self, _, names):
+        return {name: self.kubelet(name).claims for name in names if self.kubelet(name).claims}
 
     def _object(self, name):
         own, is_up = self.kubelet(name), self.reports(name)
@@ -313,12 +361,11 @@ class Nodes:
 
     def _observe(self, name, node, has_test_pod):
         own, skipped, harms = self.kubelet(name), {}, self.kubelet(name).harms
-        checks = {
-            node_gate.READY: node["message"],
-            node_gate.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"],
-        }
+        checks = node["probes"] = {node_health.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"]}
         if has_test_pod and (own.is_full or not node["ready"]):
             skipped = dict.fromkeys(node_gate.OF_TEST_POD, "the node has no room")
+        elif has_test_pod and (refusal := self.test_pod_error(None, name, "")["error"]):
+            skipped = dict.fromkeys(node_gate.OF_TEST_POD, refusal)
         elif has_test_pod:
             own.test_pods += 1
             checks |= dict.fromkeys(node_gate.OF_TEST_POD, "a new pod does not start" if "no-sandbox" in harms else "")
@@ -328,6 +375,7 @@ class Nodes:
         if own.has_pods:
             pods["web"] = pod | {"name": f"shop/web-{name}", "workload": WORKLOAD, "stays": False}
             pods["web"] |= {"error": "OutOfcpu", "is_killed": True} if "kills-pods" in harms else {}
+        checks = node_health.of_object(node) | checks
         return {"node": node, "checks": checks, "skipped": skipped, "pods": pods, "workloads": self.readiness(None, ())}
 
     def readiness(self, _, owners):

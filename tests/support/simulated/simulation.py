@@ -195,6 +195,7 @@ class Cluster:
         self.leader, self.etcd_full, self.rejected = None, False, set()
         self.responses, self.backup_error = dict(RESPONSES), ""
         self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
+        self.dns, self.test_pod_error, self.denied = simulated_nodes.DNS, "", []  # the last has minions with a denied key
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
@@ -283,7 +284,7 @@ class Cluster:
     @property
     def salt_keys(self):
         minions = [node for node, machine in self.machines.items() if machine.is_minion and node not in self.rejected]
-        return {"minions": minions, "minions_rejected": [*self.rejected]}
+        return {"minions": minions, "minions_rejected": [*self.rejected], "minions_denied": self.denied}
 
     @property
     def state(self):
@@ -482,7 +483,8 @@ class Cluster:
         if self.has_quorum() and self.members.keys() != {*self.nodes}:
             findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
-        kubelets = {"nodes": self.kubelets.call("listed", node), "sandboxes": {}} if self.serving(node) else {}
+        names = [other.kubelet.name or name for name, other in self.machines.items()]
+        kubelets = {"nodes": self.kubelets.call("listed", node, None, names), "dns": self.dns} if self.serving(node) else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
             "findings": findings,
@@ -573,6 +575,7 @@ class Cluster:
     def _apply(self, nodes, sls, pillar):
         for node in nodes if sls == "runtime" else ():
             self.machines[node].kubelet.prepared = True
+            self.machines[node].kubelet.facts.pop("disabled", None)
         if sls in ("binaries", "runtime"):
             return
         if any(restore.is_held(self.machines[node].note) for node in nodes):

@@ -186,7 +186,8 @@ class RenewLeftovers(Step):
         except FormulaError as exc:
             if self.required:
                 raise
-            return Result("See the warning.", warnings=[f"The former installer's certificates were not renewed: {exc}"])
+            text = f"The former installer's certificates were not renewed: {exc}"
+            return Result("See the warning.", warnings=[text], unrenewed=[self.node])
         return Result(f"Renewed {names}.", changes={self.node: paths})
 
     def _renew(self, run: Run) -> None:

@@ -152,10 +152,12 @@ class AwaitCertificates(PkiStep):
     """
 
     title: str = "Deliver the certificates"
+    excluded: Sequence[str] = ()  # controllers that take no part in this run
 
     def execute(self, run: Run) -> Result:
         pki, statuses = run.config["pki"], run.cluster.nodes
         host_dirs = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
+        host_dirs = {node: directory for node, directory in host_dirs.items() if node not in self.excluded}
         missing, deadline = _missing(host_dirs, statuses), time.monotonic() + (0 if run.test else DELIVERY_S)
         while missing:
             for node, status in survey.ask(run, [node for node in missing if node not in run.cluster.unsynced]).items():

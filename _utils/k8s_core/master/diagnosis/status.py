@@ -1,11 +1,12 @@
 """Defines the steps that diagnose the cluster."""
 
 import concurrent.futures
+import itertools
 import math
 import os
 import shlex
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, cast
 
@@ -18,15 +19,17 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.nodes import findings as node_findings
+from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import status, store, summary
 from k8s_core.master.state import task_log
-from k8s_core.model import backup, causes, operation, restore, tasks
+from k8s_core.model import backup, causes, node_health, operation, restore, tasks
 from k8s_core.model import nodes as node_model
 from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
 from k8s_core.model.config.schema import API
+from k8s_core.model.nodes import NodeObject
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.record import Record
 from k8s_core.model.result import Result
@@ -75,12 +78,23 @@ def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], lis
         inventory.add_machines(run, minion_nodes, responses)
     reports, problems = results[0] if minion_nodes else diagnose(run, timeout_s)
     if report := next((report for report in reports.values() if "nodes" in report), None):
-        blank = node_model.summarize({"metadata": {}})  # a controller with an earlier release reports fewer fields
-        inventory.add_objects(run, run.nodes, {name: blank | entry for name, entry in report["nodes"].items()})
+        inventory.add_objects(run, run.nodes, _objects(report, reports.values()))
         live = report.get("releases", {}).get(API)
         for node in run.nodes if live and "release" in run.config["unsaid"] else ():
             node.target = node.target and replace(node.target, release=run.config["worker"]["release"] or str(live))
     return reports, problems
+
+
+def _objects(listing: Diagnosis, reports: Collection[Diagnosis]) -> dict[str, NodeObject]:
+    """Return the Nodes of one report with the probes of all, because a firewall may stop only one of the API servers."""
+    blank = node_model.summarize({"metadata": {}})  # a controller with an earlier release reports fewer fields
+    objects: dict[str, NodeObject] = {name: blank | entry | {"probes": {}} for name, entry in listing["nodes"].items()}
+    for report, (name, node) in itertools.product(reports, objects.items()):
+        probes = report.get("nodes", {}).get(name, {}).get("probes", {})
+        if "sandboxes" in report:  # its release does not try the kubelets
+            probes = {node_health.SANDBOX: report["sandboxes"].get(name, ""), node_health.LOGS: ""}
+        node["probes"] = probes | node["probes"] | node_health.failures(probes)
+    return objects
 
 
 def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding]:
@@ -95,7 +109,8 @@ def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding
         ]
     if node in run.transport.alive:
         return [causes.unknown("this controller")]
-    return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(node, minion_keys.known(run.transport.opts)))]
+    keys = minion_keys.known(run.transport.opts)
+    return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(node, keys), command=minion_keys.remedy(node, keys))]
 
 
 @dataclass(frozen=True)
@@ -138,13 +153,14 @@ class ShowStatus(Step):
             findings.append(causes.unknown("unfinished operations", files.explain(exc)))
         is_running = "error" not in record and summary.is_running(record)
         servers = sorted({release for report in reports.values() if (release := report.get("releases", {}).get(API))})
-        sandboxes = next((report["sandboxes"] for report in reports.values() if "sandboxes" in report), None)
+        dns = next((report["dns"] for report in reports.values() if "dns" in report), None)
         kubelets = node_findings.overview(run.nodes, servers)
-        of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, sandboxes or {}, is_running)
+        of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
+        of_nodes += [("master", finding) for finding in (node_findings.of_dns(dns) if dns else ())]
         if kubelets is None and not problems and run.nodes.nodes:
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
-        elif kubelets and sandboxes is None and not (problems or of_nodes):
-            findings.append(causes.unknown("the pods' sandboxes"))
+        elif kubelets and not (problems or of_nodes):
+            findings += _unchecked(run, reports)
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         if not is_running:  # an operation that a run is still working on is not a problem
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
@@ -160,10 +176,17 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
-        if note := node_findings.unsupported_runtime(run.nodes):
-            overview["notes"].append(note)
+        overview["notes"] += node_findings.notes(run.nodes, dns)
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
+
+
+def _unchecked(run: Run, reports: Mapping[str, Diagnosis]) -> Iterator[Finding]:
+    """Yield a finding for each check of the nodes that no controller has finished."""
+    if names := node_findings.unprobed(run.nodes):
+        yield causes.unknown(f"the sandboxes and kubelets of {some(names)}")
+    if not any(report.keys() & {"dns", "sandboxes"} for report in reports.values()):
+        yield causes.unknown("the cluster's DNS")
 
 
 def _leftovers(run: Run, reports: Mapping[str, Diagnosis]) -> list[Problem]:

@@ -155,7 +155,7 @@ def _execute_queue(queue: collections.deque[Step], run: Run, observer: Observer)
             observer.planning(step)
             queue.extendleft(reversed(_expand(step, run)))
         elif not (result := _execute_step(step, run, observer)).passed:
-            outcome = result.outcome
+            outcome, run.is_complete = result.outcome, result.is_final
             for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
                 _execute_step(remedy, run, observer)
                 for later in [later for later in queue if later.title == remedy.title]:

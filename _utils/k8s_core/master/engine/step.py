@@ -50,12 +50,14 @@ class Run:
     cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
     nodes: Inventory = field(default_factory=Inventory)  # as of the last survey of the nodes
     stranded: dict[str, str] = field(default_factory=dict)  # why running kubelets could not be connected to the cluster again
+    unrenewed: dict[str, str] = field(default_factory=dict)  # why nodes did not get their certificates; they are not tried again
     health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
     fallback: "Plan | None" = None  # if the run fails, each of its steps is tried before ``undo``
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_nodes: bool = False  # a step that may change a node has begun
+    is_complete: bool = False  # it has failed, but only after all its work was done
     backed_up: bool = False  # this run has taken a backup before its changes, or has tried to
     planned_paths: set[str] = field(default_factory=set)  # in a dry run: the files that the master would have created by now
     planned_files: dict[str, Any] = field(default_factory=dict)  # in a dry run: what controllers are told about those files
@@ -126,6 +128,11 @@ class Step:
         """Return the heading under which a failure of this step is reported."""
         return self.part
 
+    @property
+    def concerns(self) -> str:
+        """Return the machines that an error of this step is about."""
+        return "master"
+
     def execute(self, run: Run) -> Result:
         """Do the step's work. To fail with only a message, raise FormulaError or OSError."""
         raise NotImplementedError
@@ -139,7 +146,7 @@ class Step:
         except Stopped:
             result = Result(STOPPED, Outcome.STOPPED)
         except (CommandExecutionError, SaltInvocationError, OSError, *self.expected_errors) as exc:
-            result = Result(self.explain(exc, run), Outcome.FAILED)
+            result = Result(self.explain(exc, run), Outcome.FAILED, concerns=self.concerns)
         warnings, run.warnings = run.warnings, []
         return replace(result, warnings=[*result.warnings, *warnings]) if warnings else result
 

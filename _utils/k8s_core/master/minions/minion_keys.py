@@ -10,8 +10,14 @@ from k8s_core.model import messages
 
 Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
 NO_RESPONSE = "kubernetes_controller:controllers:{node}: the minion did not respond"
+ACCEPTED = "minions"
+# A key that the master has denied comes first, because the former key of a reinstalled machine is still accepted.
 ADVICE = {
-    "minions": (
+    "minions_denied": (
+        "Its key was denied, as the master has another key for this id. If you have reinstalled the machine, run "
+        "`salt-key -d {node}`, restart its salt-minion, and run `salt-key -a {node}`."
+    ),
+    ACCEPTED: (
         "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
         "(`salt {node} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
         "If the machine is gone, docs/runbook-controllers.md, 'A controller is gone', says how to replace it and "
@@ -19,8 +25,8 @@ ADVICE = {
     ),
     "minions_pre": "Its key is not accepted yet: `salt-key -a {node}`.",
     "minions_rejected": "Its key was rejected (`salt-key -L`).",
-    "minions_denied": "Its key was denied, as the master has another key for this id (`salt-key -L`).",
 }
+REMEDIES = {"minions_denied": "salt-key -d {node}", "minions_pre": "salt-key -a {node}", ACCEPTED: ""}
 
 
 def known(opts: Mapping[str, Any]) -> Keys:
@@ -49,10 +55,20 @@ def reject(opts: Mapping[str, Any], node: str) -> None:
         raise FormulaError(f"The Salt key of {node} is still accepted. Next: `salt-key -r {node} --include-accepted`")
 
 
+def state_of(node: str, keys: Keys) -> str:
+    """Return the state of a minion's key that explains best why the minion does not respond; "" if it has no key."""
+    return next((state for state in ADVICE if node in keys.get(state, ())), "")
+
+
+def remedy(node: str, keys: Keys) -> str:
+    """Return the template of the next command for a minion whose key keeps it from responding; "" if its key is fine."""
+    return REMEDIES.get(state_of(node, keys), "salt-key -L") if keys else ""
+
+
 def no_response(node: str, keys: Keys) -> str:
     """Return the error for a declared controller that did not respond, with advice that fits the state of its Salt key."""
     error = NO_RESPONSE.format(node=node)
-    if state := next((state for state in ADVICE if node in keys.get(state, ())), None):
+    if state := state_of(node, keys):
         return f"{error}. {ADVICE[state].format(node=node)}"
     accepted = keys.get("minions") or []
     return (
@@ -67,7 +83,7 @@ def no_responses(nodes: Sequence[str], keys: Keys) -> list[str]:
 
     The advice for accepted keys appears only once, in the last such error.
     """
-    accepted = [node for node in nodes if node in keys.get("minions", ())]
+    accepted = [node for node in nodes if state_of(node, keys) == ACCEPTED]
     return [f"{NO_RESPONSE.format(node=node)}." if node in accepted[:-1] else no_response(node, keys) for node in nodes]
 
 

@@ -45,6 +45,11 @@ class Action:
     rollback_advice: ClassVar[str] = ""  # a sentence that says what to do after a rollback has helped
     removes: ClassVar[bool] = False  # the nodes do not return, so only their workloads are judged
     is_sequential: ClassVar[bool] = False  # one node at a time, in the order of the tasks
+    starts_nodes: ClassVar[bool] = False  # the nodes are new, and take pods once they have started a test pod
+    by_name: ClassVar[dict[str, type["Action"]]] = {}  # so that any run can conclude the trial of another
+
+    def __init_subclass__(cls) -> None:
+        Action.by_name[cls.name] = cls
 
     def change(self, node: Node) -> str:
         """
@@ -57,6 +62,10 @@ class Action:
     def errors(self, run: Run, task: Task) -> Iterable[str]:
         """Return the preflight errors that forbid this action on a node."""
         return ()
+
+    def without_drain(self, task: Task) -> str:
+        """Return what happens to the pods of a node that needs a drain and gets none. It completes "Without a drain,"."""
+        return "all containers on the node are killed, whatever their budgets"
 
     def skip(self, run: Run, batch: Batch) -> list[Step]:
         """Return the steps that replace all others if the batch turns out to need nothing."""
@@ -86,7 +95,13 @@ class Action:
         """Return how long the gate waits for a node to work as before."""
         return run.config["worker"]["ready_timeout_s"]
 
-    def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
+    @classmethod
+    def is_provisional(cls, node: Node) -> bool:
+        """Tell whether a node waits for ``conclude``, as far as the survey shows."""
+        return False
+
+    @classmethod
+    def conclude(cls, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         """Keep the change on the nodes whose gate has no error, and roll it back on the others."""
         return {name: outcome(error) for name, error in errors.items()}
 

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from k8s_core.model import handover, nodes
+from k8s_core.model import handover, node_health, nodes
 from k8s_core.model.config.releases import minor
 from k8s_core.model.inventory import Inventory, Node, Target
 from k8s_core.model.nodes import Machine
@@ -61,13 +61,26 @@ def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Ch
     drains = any(minor(release) != minor(target.release) for release in releases)
     drains |= target.question["adopts_runtime"] and nodes.RUNTIME_CONFIG in wanted.keys() - present.keys()
     if present and reasons:
-        drains |= machine["container_settings"] != nodes.container_settings(target.texts, machine["runtime"]["managed"])
+        drains |= kills_containers(target, machine)
     return Change(node, target, reasons, next(iter(releases), ""), drains=drains)
+
+
+def kills_containers(target: Target, machine: Machine) -> bool:
+    """Tell whether running containers would not survive the change to the target, or the rollback after a failed gate."""
+    wanted = nodes.container_settings(target.texts, machine["runtime"]["managed"])
+    return wanted != machine["container_settings"] or wanted != machine["good_container_settings"]
+
+
+def rollback_drains(machine: Machine) -> bool:
+    """Tell whether the way back to a machine's good generation needs a drain, as the same change would."""
+    return len({*map(minor, machine["releases"])}) > 1 or machine["container_settings"] != machine["good_container_settings"]
 
 
 def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
     """Return the reasons to restart a kubelet whose files are already as declared."""
-    if units := machine["stopped"] or [unit for unit in machine["problems"] if unit == nodes.KUBELET]:
+    problems = node_health.failures(machine["problems"])
+    stuck = [name for name, error in problems.items() if name == nodes.KUBELET or node_health.unit_to_restart(name, error)]
+    if units := machine["stopped"] or [name for name in stuck if name != node_health.RUNTIME]:
         return [f"{unit} does not run as installed" for unit in units]
     if machine["unfinished"]:
         return ["an earlier change has not passed its gate"]

@@ -11,6 +11,7 @@ from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.action import Action, Batch, Task, outcome
 from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import some
+from k8s_core.model.inventory import Node
 from k8s_core.model.nodes import Update
 from k8s_core.model.result import Outcome, Result
 
@@ -29,7 +30,12 @@ class PluginUpdate(Action):
         responses = jobs.call(run, [task.node for task in batch], jobs.change_s(run), "update_plugins")
         return {name: outcome("" if response is True else error_of(response)) for name, response in responses.items()}
 
-    def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
+    @classmethod
+    def is_provisional(cls, node: Node) -> bool:
+        return bool(node.machine and node.machine["has_plugin_update"])
+
+    @classmethod
+    def conclude(cls, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         members, outcomes = [run.nodes[name] for name in errors], {}
         failed = [node.minion for node in members if errors[node.name]]
         for name, response in jobs.call(run, members, jobs.change_s(run), "conclude_plugins", failed).items():

@@ -1,7 +1,7 @@
 """
-This module updates what connects a node to the cluster: its certificate, the CAs and the URL of the API.
+This module updates what connects a node to the cluster and needs a restart: the CAs and the URL of the API.
 
-The node's other files stay as they are.
+The node also gets its current certificate. Its other files stay as they are.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.master.nodes import endpoint, inventory, jobs, preflight, registration
+from k8s_core.master.nodes import endpoint, inventory, jobs, registration
 from k8s_core.master.nodes.action import Action, Batch, Task, outcome
 from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import nodes
+from k8s_core.model import node_health, nodes
 from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.nodes import Machine, Update
 from k8s_core.model.operation import ROTATIONS
@@ -27,12 +27,17 @@ RESCUES = (Workflow.RESTORE, Workflow.EVICT)
 
 
 @dataclass
-class Renewal(Action):
-    """Gives nodes a new certificate from the same CA. The kubelet reloads the certificate without a restart."""
+class Restart(Action):
+    """Gives nodes other CAs or another server, and restarts kubelet and kube-proxy. A change of CAs cannot be rolled back."""
 
     servers: Mapping[str, str] = field(default_factory=dict)  # by node, the URL at which it has to register again
-    name = "renewal"
-    affects_pods = False
+    name = "change of credentials"
+
+    def errors(self, run: Run, task: Task) -> Iterator[str]:
+        if machine := task.node.machine:
+            yield from node_health.start_errors(machine["problems"])
+            if self.servers.get(task.name, machine["server"]) != machine["server"] and machine["server_error"] and not run.test:
+                yield f"cannot reach the API at {self.servers[task.name]}: {machine['server_error'].rstrip('.')}."
 
     def title(self, batch: Batch) -> str:
         return f"Update the credentials of {some(task.name for task in batch)}"
@@ -64,19 +69,6 @@ class Renewal(Action):
         return Result(message, run.changed, dict.fromkeys(names, "credentials"))
 
 
-class Restart(Renewal):
-    """Gives nodes other CAs or another server, and restarts kubelet and kube-proxy. A change of CAs cannot be rolled back."""
-
-    name = "change of credentials"
-    affects_pods = True
-
-    def errors(self, run: Run, task: Task) -> Iterator[str]:
-        if machine := task.node.machine:
-            yield from preflight.restart_errors(machine, machine["tolerated"])
-            if self.servers.get(task.name, machine["server"]) != machine["server"] and machine["server_error"] and not run.test:
-                yield f"cannot reach the API at {self.servers[task.name]}: {machine['server_error'].rstrip('.')}."
-
-
 class Reconnection(Restart):
     """Gives new credentials to nodes that are cut off from the API, and admits those that had to register again."""
 
@@ -99,23 +91,22 @@ def installed(run: Run) -> list[Node]:
 
 
 class Due(NamedTuple):
-    """Holds one roll for each way in which nodes get new credentials."""
+    """Holds one roll for each way in which nodes get new credentials with a restart."""
 
-    renewals: Roll
     reconnections: Roll
     restarts: Roll
 
 
 def due(run: Run, is_deploy: bool) -> Due:
     """
-    Group the nodes by whether they need a renewal, a reconnection or a restart.
+    Group the nodes by whether they need a reconnection or a restart.
 
     In a deploy, a declared node whose Node is missing is left out, because its update registers it again.
     """
     request, is_listed = run.request, not run.nodes.listing_error
     is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
     is_by_hand = is_deploy and not request.scheduled
-    renewals, reconnections, restarts, servers = [], [], [], {}
+    reconnections, restarts, servers = [], [], {}
     for node in installed(run):
         assert node.machine
         is_missing, names = is_listed and not node.api, outdated(run, node)
@@ -127,14 +118,12 @@ def due(run: Run, is_deploy: bool) -> Due:
             servers[node.name] = inventory.server(run, node) if moves else node.machine["server"]
         is_suspect = Restart.name in node.trials
         if node.name not in servers and names.isdisjoint(nodes.AUTHORITIES):
-            if names:
-                renewals.append(Task(node, is_in_service=node.reports, is_optional=not node.reports))
-        elif is_stolen or node.name in servers or (is_listed and not node.reports and not is_suspect):
+            continue
+        if is_stolen or node.name in servers or (is_listed and not node.reports and not is_suspect):
             reconnections.append(Task(node, is_in_service=False, is_optional=True))
         else:
             restarts.append(Task(node, is_optional=node.is_broken and not is_suspect))
     return Due(
-        Roll(Renewal(), renewals, is_required=False),
         Roll(Reconnection(servers), reconnections, is_required=False, at_once=is_stolen),
         Roll(
             Restart(), restarts, is_required=not is_stolen and (is_by_hand or request.workflow in (*ROTATIONS, Workflow.ABANDON))

@@ -34,7 +34,8 @@ def obstacles(run: Run, members: Sequence[Node]) -> dict[str, str]:
 
 
 def _unmanaged_advice(run: Run) -> str:
-    return f"Delete or move it, and run this again. {override(run, 'unmanaged-pods')}"
+    effect = "The override deletes such pods for good, on every node that this run drains."
+    return f"Delete or move it, and run this again. {effect} {override(run, 'unmanaged-pods')}"
 
 
 def spares(run: Run, node: Node, excluded: Collection[str]) -> Iterator[Node]:
@@ -46,7 +47,7 @@ def refresh_spares(run: Run, node: Node, excluded: Collection[str]) -> None:
     """Read the Nodes of a few peers again, because they may have failed since the survey. If none works, read all peers."""
     for peers in (itertools.islice(spares(run, node, excluded), WITNESSES), run.nodes.peers(node, excluded)):
         names = [peer.name for peer in peers]
-        objects = jobs.listed(run, names) if names else {}
+        objects = jobs.listed(run, names, []) if names else {}
         for name in names:
             run.nodes[name].api = objects.get(name)
         if any(peer.name in objects for peer in spares(run, node, excluded)):
@@ -59,12 +60,12 @@ def last_worker_error(run: Run, node: Node, leaving: Collection[str], recovering
 
     The nodes in ``recovering`` count as working, because they will work again before this node is drained.
     """
-    if not node.works or workers.CONTROL_PLANE_TAINT in node.dedication or "last-worker" in run.config["rollout"]["ignore"]:
+    if not node.serves or workers.CONTROL_PLANE_TAINT in node.dedication or "last-worker" in run.config["rollout"]["ignore"]:
         return ""
     peers = [] if any(spares(run, node, leaving)) else [*run.nodes.peers(node, leaving)]
     if not peers or any(peer.name in recovering for peer in peers):
         return ""
-    states = some(f"{peer.name} {'is cordoned' if peer.works else 'does not work'}" for peer in peers)
+    states = some(f"{peer.name} {'is cordoned' if peer.works else f'does not work ({peer.trouble})'}" for peer in peers)
     return f"is the last worker that can run its pods: {states}. Bring another one back first. {override(run, 'last-worker')}"
 
 
@@ -106,8 +107,13 @@ class Drain(Step):
     """
 
     names: Sequence[str]
+    harm: str  # what the action does to pods that stay; see ``Action.without_drain``
     waiting: Sequence[str] = ()  # nodes that must not get the drained pods, and are cordoned, too
     part, changes_nodes = "drain", True
+
+    @property
+    def concerns(self) -> str:
+        return some(self.names)
 
     def execute(self, run: Run) -> Result:
         ignore, timeout_s = run.config["rollout"]["ignore"], run.config["worker"]["drain_timeout_s"]
@@ -121,9 +127,12 @@ class Drain(Step):
             jobs.ask(run, "cordon", list(self.waiting))
         names = self._evict(run, [*objects], deadline)
         if mounting := [name for name in names if objects[name]["volumes"]]:
-            wait_until(run, lambda: _volumes(run, mounting), deadline, lambda: _timeout(run, "Check the storage driver there"))
+            wait_until(
+                run, lambda: _volumes(run, mounting), deadline, lambda: self._timeout(run, "Check the storage driver there")
+            )
         if skipped := [name for name in self.names if name not in names]:
-            return Result("See the warning.", warnings=[f"{', '.join(skipped)}: not drained, as its kubelet does not work."])
+            text = f"{', '.join(skipped)}: not drained, as its kubelet does not work. Without a drain, {self.harm}."
+            return Result("See the warning.", warnings=[text])
         return Result("All pods were moved off the node.")
 
     def _evict(self, run: Run, names: list[str], deadline: float) -> list[str]:
@@ -143,7 +152,7 @@ class Drain(Step):
                 raise FormulaError("\n".join([*rules.describe(blockers), _unmanaged_advice(run)]))
             return rules.describe(blockers)
 
-        wait_until(run, remaining, deadline, lambda: _timeout(run, rules.advice(blockers)))
+        wait_until(run, remaining, deadline, lambda: self._timeout(run, rules.advice(blockers)))
         return names
 
     def _await_kubelets(self, run: Run, timeout_s: float) -> dict[str, NodeObject]:
@@ -162,12 +171,12 @@ class Drain(Step):
                 return able
             time.sleep(2)
 
-
-def _timeout(run: Run, advice: str) -> str:
-    return (
-        f"The drain did not end within {run.config['worker']['drain_timeout_s']:g} s ({PILLAR}:worker:drain_timeout_s). "
-        f"{advice}, and run this again. {override(run, 'drain')}"
-    )
+    def _timeout(self, run: Run, advice: str) -> str:
+        return (
+            f"The drain did not end within {run.config['worker']['drain_timeout_s']:g} s ({PILLAR}:worker:drain_timeout_s). "
+            f"{advice}, and run this again.\nThe override skips the drains of all remaining nodes. Without a drain, {self.harm}. "
+            f"{override(run, 'drain')}"
+        )
 
 
 def _volumes(run: Run, names: list[str]) -> list[str]:

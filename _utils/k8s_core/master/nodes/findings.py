@@ -1,17 +1,21 @@
-"""This module finds the problems of nodes that ``k8s_rollout.status`` reports."""
+"""This module turns the failed checks of nodes into the problems that ``status``, ``plan`` and ``deploy`` report."""
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+import shlex
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import credentials, preflight, unreached
-from k8s_core.master.nodes.wording import some
+from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
-from k8s_core.model import node_gate, nodes, upgrade
+from k8s_core.model import causes, node_health, nodes, upgrade
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.inventory import Inventory, Kind, Node
-from k8s_core.model.nodes import NodeObject
+from k8s_core.model.node_health import CHECKS
+from k8s_core.model.status import Dns
+
+DESCRIBE = "kubectl describe node {subject}"
 
 
 def overview(inventory: Inventory, servers: Collection[str]) -> dict[str, dict[str, Any]] | None:
@@ -20,7 +24,7 @@ def overview(inventory: Inventory, servers: Collection[str]) -> dict[str, dict[s
         return None
     return {
         node.name: {
-            "ready": node.is_ready and not node.is_broken,
+            "ready": node.works,
             "release": node.api["release"] if node.api else "",
             "skewed": bool(_skew(node, servers)),
             "kind": node.kind.value,
@@ -30,13 +34,11 @@ def overview(inventory: Inventory, servers: Collection[str]) -> dict[str, dict[s
     }
 
 
-def of_nodes(run: Run, servers: Collection[str], sandboxes: Mapping[str, str], is_running: bool) -> list[tuple[str, Finding]]:
+def of_nodes(run: Run, servers: Collection[str], is_running: bool) -> list[tuple[str, Finding]]:
     """Return the findings, each with the ID of its node. While a run is under way, its unfinished work is not reported."""
     findings, registered = [], [node for node in run.nodes if node.api and node.api["release"]]
     for node in run.nodes:
         node_findings = [*_of_foreign(run, node)] if node.kind is Kind.FOREIGN else [*_of_own(run, node, servers, is_running)]
-        if node.name in sandboxes and node.is_ready and not node.is_broken:
-            node_findings.append(Finding(Cause.SANDBOX, sandboxes[node.name]))
         if not is_running and node.api and not node.error:
             node_findings += _of_trials(node)
         findings += [(node.id, finding) for finding in node_findings]  # by minion ID, which the suggested commands need
@@ -46,79 +48,141 @@ def of_nodes(run: Run, servers: Collection[str], sandboxes: Mapping[str, str], i
     return findings
 
 
-def unsupported_runtime(inventory: Inventory) -> str:
-    """Return a note if declared nodes run a containerd that gets no more fixes upstream; "" otherwise."""
-    names = [
+def unprobed(inventory: Inventory) -> list[str]:
+    """Return the nodes that a controller had no time to probe."""
+    expected = {True: node_health.SANDBOX, False: node_health.LOGS}
+    return [
         node.name
         for node in inventory
-        if node.target and node.machine and node.target.runtime_version(node.machine).startswith("1.")
+        if node.api and node.reports and expected[node.kind is Kind.FOREIGN] not in node.api["probes"]
     ]
-    if not names:
-        return ""
-    return f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
+
+
+def of_dns(dns: Dns) -> Iterator[Finding]:
+    """Yield a finding if the cluster has a DNS Service, and no pod behind it is ready."""
+    if dns["name"] and not dns["ready"]:
+        subject = f"pods -l {dns['selector']}" if dns["selector"] else f"service {dns['name']}"
+        detail = f"The Service {dns['namespace']}/{dns['name']} at {dns['address']} has no ready endpoint."
+        yield Finding(Cause.DNS, detail, f"{subject} -n {dns['namespace']}")
+
+
+def notes(inventory: Inventory, dns: Dns | None) -> Iterator[str]:
+    """Yield what the operator should know about the nodes, although it is no problem."""
+    declared = [(node.name, node.target, node.machine) for node in inventory if node.target and node.machine]
+    if dns and not dns["name"] and any(node.is_ready for node in inventory):
+        yield f"No Service has the address {dns['address']}, so pods resolve no names. To install DNS, see docs/add-ons.md."
+    if names := [name for name, target, machine in declared if target.runtime_version(machine).startswith("1.")]:
+        yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
+    yield from by_reason((name, text) for name, target, machine in declared for text in preflight.warnings(target, machine))
+
+
+def of_checks(node: Node) -> dict[str, Finding]:
+    """Return a finding for each failed check that no other explains, with a next command that can work for this node."""
+    return {name: _finding(node, name, error) for name, error in node_health.roots(node.failures).items()}
+
+
+def _finding(node: Node, name: str, error: str) -> Finding:
+    check = CHECKS[name]
+    finding = Finding(check.cause, sentence(error), check.subject)
+    if unit := node_health.unit_to_restart(name, error):
+        return finding._replace(command=f"salt {{node}} service.restart {unit}")
+    if name in (node_health.PRESSURE, node_health.IN_SERVICE):
+        return finding._replace(subject=node.name)
+    if name == node_health.READY:
+        return _not_ready(node, finding)
+    if name == node_health.INITIALIZED and node.api and not node.api["obstacle"]:
+        return Finding(Cause.NODE_MISSING)
+    if name == node_health.LOGS and not node.machine:
+        return finding._replace(command=DESCRIBE, subject=node.name)
+    return _with_remedy(node, name, finding)
+
+
+def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
+    """Add the way out to a finding about the machine. Rollouts and reboots reach only declared nodes."""
+    if not (machine := node.machine):
+        return finding
+    if name == node_health.ADDRESS and node.target and node_health.DECLARED_ADDRESS not in node.failures:
+        return finding._replace(command=f"{causes.RUN}deploy").with_advice("A rollout gives it the declared address.")
+    if finding.cause is Cause.NODE_ADDRESS:
+        return finding.with_advice("Give the machine that address, or declare its present one.")
+    if name == node_health.FORWARDING and not node.target and machine["disabled"]:
+        return finding._replace(command="salt {node} sysctl.persist {subject} 1", subject=machine["disabled"][0])
+    if name == node_health.BOOT_SETTINGS and machine["overridden"]:
+        setting, path = next(iter(machine["overridden"].items()))
+        pattern = rf"\s*-?{setting}".replace("ipv4.ip_forward", "ipv4.(ip_forward|conf.all.forwarding)")
+        return finding._replace(command=f"salt {{node}} file.comment {{subject}} {shlex.quote(pattern)}", subject=path)
+    if name == node_health.POD_RULES and not node.target:
+        pods = "kubectl get pods -A --field-selector {subject}"
+        return finding._replace(command=pods, subject=f"spec.nodeName={node.name}").with_advice("Recreate these pods.")
+    if name == node_health.POD_RULES:
+        return finding.with_advice("Recreate these pods, or reboot the node.")
+    if name == node_health.FILES and machine["edited"]:
+        return finding.with_advice("Renewals leave it alone, but a deploy replaces it. Move the edit into the pillar first.")
+    return finding._replace(command=f"{causes.RUN}deploy") if name == node_health.FILES else finding
+
+
+def _not_ready(node: Node, finding: Finding) -> Finding:
+    if node.api and nodes.lacks_only_network(node.api):
+        return Finding(Cause.NO_POD_NETWORK)
+    if node.machine or node.is_unsynced:
+        return finding
+    if node.remedy:
+        return finding._replace(command=node.remedy).with_advice(node.error)
+    if node.error and not node.reports:
+        finding = finding.with_advice("Its minion does not respond either, so the machine is down or cut off.")
+    return finding._replace(command=DESCRIBE, subject=node.name)
+
+
+def _silence(node: Node, remark: str = "") -> Finding:
+    """Return the finding of a minion that does not respond, although its machine may be up."""
+    addresses = node.api["addresses"] if node.api else node.target.node.addresses if node.target else []
+    return Finding(Cause.NODE_SILENT, f"{node.error}{remark}", next(iter(addresses), node.id), command=node.remedy)
 
 
 def _of_foreign(run: Run, node: Node) -> Iterator[Finding]:
     """
-    Yield a finding if a foreign node has missed a CA rotation.
+    Yield the findings about a node that another installer has joined.
 
-    Foreign nodes may come and go, so nothing else about one of them is a problem by itself.
+    Foreign nodes may come and go, and need not have a kubelet. So only a missed rotation counts, and what is wrong with a node
+    that is Ready.
     """
     if not node.reports and os.path.exists(foreign.path(run.config["pki"], node.name)) and not unreached.has_confirmed(run, node):
         yield Finding(Cause.NODE_CUT_OFF, f"As root: `{unreached.script_command(run, node)}`")
+    if node.is_ready:
+        yield from (finding for name, finding in of_checks(node).items() if name != node_health.LOGS)
 
 
 def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) -> Iterator[Finding]:
     """Yield the findings about a declared, leaving or manual node."""
+    machine = node.machine
     if not node.api:
-        is_running_unregistered = node.kind is Kind.MANUAL and node.machine and node.machine["installed"] and not node.is_broken
-        if node.target or is_running_unregistered:
+        is_running_unregistered = node.kind is Kind.MANUAL and machine and machine["installed"] and not node.is_broken
+        if node.target and node.error:
+            yield _silence(node, " It has no Node.")
+        elif node.target or is_running_unregistered:
             yield Finding(Cause.NODE_MISSING)
         return
-    machine = node.machine
     is_outdated = not is_running and node.has_files and bool(node.notes["server"]) and bool(credentials.outdated(run, node))
     # The master does not learn of updates to a manual node that it cannot survey.
     is_outdated = is_outdated and (node.kind is not Kind.MANUAL or bool(machine))
+    checks = of_checks(node)
     if node.error and node.reports and (node.kind is not Kind.MANUAL or node.notes["server"]):
-        missed = " It has missed its new certificate or CAs." if is_outdated else ""
-        yield Finding(Cause.NODE_SILENT, f"{node.error}{missed}")
+        yield _silence(node, " It has missed its new certificate or CAs." if is_outdated else "")
     elif machine and node.target and not (machine["installed"] or machine["foreign"]):
+        checks = {}  # the Node is that of a former installation
         yield Finding(Cause.NODE_MISSING)
     elif is_outdated and machine and not node.is_broken:
+        checks = {name: finding for name, finding in checks.items() if name not in (node_health.READY, node_health.LOGS)}
         yield Finding(Cause.NODE_CREDENTIALS)
-    else:
-        yield from _of_state(node, node.api, is_running)
+    elif node.serves and node.cordon == "formula" and node.kind is not Kind.LEAVING and not (node.trials or is_running):
+        yield Finding(Cause.NODE_CORDONED)
+    yield from checks.values()
     if node.is_unsynced and node.target:
-        yield Finding(Cause.NOT_SYNCED)
-    if machine and machine["installed"]:
-        yield from preflight.restart_findings(machine, machine["tolerated"])
-        if node.target and (failure := node.target.failure(machine)):
-            yield Finding(Cause.NODE_ROLLED_BACK, f"Reason: {failure.rstrip('.')}.")
+        yield Finding(Cause.NOT_SYNCED, section=causes.NODE)
+    if machine and machine["installed"] and node.target and (failure := node.target.failure(machine)):
+        yield Finding(Cause.NODE_ROLLED_BACK, f"Reason: {failure.rstrip('.')}.")
     if node.target and (relation := _skew(node, servers)):
         yield Finding(Cause.NODE_SKEW, f"The kubelet of {node.api['release']} is {relation}.")
-
-
-def _of_state(node: Node, api: NodeObject, is_running: bool) -> Iterator[Finding]:
-    problems = node.machine["problems"] if node.machine else {}
-    if node.is_broken:
-        check, unit = (node_gate.RUNTIME, "containerd") if node_gate.RUNTIME in problems else (nodes.KUBELET, nodes.KUBELET)
-        yield Finding(Cause.KUBELET, f"{problems[check].rstrip('.')}.", unit)
-        return
-    if nodes.PROXY in problems and node.reports:
-        yield Finding(Cause.PROXY, f"{problems[nodes.PROXY].rstrip('.')}.", nodes.PROXY)
-    if nodes.lacks_only_network(api):
-        yield Finding(Cause.NO_POD_NETWORK)
-    elif not node.is_ready:
-        hint = "" if node.reports else " If its minion does not respond either, the machine is down or cut off."
-        yield Finding(Cause.NODE_NOT_READY, f"The node is not ready: {api['message'].rstrip('.')}.{hint}")
-    elif node.is_uninitialized:
-        yield (
-            Finding(Cause.NODE_TAINTED, f"Reason: {api['obstacle'].rstrip('.')}.")
-            if api["obstacle"]
-            else Finding(Cause.NODE_MISSING)
-        )
-    elif node.cordon == "formula" and node.kind is not Kind.LEAVING and not (node.trials or is_running):
-        yield Finding(Cause.NODE_CORDONED)
 
 
 def _of_trials(node: Node) -> Iterator[Finding]:

@@ -11,14 +11,15 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import cast
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step, Stopped, error_of
 from k8s_core.master.nodes import drain, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, override, some
-from k8s_core.model import node_gate, nodes, operation
+from k8s_core.model import node_gate, node_health, nodes, operation
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.inventory import Node
-from k8s_core.model.node_gate import LOGS, NEW_POD, Baseline, Observation
+from k8s_core.model.node_gate import Baseline, Observation
+from k8s_core.model.node_health import LOGS, NEW_POD, Impact
 from k8s_core.model.nodes import KUBELET, Vitals
 from k8s_core.model.result import Result
 
@@ -30,6 +31,26 @@ CHUNK = 10  # the number of nodes whose pods fit into one response
 
 def is_ignored(run: Run) -> bool:
     return "node-gate" in run.config["rollout"]["ignore"]
+
+
+def requires_test_pod(run: Run) -> bool:
+    return not is_ignored(run) and "test-pod" not in run.config["rollout"]["ignore"]
+
+
+def test_pod_error(run: Run) -> str:
+    """Return an error if the API would refuse the test pod; "" otherwise. It is asked once for each survey, in a dry run."""
+    ready = (node for node in run.nodes if node.is_ready and node.minion and not (node.error or node.is_unsynced))
+    if run.nodes.test_pod_error is None and requires_test_pod(run) and (witness := next(ready, None)):
+        image = vitals(run, [witness])[witness.name]["sandbox_image"]
+        run.nodes.test_pod_error = jobs.ask(run, "test_pod_error", witness.name, image)["error"]
+    return _without_test_pod(run, run.nodes.test_pod_error) if run.nodes.test_pod_error else ""
+
+
+def _without_test_pod(run: Run, reason: str) -> str:
+    return (
+        f"{reason.rstrip('.')}. Without that pod, a change after which no pod starts would reach every node. Let the API admit "
+        f"it in kube-system (docs/node-changes.md). {override(run, 'test-pod')}"
+    )
 
 
 def vitals(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
@@ -57,7 +78,7 @@ def observe(
         node, report = run.nodes[name], reports[name]
         node.api, observation["checks"] = observation["node"], report["checks"] | observation["checks"]
         if node.machine:
-            node.machine["problems"] = {check: error for check, error in report["checks"].items() if error}
+            node.machine["problems"] = node_health.failures(report["checks"])
         if report["boot_id"] != node.api["boot_id"] and not report["checks"].get(KUBELET):
             observation["checks"][KUBELET] = "its kubelet has not reported since the boot"
     return observations
@@ -69,11 +90,12 @@ def open_trials(run: Run, action: str, changes: Mapping[str, str], with_pod: boo
     errors = {name: reports.pop(name)["checks"].get(KUBELET, "") for name in changes if not reports[name]["boot_id"]}
     if errors and with_pod:
         raise FormulaError("\n".join([*by_reason(errors), "It was not changed. Run this again."]))
-    testing = [
-        name for name, report in reports.items() if with_pod and not any(map(report["checks"].get, (KUBELET, node_gate.RUNTIME)))
-    ]
-    unchecked = []
-    for name, observation in observe(run, reports, testing, TEST_POD_S, {}).items():
+    testing = [name for name, report in reports.items() if with_pod and node_health.impact(report["checks"]) < Impact.DOWN]
+    unchecked, observations = [], observe(run, reports, testing, TEST_POD_S, {})
+    for name, observation in observations.items() if requires_test_pod(run) else ():
+        if (reason := observation["skipped"].get(NEW_POD, "")).startswith(node_gate.REFUSED):  # since the preflight
+            raise FormulaError(f"{name} was not changed, as {_without_test_pod(run, reason)}")
+    for name, observation in observations.items():
         node, baseline = run.nodes[name], node_gate.baseline(observation)
         earlier = node.notes["trials"].get(action)
         if earlier and (earlier["has_begun"] or operation.is_fresh(earlier["observed"], time.time())):
@@ -124,6 +146,11 @@ class Verdict:
     killed: list[str] = field(default_factory=list)  # the keys of the pods that the kubelet has killed; waiting cannot help them
     has_started_pod: bool = False
     skips: int = 0  # how often the test pod could not be tried
+
+    @property
+    def is_unfit(self) -> bool:
+        """Tell whether the node must take no more pods."""
+        return node_health.impact(self.losses) >= Impact.UNFIT
 
     @property
     def error(self) -> str:
@@ -224,6 +251,10 @@ class AwaitWorkloads(Step):
     is_required: bool = True  # False: it waits only briefly, and warns
     part, changes_nodes = "drain", True
 
+    @property
+    def concerns(self) -> str:
+        return some(node.name for node in self.members)
+
     def execute(self, run: Run) -> Result:
         timeout_s = min(run.config["worker"]["drain_timeout_s"], math.inf if self.is_required else TEST_POD_S)
         trials = [node.notes["trials"].get(self.action) for node in self.members]
@@ -245,13 +276,19 @@ class AwaitWorkloads(Step):
             lines[:] = node_gate.shortfalls(before, jobs.ask(run, "readiness", [*before]), time.monotonic() < early).values()
             return [f"{names}: {line}." for line in lines]
 
-        advice = (
-            f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node is "
-            f"drained. Fix that, and run this again. {override(run, 'node-gate')}\n"
-            "  Next: kubectl get pods --all-namespaces -o wide"
-        )
+        def advice() -> str:
+            reasons = []
+            with suppress(FormulaError):  # the reason is gone once the node takes pods again
+                reasons = [f"{reason}." for reason in jobs.ask(run, "unscheduled", [*before]).values()]
+            return "\n".join([
+                *reasons,
+                f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node "
+                f"is drained. Fix that, and run this again. {override(run, 'node-gate')}",
+                "  Next: kubectl get pods --all-namespaces -o wide",
+            ])  # fmt: skip
+
         try:
-            drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, lambda: advice)
+            drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, advice)
         except FormulaError as exc:
             if self.is_required or not lines or isinstance(exc, Stopped):
                 raise

@@ -26,7 +26,7 @@ from k8s_core.model.nodes import Machine, NodeObject, Question
 from k8s_core.model.result import Result
 
 UPDATE = "update"  # the action whose trials release 1.1 noted elsewhere
-SILENT = "The minion does not respond. Check that the machine is up, and that salt-minion runs."
+SILENT = "The minion does not respond. Check that the machine is up, that salt-minion runs, and that its disk has room."
 NO_KEY = "Its Salt key is not accepted (`salt-key -L`)."
 
 
@@ -133,9 +133,10 @@ def add_objects(run: Run, inventory: Inventory, objects: Mapping[str, NodeObject
 
 
 def list_objects(run: Run, inventory: Inventory) -> None:
-    """List the API's Nodes and add them to the inventory. A failure is stored in ``inventory.listing_error``."""
+    """List and probe the API's Nodes, and add them to the inventory. A failure is stored in ``inventory.listing_error``."""
+    kubelets = [node.name for node in inventory if node.kind is not Kind.FOREIGN]
     try:
-        add_objects(run, inventory, jobs.listed(run) if run.config["apiserver"]["enabled"] else {})
+        add_objects(run, inventory, jobs.listed(run, None, kubelets) if run.config["apiserver"]["enabled"] else {})
     except FormulaError as exc:
         inventory.listing_error = str(exc) or "no controller has this version of the formula"
 
@@ -203,7 +204,6 @@ def _survey_arguments(
 def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]) -> None:
     """Store each node's response to the survey in the inventory, or the reason why it has no valid response."""
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(members) else {}
-    accepted = {*keys.get("minions", ())}
     for node in members:
         response = responses.get(node.minion)
         if nodes.has_type(response, Machine):
@@ -215,7 +215,9 @@ def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]
         elif node.minion in responses:
             node.error = f"Cannot be surveyed: {error_of(response)}"
         else:
-            node.error = SILENT if node.minion in accepted or not keys else NO_KEY
+            node.remedy = minion_keys.remedy(node.minion, keys)
+            advice = minion_keys.ADVICE.get(minion_keys.state_of(node.minion, keys), NO_KEY).format(node=node.minion)
+            node.error = advice if node.remedy else SILENT
 
 
 @dataclass(frozen=True)

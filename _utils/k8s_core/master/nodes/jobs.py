@@ -38,9 +38,13 @@ def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
     raise FormulaError("\n".join(survey.grouped(errors)))
 
 
-def listed(run: Run, names: Sequence[str] | None = None) -> dict[str, NodeObject]:
-    """Return the Nodes with these names from the API; by default all Nodes."""
-    return ask(run, "listed", names and list(names))
+def listed(run: Run, names: Sequence[str] | None = None, kubelets: Sequence[str] | None = None) -> dict[str, NodeObject]:
+    """
+    Return the Nodes with these names from the API; by default all Nodes.
+
+    With ``kubelets``, even an empty list, the Nodes are probed too, and the API server tries to reach these kubelets.
+    """
+    return ask(run, "listed", names and list(names), kubelets and list(kubelets))
 
 
 def change_s(run: Run) -> float:
@@ -58,6 +62,8 @@ def call(run: Run, members: Sequence[Node], limit_s: float, function: str, *argu
 @dataclass(frozen=True)
 class ApplyOnNodes(Apply):
     """Runs states on nodes with a time limit, so that a worker with a hung package manager cannot hold the run lock forever."""
+
+    activity = "finish the state run, which waits while another program holds the lock of apt"
 
     def execute(self, run: Run) -> Result:
         limit_s, began = run.config["worker"]["install_timeout_s"], time.monotonic()

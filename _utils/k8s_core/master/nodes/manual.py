@@ -6,13 +6,14 @@ from dataclasses import dataclass
 
 import yaml
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
+from k8s_core.master.nodes import jobs
 from k8s_core.master.pki import material, workers
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import node_notes
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config.workers import default_server
 from k8s_core.model.request import Worker
 from k8s_core.model.result import Result
@@ -36,6 +37,25 @@ def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[st
 class WorkerStep(Step):
     part = "workers"
     expected_errors = (ValueError,)  # a name, an address or a certificate that cannot be read
+
+
+@dataclass(frozen=True)
+class CheckName(WorkerStep):
+    """Refuses the files of a worker whose name belongs to the working Node of another machine."""
+
+    worker: Worker
+
+    def execute(self, run: Run) -> Result:
+        name, entry = self.worker.name, None
+        with suppress(FormulaError):  # the files may be needed while the API is down
+            entry = jobs.listed(run, [name]).get(name) if net.is_ip(self.worker.address) else None
+        if not (entry and entry["reports"] and entry["addresses"]) or self.worker.address in entry["addresses"]:
+            return Result("Passed.")
+        addresses = ", ".join(entry["addresses"])
+        text = f"{name} is the Node of {addresses}, whose kubelet still reports. Two kubelets would run its pods."
+        if name in workers.names(run.config["pki"]):  # its machine may have got another address
+            return Result("See the warning.", warnings=[f"{text} Unless that is the same machine, switch it off first."])
+        raise FormulaError(f"{text} Drain that machine and switch it off, or choose another name.")
 
 
 @dataclass(frozen=True)
@@ -105,10 +125,14 @@ class RenewWorkers(WorkerStep):
                 'gone, see docs/workers.md, "Remove a worker".'
             )
         if not renewed:
-            return Result(f"{len(names) - len(left) - len(silent)} of {len(names)} need no new certificate.", warnings=warnings)
+            return Result(
+                f"{len(names) - len(left) - len(silent)} of {len(names)} need no new certificate.",
+                warnings=warnings,
+                unrenewed=left,
+            )
         message = f"{messages.some(renewed, 10)} {'would get' if run.test else 'got'} a renewed certificate."
         changes = {name: {"old": "former certificate", "new": "renewed certificate"} for name in renewed}
-        return Result(message, run.changed, changes, warnings)
+        return Result(message, run.changed, changes, warnings, unrenewed=left)
 
 
 def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]]:

@@ -1,10 +1,9 @@
 """This module finds what would keep a kubelet from working on a machine. Its functions are pure."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
-from k8s_core.model import handover, messages, nodes
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model import handover, messages, node_health, nodes
 from k8s_core.model.config import election, fields, runtime
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
@@ -15,7 +14,8 @@ from k8s_core.model.nodes import Machine, NodeObject
 # driver.
 OLDEST_CONTAINERD = {"1.26": "1.6", "1.38": "2.0"}
 GUIDE = "docs/runtime.md"
-SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
+# The first releases of containerd whose AppArmor profile lets stacked processes send signals, by minor release.
+STACKING_SINCE = {"2.3": 8, "2.4": 3}
 
 
 def _foreign(target: Target, machine: Machine, objects: Mapping[str, NodeObject]) -> Iterator[str]:
@@ -51,17 +51,19 @@ def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], 
         yield f"Kubernetes has no binaries for its architecture, {machine['arch'][:20]}."
     if machine["foreign"]:
         yield from _foreign(target, machine, objects)
-    if absent := [address for address in target.node.addresses if address not in machine["addresses"]]:
-        addresses = ", ".join(address for address in machine["addresses"] if not re.match(r"127\.|::1$|fe80:", address))
-        yield f"{PILLAR}:workers: {absent[0]} is not an address of this machine, which has {addresses or 'none'}."
-    entry = objects.get(target.node.name) if target.node.name != target.node.minion and not machine["installed"] else None
-    if entry and entry["reports"] and {*entry["addresses"]}.isdisjoint(machine["addresses"]):
-        yield f"{PILLAR}:workers:{target.node.minion}:node_name: is the Node of another machine, {', '.join(entry['addresses'])}."
-    if machine["untrusted"]:
-        yield machine["untrusted"]
+    tolerated = machine["tolerated"]
     if machine["swap"] or machine["cgroup_v1"]:
         tolerated = nodes.tolerated(election.parsed(target.texts["kubelet.yaml"]), target.texts["kubelet.service"])
-        yield from restart_errors(machine, tolerated)
+    declared = node_health.of_declaration(target.node.addresses, machine)
+    yield from node_health.start_errors(machine["problems"] | declared | node_health.of_start(machine, tolerated))
+    if (entry := objects.get(target.node.name)) and _is_of_another_machine(entry, machine):
+        key = f"{PILLAR}:workers:{target.node.minion}{'' if target.node.name == target.node.minion else ':node_name'}"
+        yield (
+            f"{key}: is the Node of another machine, {', '.join(entry['addresses'])}, whose kubelet still reports. Two kubelets "
+            "would run its pods. Drain that machine and switch it off, or give this one another node_name."
+        )
+    if machine["untrusted"]:
+        yield machine["untrusted"]
     for interface in machine["advertised"]:
         yield (
             f"{interface} would lose its IPv6 default route, as pods need forwarding. Set the sysctl "
@@ -73,6 +75,12 @@ def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], 
             f"and DNS, and {PILLAR}:endpoint."
         )
     yield from _runtime_errors(target, machine)
+
+
+def _is_of_another_machine(entry: NodeObject, machine: Machine) -> bool:
+    """Tell whether a kubelet elsewhere reports for a Node. This machine's own kubelet may still report a former address."""
+    is_own = bool(machine["installed"] or machine["foreign"]) and entry["boot_id"] == machine["boot_id"]
+    return entry["reports"] and not is_own and {*entry["addresses"]}.isdisjoint(machine["addresses"])
 
 
 def _runtime_errors(target: Target, machine: Machine) -> Iterator[str]:
@@ -97,8 +105,11 @@ def _runtime_errors(target: Target, machine: Machine) -> Iterator[str]:
 
 def warnings(target: Target, machine: Machine) -> Iterator[str]:
     """Yield what does not keep a kubelet from working now, but is not as declared."""
-    for name, path in machine["overridden"].items():
-        yield f"{path} undoes {name}, which pods need, at the next boot. Remove it there."
+    if machine["stacks_profiles"] and (version := target.runtime_version(machine)) and _denies_signals(version):
+        yield (
+            f"with this kernel, containerd {version} may keep `kubectl exec` and exec probes from sending signals. Update it to "
+            f"2.3.8 or a later patch, or to 2.4.3 or newer, and reboot the node: {GUIDE}."
+        )
     paths = [("registries",), ("sandbox_image",), ("proxy", "url"), ("runtime", "release")]
     if not machine["runtime"]["managed"] and (
         keys := [target.key(*path) for path in paths if fields.value_at(target.settings, *path)]
@@ -109,24 +120,6 @@ def warnings(target: Target, machine: Machine) -> Iterator[str]:
         )
 
 
-def restart_errors(machine: Machine, tolerated: Collection[str]) -> Iterator[str]:
-    """Yield why a kubelet would not start. ``tolerated`` has the checks that its settings turn off."""
-    return (finding.detail for finding in restart_findings(machine, tolerated))
-
-
-def restart_findings(machine: Machine, tolerated: Collection[str]) -> Iterator[Finding]:
-    """Yield a finding for each host setting that would stop a kubelet. Its subject is the Salt call that shows the setting."""
-    if machine["swap"] and "failSwapOn" not in tolerated:
-        yield Finding(
-            Cause.NODE_SETTING,
-            f"swap is on ({', '.join(machine['swap'])}), so the kubelet would not start. Run `swapoff -a` and remove it from "
-            f"/etc/fstab, or set failSwapOn: false in {SETTINGS}.",
-            "mount.swaps",
-        )
-    if machine["cgroup_v1"] and "failCgroupV1" not in tolerated:
-        yield Finding(
-            Cause.NODE_SETTING,
-            "uses cgroup v1, so the kubelet would not start. Boot with systemd.unified_cgroup_hierarchy=1, or set "
-            f"failCgroupV1: false in {SETTINGS}.",
-            "file.read /proc/cmdline",
-        )
+def _denies_signals(version: str) -> bool:
+    line, _, patch = version.partition("-")[0].rpartition(".")
+    return int(patch) < STACKING_SINCE[line] if line in STACKING_SINCE else minor(version) < minor("2.5")

@@ -11,9 +11,10 @@ from k8s_core.master.nodes import drain, gate, jobs
 from k8s_core.master.nodes.action import Action, Batch, Task
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import net, node_gate, nodes
+from k8s_core.model import net, node_gate, node_health, nodes
 from k8s_core.model.inventory import Node
-from k8s_core.model.node_gate import SANDBOX, Observation
+from k8s_core.model.node_gate import Observation
+from k8s_core.model.node_health import CHECKS, Impact
 from k8s_core.model.request import command
 from k8s_core.model.result import Outcome, Result
 
@@ -70,6 +71,9 @@ class Tainting(Action):
     def errors(self, run: Run, task: Task) -> Iterator[str]:
         if not any(drain.spares(run, task.node, self.names)) and "last-worker" not in run.config["rollout"]["ignore"]:
             yield f"with the declared taints, no node would be left for its pods. {override(run, 'last-worker')}"
+
+    def without_drain(self, task: Task) -> str:
+        return "the taint deletes the pods on the node, whatever their budgets"
 
     def disturb(self, run: Run, batch: Batch) -> Iterable[Step]:
         return [MarkNodes(members=[task.node for task in batch])]
@@ -208,8 +212,10 @@ def _obstacle(observation: Observation) -> str:
     """Return the first reason why a node cannot run pods; "" if there is none."""
     if nodes.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
         return f"it has no pod network, and its pod {pod} does not start"
-    checks = (nodes.KUBELET, node_gate.RUNTIME, node_gate.READY, nodes.PROXY, SANDBOX)
-    return next(filter(None, map(observation["checks"].get, checks)), "")
+    # Kubernetes itself keeps pods away for the conditions of a Node. A sandbox is enough, as its image may not run as a pod.
+    tolerated = {*node_health.OF_OBJECT, node_health.NEW_POD} - {node_health.READY}
+    errors = node_health.failures(observation["checks"])
+    return next((error for name, error in errors.items() if CHECKS[name].impact >= Impact.UNFIT and name not in tolerated), "")
 
 
 def _gaps(observation: Observation) -> Iterator[str]:

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.engine.step import Report, Run, Step, warning
 from k8s_core.master.nodes import drain, handback, inventory, jobs
 from k8s_core.master.nodes.action import Action, Batch, Task
 from k8s_core.master.nodes.roll import Errors, Roll
-from k8s_core.master.nodes.wording import some
+from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model import globs, messages
@@ -97,7 +97,18 @@ def roll(run: Run, members: Sequence[Node]) -> Roll:
     """Return the roll that drains and removes these nodes."""
     successors = {name: node.minion for name, node in renamed(run).items()}
     tasks = [Task(node, not node.error or node.name in successors, is_in_service=not node.error) for node in members]
-    return Roll(Removal(successors), tasks)
+    return Roll(Removal(successors, _stranded(run, members)), tasks)
+
+
+def _stranded(run: Run, members: Sequence[Node]) -> dict[str, str]:
+    """Return by node which claims would lose their volumes with these nodes."""
+    if not (names := [node.name for node in members if node.api]) or "local-volumes" in run.config["rollout"]["ignore"]:
+        return {}
+    return {
+        name: f"no other node can reach the volume of the claim {some(claims)}, so its pods could not start again, and its data "
+        f"would stay behind. Move the data and delete the claim, or keep the node. {override(run, 'local-volumes')}"
+        for name, claims in jobs.ask(run, "stranded_claims", names).items()
+    }
 
 
 @dataclass
@@ -105,11 +116,14 @@ class Removal(Action):
     """Removes drained nodes from the cluster, one at a time."""
 
     successors: Mapping[str, str]  # the new minion IDs of renamed machines
+    stranded: Mapping[str, str]  # by node, the error about its local volumes
     name = "removal"
     affects_pods = False
     removes = is_sequential = True
 
     def errors(self, run: Run, task: Task) -> Iterator[str]:
+        if task.name in self.stranded:
+            yield self.stranded[task.name]
         if task.node.error and task.node.reports and task.name not in self.successors:
             yield f"{task.node.error} Its kubelet runs, and would register again. Start the minion, or switch the machine off."
 
@@ -159,6 +173,8 @@ def steps(run: Run) -> Iterator[Step]:
     yield from roll(run, members).steps(run)
     if staying := [name for name in _undeclared(run) if name not in leaving]:
         message = f"{some(staying)}: no longer declared.\n  To drain and remove: {_command(run, staying)}"
+        if errors := _stranded(run, [node for node in _leaving(run) if node.id in staying]):
+            yield warning(TITLE, *by_reason({name: f"its removal will be refused: {error}" for name, error in errors.items()}))
         if run.test:
             yield Report(TITLE, Result(message, Outcome.PLANNED, dict.fromkeys(staying, "no longer declared")))
         else:

@@ -15,9 +15,8 @@ from dataclasses import dataclass, field, replace
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
 from k8s_core.master.nodes import drain, gate, jobs
-from k8s_core.master.nodes.action import Action, Batch, Task
+from k8s_core.master.nodes.action import Action, Batch, Task, outcome
 from k8s_core.master.nodes.wording import by_reason, override, some
-from k8s_core.model import node_gate
 from k8s_core.model.config import workers
 from k8s_core.model.config.workers import CONTROL_PLANE_TAINT
 from k8s_core.model.inventory import Kind, Node
@@ -69,6 +68,10 @@ class Roll:
             return
         if errors:
             yield warning(PREFLIGHT, *(f"{line} Its {self.action.name} was left out." for line in by_reason(errors)))
+        if "drain" in run.config["rollout"]["ignore"] and (
+            harms := {task.name: self.action.without_drain(task) for task in self.tasks if task.drains and task.node.api}
+        ):
+            yield warning(PREFLIGHT, *by_reason({name: f"not drained, as requested, so {harm}." for name, harm in harms.items()}))
         refused, due = {name for name, _ in errors}, {task.name for task in self.tasks}
         if unverified := [node for node in self.suspects if node.name not in due and node.api and node.minion and not node.error]:
             yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run), self.is_required)
@@ -94,6 +97,8 @@ class Roll:
             errors += [
                 (node.name, f"has not responded since it got this change. {advice}") for node in self._suspects(run) if node.error
             ]
+        if (tested := [task for task in self.tasks if self._gets_test_pod(task)]) and (error := gate.test_pod_error(run)):
+            errors += [(task.name, error) for task in tested]
         if draining := [task.node for task in self.tasks if task.drains]:
             recovering = {node.name for node in run.nodes if self._is_recovering(node)}
             errors += [
@@ -102,6 +107,11 @@ class Roll:
                 if (error := drain.last_worker_error(run, node, self._leaving, recovering))
             ]
         return [*errors, *drain.obstacles(run, draining).items()]
+
+    def _gets_test_pod(self, task: Task) -> bool:
+        """Tell whether a test pod is the proof of a task. A node that is down can be repaired without one."""
+        is_watched = task.is_in_service and task.node.serves
+        return self.action.affects_pods and not task.is_optional and (is_watched or self.action.starts_nodes)
 
     def _suspects(self, run: Run) -> list[Node]:
         """Return the nodes that have got this change and have not passed the gate with it."""
@@ -172,7 +182,7 @@ class Roll:
             names = {task.name for task in larger}
             if any(task.is_in_service and task.node.minion in run.config["controllers"] for task in larger):
                 break
-            if any(task.drains and task.node.works and not any(drain.spares(run, task.node, names)) for task in larger):
+            if any(task.drains and task.node.serves and not any(drain.spares(run, task.node, names)) for task in larger):
                 break
             batch.append(queue.popleft())
         return batch
@@ -224,7 +234,7 @@ class Roll:
             return
         alone = [node.name for node in draining if not any(drain.spares(run, node, self._leaving))]
         if names and not run.test:
-            yield drain.Drain(f"Drain {some(names)}", names, waiting)
+            yield _drain(action, [task for task in batch if task.name in names], waiting)
         if action.removes:
             if members and not alone:
                 yield gate.AwaitWorkloads(f"Wait for the workloads of {some(names)}", action.name, members)
@@ -246,6 +256,11 @@ class Roll:
     def _report_unchecked(self, run: Run) -> Iterator[Step]:
         if lines := by_reason((name, f"not checked: {text}.") for name, text in self.unchecked):
             yield warning("Name what the gate has not checked", "\n".join(lines))
+
+
+def _drain(action: Action, tasks: Batch, waiting: Sequence[str] = ()) -> Step:
+    names, harms = [task.name for task in tasks], dict.fromkeys(map(action.without_drain, tasks))
+    return drain.Drain(f"Drain {some(names)}", names, ", or ".join(harms), waiting)
 
 
 def recheck(run: Run, action: str, members: Sequence[Node], timeout_s: float, is_required: bool = True) -> Iterator[Step]:
@@ -298,7 +313,7 @@ def _passed(action: str, members: Iterable[Node]) -> list[Node]:
 def _halt(run: Run, errors: Mapping[str, str], can_override: bool) -> str:
     """Return the message with which a failed gate stops the roll."""
     minion = run.nodes[next(iter(errors))].minion
-    next_command = f"salt {minion} test.ping" if minion in run.transport.silent else JOURNAL.format(minion)
+    next_command = command(run.request, "status") if minion in run.transport.silent else JOURNAL.format(minion)
     advice = f"No other node is changed. {override(run, 'node-gate') if can_override else ''}".rstrip()
     return "\n".join([*by_reason(errors), advice, f"  Next: {next_command}"])
 
@@ -357,13 +372,13 @@ class PassGate(Step):
         verdicts = gate.wait(run, action.name, applied, action.timeout_s(run), may_stop=not action.can_roll_back)
         if roll.canaries[pool]:
             gate.watch(run, action.name, verdicts, changed, action.timeout_s(run))
-        outcomes |= action.conclude(run, {name: verdict.error for name, verdict in verdicts.items()})
+        outcomes |= self._conclude(run, {name: verdict.error for name, verdict in verdicts.items()})
         gate.forget_killed(run, action.name, verdicts)
         errors = self._recover(run, outcomes, verdicts)
         is_proven = not roll.needs_test_pod or any(verdict.has_started_pod for verdict in verdicts.values())
         roll.canaries[pool] = 0 if is_proven and not errors else max(roll.canaries[pool] - 1, 0)
         result = action.report(
-            run, self.batch, {name: outcome | {"seconds": time.monotonic() - began} for name, outcome in outcomes.items()}
+            run, self.batch, {name: update | {"seconds": time.monotonic() - began} for name, update in outcomes.items()}
         )
         sound = [task.node for task in self.batch if self._can_return(task.node)]
         drain.keep_cordoned(run, but=[node.name for node in sound if node.cordon == "formula"])
@@ -380,6 +395,20 @@ class PassGate(Step):
         return replace(
             result, message=_halt(run, fatal, any(verdict.losses for verdict in verdicts.values())), outcome=Outcome.FAILED
         )
+
+    def _conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
+        """Keep or roll back the change. A node that has got its pods back for the gate is drained again for its rollback."""
+        action = self.roll.action
+        refilled = [task for task in self.batch if action.can_roll_back and errors.get(task.name) and task.name in self.alone]
+        if refilled and not (result := _drain(action, refilled).attempt(run)).passed:
+            reason = f"It was not rolled back, as that needs a drain: {result.message}"
+            kept = {task.name: outcome(f"{errors[task.name].rstrip('.')}. {reason}") for task in refilled}
+            return kept | action.conclude(run, {name: error for name, error in errors.items() if name not in kept})
+        outcomes = action.conclude(run, errors)
+        if refilled:
+            with suppress(FormulaError):  # the gate still has to decide
+                drain.uncordon([task.name for task in refilled]).execute(run)
+        return outcomes
 
     def _can_return(self, node: Node) -> bool:
         """Tell whether a node may take pods again even if the run ends here."""
@@ -398,7 +427,7 @@ class PassGate(Step):
     def _recover(self, run: Run, outcomes: dict[str, Update], verdicts: Mapping[str, gate.Verdict]) -> dict[str, str]:
         """Check which failed nodes work again, and cordon those that cannot run pods. Return the error of each failed node."""
         action = self.roll.action
-        errors = {name: f"{outcome['error'].rstrip('.')}." for name, outcome in outcomes.items() if outcome["error"]}
+        errors = {name: f"{update['error'].rstrip('.')}." for name, update in outcomes.items() if update["error"]}
         gate.fail_trials(run, action.name, errors)
         rolled_back = [run.nodes[name] for name in errors if outcomes[name]["result"] == "old serving"]
         unjudged = [run.nodes[name] for name in errors if name not in verdicts and outcomes[name]["result"] != "old serving"]
@@ -416,11 +445,7 @@ class PassGate(Step):
         # Without a rollback, a node may still have the change, so it keeps its trial.
         recovered = [*rolled_back, *(() if action.can_roll_back else unjudged)]
         gate.close_trials(run, action.name, [node for node in recovered if node.name in later and not later[node.name].losses])
-        if unfit := [
-            name
-            for name, verdict in {**verdicts, **later}.items()
-            if verdict.losses.keys() - {node_gate.LOGS, node_gate.PODS, node_gate.UNKNOWN} and action.affects_pods
-        ]:
+        if unfit := [name for name, verdict in {**verdicts, **later}.items() if verdict.is_unfit and action.affects_pods]:
             with suppress(FormulaError):
                 jobs.ask(run, "cordon", unfit)
                 errors |= {name: f"{errors[name]} It stays cordoned." for name in unfit}
@@ -429,7 +454,11 @@ class PassGate(Step):
 
 @dataclass(frozen=True)
 class Recheck(Step):
-    """Runs the gate again on nodes that did not pass it in an earlier run."""
+    """
+    Runs the gate again on nodes that did not pass it in an earlier run.
+
+    A node that passes is told to keep its change. Otherwise a later run would roll it back, when the node has its pods again.
+    """
 
     action: str
     members: Sequence[Node]
@@ -440,10 +469,11 @@ class Recheck(Step):
     def execute(self, run: Run) -> Result:
         verdicts = gate.wait(run, self.action, self.members, self.timeout_s)
         gate.forget_killed(run, self.action, verdicts)
-        gate.fail_trials(run, self.action, {name: verdict.error for name, verdict in verdicts.items()})
-        if not (
-            errors := {name: f"since its {self.action}, {verdict.error}." for name, verdict in verdicts.items() if verdict.error}
-        ):
+        reasons, action = {name: verdict.error for name, verdict in verdicts.items()}, Action.by_name.get(self.action, Action)
+        if kept := {name: "" for name, reason in reasons.items() if not reason and action.is_provisional(run.nodes[name])}:
+            reasons |= {name: update["error"] for name, update in action.conclude(run, kept).items()}
+        gate.fail_trials(run, self.action, reasons)
+        if not (errors := {name: f"since its {self.action}, {reason}." for name, reason in reasons.items() if reason}):
             return Result("It works as before.", changes=dict.fromkeys(verdicts, "checked"))
         if self.is_required:
             return Result(_halt(run, errors, can_override=True), Outcome.FAILED)

@@ -9,18 +9,19 @@ from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Plan, Run, Step, error_of
 from k8s_core.master.nodes import gate, inventory, jobs, preflight, registration
 from k8s_core.master.nodes.action import Action, Batch, Task, outcome
-from k8s_core.master.nodes.changes import Change
+from k8s_core.master.nodes.changes import Change, kills_containers
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import material
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import displacement, node_files, node_gate, nodes
+from k8s_core.model import displacement, handlers, node_files, node_health, nodes
 from k8s_core.model.config import downloads
 from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
 from k8s_core.model.displacement import Limits
 from k8s_core.model.inventory import Kind, Node, Rollback, Target
 from k8s_core.model.nodes import Update
+from k8s_core.model.request import Workflow
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import mirror, pillar
 
@@ -58,10 +59,16 @@ class KubeletUpdate(Action):
             return
         api_serves = self.servers is None or target.question["server"] in self.servers
         members = [node] if node.api or not machine["foreign"] else run.nodes.of(Kind.FOREIGN)
-        yield from preflight.errors(target, machine, {other.name: other.api for other in members if other.api}, api_serves)
+        # A restored Node looks as if it reported, until the controller manager has waited for its kubelet.
+        is_stale = run.request.workflow is Workflow.RESTORE and node_health.LOGS in node.failures
+        objects = {other.name: other.api for other in members if other.api and not is_stale}
+        yield from preflight.errors(target, machine, objects, api_serves)
         for row in target.downloads(machine["arch"]) if machine["downloads"] else ():
             if row["name"] in machine["downloads"] and (error := mirror.refusal(row)):
                 yield error
+
+    def without_drain(self, task: Task) -> str:
+        return without_drain(task.node)
 
     def draining(self, run: Run, batch: Batch) -> list[Node]:
         """Return the nodes to drain. The pods of earlier batches may have filled a node since the preflight."""
@@ -83,7 +90,12 @@ class KubeletUpdate(Action):
         pillar.forget(run.transport.opts, expected)
         return _call(run, members, "update", expected, trials=trials, pulls=not gate.is_ignored(run))
 
-    def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
+    @classmethod
+    def is_provisional(cls, node: Node) -> bool:
+        return bool(node.machine and (node.machine["unfinished"] or node.machine["stopped"]))
+
+    @classmethod
+    def conclude(cls, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         members = [run.nodes[name] for name in errors]
         outcomes = _call(run, members, "conclude", {node.minion: errors[node.name] for node in members})
         # A worker is not trusted to overrule the gate.
@@ -132,7 +144,15 @@ class KubeletUpdate(Action):
 class Installation(KubeletUpdate):
     """Starts a kubelet for the first time. As a separate action, it is not blocked by the failed update of another node."""
 
-    name = "installation"
+    name, starts_nodes = "installation", True
+
+
+def without_drain(node: Node) -> str:
+    """Return what happens to the pods of a node whose kubelet is changed without the drain that it needs."""
+    target, machine = node.target, node.machine
+    if target and machine and machine["files"] and not kills_containers(target, machine):
+        return "the pods stay while the kubelet changes, which may restart or evict them"
+    return "all containers on the node are killed, whatever their budgets"
 
 
 def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[str, Any], **keywords: Any) -> dict[str, Update]:
@@ -143,7 +163,7 @@ def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[st
     """
     config, name = run.config, KubeletUpdate.name
     ready = [
-        node.minion for node in members if name in node.trials and node_gate.READY in node.trials[name]["baseline"]["checks"]
+        node.minion for node in members if name in node.trials and node_health.READY in node.trials[name]["baseline"]["checks"]
     ]
     keep = {"generations": config["rollout"]["keep_generations"], "releases": config["rollout"]["keep_releases"]}
     responses = jobs.call(
@@ -173,6 +193,24 @@ def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
     return jobs.ask(run, "displaced", limits) if limits else {}
 
 
+def dropped_runtimes(run: Run, changes: Sequence[Change]) -> dict[str, str]:
+    """Return by node which pods use a runtime that its new file for containerd lacks. A drain would only move that fault."""
+    dropped = {
+        change.name: handlers.dropped(machine, change.target.texts[nodes.RUNTIME_CONFIG])
+        for change in changes
+        if (machine := change.node.machine) and change.node.api and machine["runtime"]["managed"] and machine["handlers"]
+    }
+    if not (dropped := {name: own for name, own in dropped.items() if own}):
+        return {}
+    return {
+        name: "; ".join(
+            f"containerd would lose {f'the runtime {handler}' if handler else 'its default runtime'}, which {some(pods)} uses"
+            for handler, pods in users.items()
+        )
+        for name, users in jobs.ask(run, "handler_users", dropped).items()
+    }
+
+
 def rolled_back(run: Run) -> dict[str, Rollback]:
     """
     Return the nodes that have rolled the declared change back.
@@ -198,19 +236,6 @@ def displaced_by_taints(run: Run) -> dict[str, str]:
         if (taints := sorted(taint for taint in new if taint.endswith(":NoExecute"))) and not node.is_uninitialized:
             limits[node.name] = Limits(taints=taints)
     return jobs.ask(run, "displaced", limits) if limits else {}
-
-
-@dataclass(frozen=True)
-class RollBackUnverified(Step):
-    """Rolls back interrupted changes for which this master has no baseline, so that the master can take a baseline."""
-
-    members: Sequence[Node]
-    part, activity, changes_nodes = "nodes", "roll back", True
-
-    def execute(self, run: Run) -> Result:
-        outcomes = _call(run, self.members, "conclude", {node.minion: "its change was interrupted" for node in self.members})
-        errors = {name: update["error"] for name, update in outcomes.items() if update["result"] != "old serving"}
-        return Result("Rolled back.", changes=dict.fromkeys(outcomes, "rolled back"), warnings=by_reason(errors))
 
 
 @dataclass(frozen=True)

@@ -25,3 +25,9 @@ def by_reason(reasons: Mapping[str, str] | Iterable[tuple[str, str]]) -> list[st
 def override(run: Run, check: Override) -> str:
     """Return the advice on how to ignore a check for one run, in addition to the checks that this run ignores."""
     return messages.override({"ignore": [*run.config["rollout"]["ignore"], check]})
+
+
+def sentence(error: str) -> str:
+    """Return the error of a check as a sentence. The name of a program, a setting or a pillar key keeps its case."""
+    is_word = error.partition(" ")[0] in ("its", "the", "pods", "logs", "firewall", "a")
+    return f"{error[0].upper() if is_word else error[0]}{error[1:].rstrip('.')}."

@@ -57,9 +57,12 @@ def _verdict(record: Record, deploy: str) -> str:
         return "STOPPED before every node reported what would change. Nothing was changed."
     if status(record) == REFUSED:
         return "REFUSED: a rollout would fail for the reasons above. Nothing was changed."
+    if status(record) == NOTHING and record.get("pending"):
+        return f"There is nothing to roll out, but a rollout {record['pending']}."
     if status(record) == NOTHING:
         return "Nothing to do: all nodes run what is declared."
     planned = [row for row in record["rows"] if row["result"] != UNKNOWN]
     unknown = [f"{row['component']} of {row['node']}" for row in record["rows"] if row["result"] == UNKNOWN]
     more = f", {len(unknown)} {UNKNOWN} ({', '.join(unknown)})" if unknown else ""
-    return f"{summary.count(planned, 'component')} would change{more}. Nothing was changed yet.\n  To roll out: {deploy}"
+    result = summary.changes(record, planned)
+    return f"{result[0].upper()}{result[1:]}{more}. Nothing was changed yet.\n  To roll out: {deploy}"

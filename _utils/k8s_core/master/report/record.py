@@ -80,7 +80,7 @@ class Recorder:
         if result.outcome is Outcome.UNCONFIRMED:
             record["failures"].append({**message, "kind": "question"})
         elif result.outcome is Outcome.FAILED and not result.responses:
-            record["failures"].append({**message, "said": message["said"] or NO_REASON})
+            record["failures"].append({**message, "node": result.concerns, "said": message["said"] or NO_REASON})
         elif result.outcome is Outcome.UNKNOWN:
             self._row("master", "all")["result"] = UNKNOWN
             _add(record["unknown"], message)
@@ -93,6 +93,8 @@ class Recorder:
             record["summary"] = result.summary
         if result.pending:
             record["pending"] = result.pending
+        if result.unrenewed:
+            record["unrenewed"] = sorted({*record.get("unrenewed", ()), *result.unrenewed})
 
     def end(self, outcome: Outcome, now: float) -> None:
         status = "failed" if self.record["failures"] else STATUSES.get(outcome, "failed")

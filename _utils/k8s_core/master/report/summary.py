@@ -207,12 +207,25 @@ def _success(record: Record) -> str:
         return f"{count(record['nodes'], 'controller')} can take part in a rollout."
     if what == "preparation" and not rows:
         return " ".join(message["said"] for message in record["others"]) or "The certificates are up to date."
-    result = f"{count(changed, 'component')} {'would change' if record['test'] else 'changed'}"
+    result = changes(record, changed)
     if what == "defragmentation":
         verb = "would be defragmented" if record["test"] else "defragmented"
         result = f"{count(changed, 'member')} {verb}" if changed else "no member needs it"
     result += f", {len(unknown)} {UNKNOWN}" if unknown else ""
     return f"The {noun(record)} succeeded after {record['seconds']} s: {result}.\n{answer}".rstrip()
+
+
+def changes(record: Record, rows: Sized) -> str:
+    """Return how many components a run changes. If it changes none, return what else it changes."""
+    verb = "would change" if record["test"] else "changed"
+    subjects: dict[str, list[str]] = {}
+    for message in record.get("others", []):
+        subjects.setdefault(message.get("part", message["state"]), []).append(message["node"])
+    if len(rows) or not subjects:
+        return f"{count(rows, 'component')} {verb}"
+    places = {part: [node for node in dict.fromkeys(nodes) if node != "master"] for part, nodes in subjects.items()}
+    listing = "; ".join(f"{part} on {messages.some(nodes, 5)}" if nodes else part for part, nodes in places.items())
+    return f"it {verb} {listing}"
 
 
 def asks(record: Record) -> bool:

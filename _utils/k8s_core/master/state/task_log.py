@@ -19,9 +19,9 @@ from k8s_core.master.minions import orders
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
-from k8s_core.model import tasks
+from k8s_core.model import messages, tasks
 from k8s_core.model.record import Record
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.request import Request, Workflow, command
 from k8s_core.model.tasks import Task
 from k8s_core.system import calendar, files
 
@@ -133,17 +133,19 @@ def record(request: Request, declaration: Declaration, result: Record) -> None:
     Record the result of a run in the task log, whether a timer or an operator started it.
 
     Only a scheduled run's failure is recorded, because operators see their own failures. A drill of a named backup is ignored,
-    because it says nothing about the newest backup.
+    because it says nothing about the newest backup. A renewal that has left out a working machine is no success.
     """
     name = next((name for name, workflow in WORKFLOWS.items() if workflow is request.workflow and not request.source), None)
     if request.test or not (name or request.workflow is Workflow.DEPLOY or request.token):
         return
     with suppress(CommandExecutionError):  # the run has reported what is wrong with the pillar
         task_log, succeeded = TaskLog(declaration, request), result["result"] == "ok"
-        if name and succeeded:
+        left_out = messages.some(result.get("unrenewed", ()), 10)
+        if name and succeeded and not left_out:
             task_log.succeed(name)
         elif name and request.scheduled:
-            task_log.fail(name, summary.failures(result))
+            advice = f"it has left out {left_out}. `{command(request, 'renew')}` says what to do."
+            task_log.fail(name, advice if succeeded else summary.failures(result))
         if succeeded or name and request.scheduled:
             task_log.publish(only_changes=request.workflow is Workflow.DEPLOY)  # a restore may have brought back an old copy
 

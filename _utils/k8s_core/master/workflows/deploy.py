@@ -16,11 +16,11 @@ from k8s_core.master.workflows import kubelets, leftovers, refusals, renewal, up
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
-from k8s_core.model.request import RESTART_LOCK, Options, Request, command
+from k8s_core.model.request import RESTART_LOCK, Options, Request, Workflow, command
 from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
-HEALTH = "Check the health of the cluster"
+HEALTH, VERDICT = "Check the health of the cluster", "Name what is left on the nodes"
 NAMES = {
     "etcd": "etcd",
     "apiserver": "the API server",
@@ -32,13 +32,15 @@ NAMES = {
 def deploy(config: Config, request: Request) -> Iterator[Step]:
     """Bring controllers and nodes to the declared configuration. Certificates that are due are renewed on the way."""
     compare = options(config, mode=planning.mode(config, request.scheduled))
-    return _deploy(config, Survey(compare=compare), request.scheduled, force=False)
+    yield from _deploy(config, Survey(compare=compare), request.scheduled, force=False)
+    yield Plan(VERDICT, kubelets.verdict)
 
 
 def renew(config: Config, request: Request) -> Iterator[Step]:
     """Deploy, and renew the former installer's certificates. With ``force``, renew all of the formula's leaf certificates."""
-    yield from _deploy(config, Survey(), request.scheduled, force=True) if request.force else deploy(config, request)
-    yield from (*leftovers.renewal(config), *leftovers.check(config))
+    compare = None if request.force else options(config, mode=planning.mode(config, request.scheduled))
+    yield from _deploy(config, Survey(compare=compare), request.scheduled, request.force)
+    yield from (*leftovers.check(config), Plan(VERDICT, kubelets.verdict))
 
 
 def rollout(config: Config) -> Iterator[Step]:
@@ -60,17 +62,21 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         back_up = not nested or bool(changed) and not run.backed_up
         begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
         yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
-        yield Plan("Finish the controllers", renewal.disarm)
         if not nested and planning.mode(config, scheduled) == "automatic":
             yield Plan("Finish the change of members", _end_change_of_members)
+        # Every kind of certificate is renewed before the first step that a node can fail.
+        if run.request.workflow is Workflow.RENEW:
+            yield from leftovers.renewal(config)
+        yield from (*kubelets.certificates(run), Plan("Finish the certificates", renewal.disarm))
         yield from kubelets.rollout(run, is_deploy=not nested and planning.mode(config, scheduled) == "automatic")
         # An enclosing workflow prints its own summary.
         if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):
             yield upgrade.reminder(run.request)
 
-    yield survey
     if not nested:
         yield Plan("Check the certificates", renewal.arm)
+    yield survey
+    if not nested:
         yield Plan("Check the nodes' declaration", kubelets.check_declaration)
         yield Plan("Check the change", lambda run: refusals.of_rollout(run, scheduled))
     yield IssueCertificates(force=force, provisional=True)

@@ -16,12 +16,14 @@ from k8s_core.master.nodes import (
     credentials,
     drain,
     endpoint,
+    gaps,
     inventory,
     jobs,
-    preflight,
     registration,
     removal,
+    renewal,
     roll,
+    rollback,
     update,
     validation,
 )
@@ -35,7 +37,7 @@ from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import handover, upgrade
+from k8s_core.model import handover, nodes, upgrade
 from k8s_core.model.config import workers
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.inventory import Kind, Node
@@ -113,17 +115,32 @@ def _departure(run: Run, leaving: Collection[str]) -> Roll:
     return removal.roll(run, [node for node in run.nodes.of(Kind.LEAVING) if node.id in leaving and not node.error])
 
 
+def _exist(run: Run) -> bool:
+    return inventory.has_nodes(run.config) or node_notes.exist(run.declaration.record_dir(run.request.cluster))
+
+
+def certificates(run: Run) -> Iterator[Step]:
+    """Yield the steps that survey the nodes, and renew their certificates. No node can fail these steps."""
+    if _exist(run):
+        yield SurveyNodes()
+        yield Plan(renewal.TITLE, renewal.steps)
+        yield Plan("Check the workers that are no minions", _check_manual_workers)
+
+
+def verdict(run: Run) -> Iterator[Step]:
+    """Yield the last steps of a deploy or a renewal, which fail it for what it could not do on single nodes."""
+    yield from (*renewal.verdict(run), *gaps.verdict(run))
+
+
 def rollout(run: Run, is_deploy: bool) -> Iterator[Step]:
     """
-    Yield the nodes' part of a rollout.
+    Yield the nodes' part of a rollout, which follows ``certificates``.
 
     Only a deploy changes a kubelet's release or configuration. Other commands keep nodes connected.
     """
     vacated, replaced = endpoint.vacated(run), planning.replaced(run.config, run.cluster)
-    if inventory.has_nodes(run.config) or node_notes.exist(run.declaration.record_dir(run.request.cluster)):
-        yield SurveyNodes()
+    if _exist(run):
         yield Plan("Update the nodes", _deploy if is_deploy else _keep_connected)
-        yield Plan("Check the workers that are no minions", _check_manual_workers)
     if (vacated or replaced) and not run.test and not run.request.scheduled:
         yield Plan("Check the nodes of former controllers", functools.partial(_after_change_of_controllers, vacated, replaced))
 
@@ -134,7 +151,7 @@ def _keep_connected(run: Run) -> Iterator[Step]:
     yield from credentials.reconnect(run, due.reconnections)
     if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(Kind.MANUAL):
         yield roll.Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares)
-    yield from (Plan("Renew the nodes' certificates", due.renewals.steps), Plan("Update the nodes' CAs", due.restarts.steps))
+    yield Plan("Update the nodes' CAs", due.restarts.steps)
 
 
 def _install_missing(run: Run) -> Iterator[Step]:
@@ -188,16 +205,29 @@ class _Work(NamedTuple):
     installation: Roll
     updates: Roll
     tainting: Roll
-    postponed: list[str]  # the nodes that need a drain, which a scheduled run does not do
+    postponed: dict[str, str]  # why nodes have to wait for a deploy by hand
     machines: list[Node]  # the nodes that have passed the preflight, and may be prepared
     errors: Errors
 
 
-def _changes(run: Run) -> tuple[list[Change], list[str], Errors]:
+def _edited(run: Run) -> dict[str, str]:
+    """Return why a renewal leaves the nodes alone on which somebody has edited a file."""
+    is_renewal = run.request.scheduled or run.request.workflow is Workflow.RENEW
+    return {
+        node.name: f"a renewal does not replace {', '.join(node.machine['edited'])}, which was edited on the machine"
+        for node in run.nodes.of(Kind.DECLARED)
+        if is_renewal and node.machine and node.machine["edited"]
+    }
+
+
+def _changes(run: Run, excluded: Collection[str]) -> tuple[list[Change], list[str], Errors]:
     """Return the changes that are due, the nodes whose new taints need a drain, and the errors in the declaration itself."""
-    due, rollbacks = changes.due(run.nodes), update.rolled_back(run)
+    due, rollbacks = [change for change in changes.due(run.nodes) if change.name not in excluded], update.rolled_back(run)
     displaced, tainted, errors = update.displaced(run, due), update.displaced_by_taints(run), removal.rename_errors(run)
     errors += proxy.errors(run, due)
+    if "used-runtimes" not in run.config["rollout"]["ignore"]:
+        advice = f"Declare that runtime in worker:containerd, or remove these pods. {override(run, 'used-runtimes')}"
+        errors += [(name, f"{reason}. {advice}") for name, reason in update.dropped_runtimes(run, due).items()]
     # The killed pods have moved to other nodes, so a second attempt on the same node would wrongly pass.
     kills = {
         name: f"this change was rolled back: {rollback['error'].rstrip('.')}"
@@ -220,8 +250,11 @@ def _changes(run: Run) -> tuple[list[Change], list[str], Errors]:
 
 def _plan(run: Run, is_early: bool = False) -> _Work:
     """Decide what is due on the nodes, and run the preflight. ``is_early`` means that the control plane has yet to change."""
-    (due, tainted, fatal), scheduled = _changes(run), run.request.scheduled
-    postponed = {*tainted, *(change.name for change in due if change.drains)} if scheduled else set()
+    postponed, scheduled = _edited(run), run.request.scheduled
+    due, tainted, fatal = _changes(run, postponed)
+    if scheduled:
+        draining = [*tainted, *(change.name for change in due if change.drains)]
+        postponed |= dict.fromkeys(draining, "a scheduled run drains no node")
     due = [change for change in due if change.name not in postponed]
     # Until the control plane is as declared, an endpoint may not exist yet, unless some node already reaches it.
     is_final = not (run.test or is_early) or all(
@@ -252,9 +285,7 @@ def _plan(run: Run, is_early: bool = False) -> _Work:
         {name for name, _ in errors},
     )
     fatal += [error for error in errors if error[0] not in optional]
-    return _Work(
-        installation, updates, tainting, sorted(postponed), [node for node in surveyed if node.name not in refused], fatal
-    )
+    return _Work(installation, updates, tainting, postponed, [node for node in surveyed if node.name not in refused], fatal)
 
 
 def _installation(run: Run, action: KubeletUpdate) -> Roll:
@@ -277,8 +308,7 @@ def _deploy(run: Run) -> Iterator[Step]:
     """
     Yield the steps that bring the nodes to their declared state.
 
-    Certificates are renewed first, so that no refusal lets them expire. All nodes have their binaries before any kubelet
-    restarts.
+    All nodes have their binaries before any kubelet restarts.
     """
     if run.nodes.listing_error and not run.test:
         raise FormulaError(run.nodes.listing_error)
@@ -287,25 +317,22 @@ def _deploy(run: Run) -> Iterator[Step]:
         # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
         managed = {*shares.managed(run.config["pki"])} if work.errors else ()
         yield update.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
-    yield Plan("Renew the nodes' certificates", functools.partial(_connect, work))
+    yield Plan("Reconnect the nodes", functools.partial(_connect, work))
 
 
 def _connect(work: _Work, run: Run) -> Iterator[Step]:
-    """Yield the steps that renew credentials and reconnect nodes, and then the rest of the deploy unless it is refused."""
+    """Yield the steps that reconnect nodes, and then the rest of the deploy unless it is refused."""
     due, surveyed = credentials.due(run, is_deploy=True), run.nodes
-    yield from due.renewals.steps(run)
     yield from credentials.reconnect(run, due.reconnections)
     if work.errors:
         yield roll.refuse(work.errors)
         return
     renamed = [run.nodes[name] for name in removal.renamed(run)]
     yield from removal.roll(run, renamed).steps(run)
-    unverified = [task.node for task in work.updates.tasks if _is_unverified(task.node) and not task.is_optional]
-    if unverified and not run.test:
-        yield update.RollBackUnverified(
-            f"Roll back the interrupted change of {some(node.name for node in unverified)}", unverified
-        )
-    if (due.reconnections.tasks or renamed or unverified) and not run.test:
+    rollbacks = rollback.roll(work.updates.tasks)
+    if rollbacks.tasks and not run.test:
+        yield Plan("Roll back the interrupted changes", rollbacks.steps)
+    if (due.reconnections.tasks or renamed or rollbacks.tasks) and not run.test:
         yield SurveyNodes()
     names = {node.name for node in work.machines}
     yield Plan("Prepare the machines", lambda run: _prepare_machines(run, [node for node in run.nodes if node.name in names]))
@@ -313,19 +340,14 @@ def _connect(work: _Work, run: Run) -> Iterator[Step]:
     yield Plan("Update the kubelets", lambda run: _roll(run, work if run.nodes is surveyed else _plan(run)))
 
 
-def _is_unverified(node: Node) -> bool:
-    """Tell whether a node is in the middle of a change of which this master has no baseline."""
-    machine, trial = node.machine, node.trials.get(KubeletUpdate.name)
-    return bool(
-        node.api and machine and machine["unfinished"] and len(machine["releases"]) > 1 and not (trial and trial["observed"])
-    )
-
-
 def _prepare_machines(run: Run, members: Sequence[Node]) -> Iterator[Step]:
     if run.test:
         for line in by_reason({node.name: f"would get {', '.join(_lacks(node))}." for node in members if _lacks(node)}):
             yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
         return
+    locks = {node.name: node.machine["package_lock"] for node in members if node.machine and node.machine["package_lock"]}
+    for line in by_reason({name: f"waiting for {holder}, which holds the lock of apt." for name, holder in locks.items()}):
+        yield Report("Prepare the machines", Result(line), prominent=True)
     if names := [node.minion for node in members if node.machine and node.machine["unprepared"]]:
         yield jobs.ApplyOnNodes("Install the container runtime and the kernel settings", names, ["runtime"])
     if lacking := [node for node in members if node.machine and node.machine["downloads"]]:
@@ -341,7 +363,7 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
         yield roll.refuse(work.errors)
         return
     yield from validation.steps([*work.updates.tasks, *work.installation.tasks], run.test)
-    yield from _name_lost_settings(work)
+    yield from (*_name_lost_settings(work), *_name_replaced_edits(run, work))
     held = {*work.postponed, *(task.name for task in work.tainting.tasks)}
     registering = {
         task.name for node_roll in (work.installation, work.updates) for task in node_roll.tasks if not task.is_in_service
@@ -359,21 +381,35 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
         for node_roll in (work.installation, work.updates, work.tainting)
     )
     yield Plan("Update the nodes' CAs", lambda run: credentials.due(run, is_deploy=True).restarts.steps(run))
+    if not run.test:  # for a certificate that has got another address, while the other files have stayed the same
+        yield Plan(renewal.TITLE, renewal.steps)
     yield from registration.admit([node for node in tainted if node.name in due], is_required=not run.request.scheduled)
     yield Plan("Check the nodes that earlier runs have left", _recheck)
     if work.postponed:
-        message = (
-            f"{some(work.postponed)}: not updated, as a scheduled run drains no node. Next: `{command(run.request, 'deploy')}`"
-        )
+        advice = f"Next: `{command(run.request, 'deploy')}`"
+        lines = by_reason({name: f"not updated, as {reason}. {advice}" for name, reason in work.postponed.items()})
         yield Report(
-            "Postpone the drains",
-            Result("See the warning.", warnings=[message], pending=f"has not updated {some(work.postponed)}"),
+            "Leave nodes to a deploy",
+            Result("See the warning.", warnings=lines, pending=f"has not updated {some(work.postponed)}"),
         )
     yield Plan(removal.TITLE, removal.steps)
     yield from _refresh_backup_keys(run)
     # This comes last: otherwise a bad package would block every change of the pillar.
     yield Plan("Update the CNI plugins", cni.steps)
-    yield Plan("Check that all nodes were reached", functools.partial(_gaps, registering))
+    # What the survey has found may have been mended since, or may only have followed a restart of the API servers.
+    yield Plan(gaps.TITLE, lambda run: [SurveyNodes()] if run.has_reached_nodes and gaps.troubled(run, registering) else [])
+    yield Plan(gaps.TITLE, lambda run: gaps.steps(run, registering, due))
+
+
+def _name_replaced_edits(run: Run, work: _Work) -> Iterator[Step]:
+    """Warn about the files that somebody has edited on a node, and that its update replaces."""
+    verb = "would replace" if run.test else "replaces"
+    edits = [(task.name, path) for task in work.updates.tasks if task.node.machine for path in task.node.machine["edited"]]
+    if lines := by_reason(
+        (name, f"{path} was edited on the machine. Its update {verb} it, and keeps a copy as {path}{nodes.EDITED}.")
+        for name, path in edits
+    ):
+        yield warning("Name the edited files", *lines)
 
 
 def _name_lost_settings(work: _Work) -> Iterator[Step]:
@@ -401,44 +437,6 @@ def _recheck(run: Run) -> Iterator[Step]:
 def _refresh_backup_keys(run: Run) -> Iterator[Step]:
     if not run.test and controllers_keep_keys(run.config):
         yield RefreshBackupKeys()  # the backup keys include the nodes' host directories
-
-
-def _gaps(registering: Collection[str], run: Run) -> Iterator[Step]:
-    """
-    Report the nodes that were not reached or do not work.
-
-    These nodes do not fail the run, but the run must not claim that everything is as declared.
-    """
-    title, declared = "Check that all nodes were reached", run.nodes.of(Kind.DECLARED)
-    unknown = {node.name: "not reached." for node in declared if node.error}
-    if problems := [
-        (node.name, f"{error.rstrip('.')}.")
-        for node in declared
-        if node.machine and node.name not in registering
-        for error in node.machine["problems"].values()
-    ]:
-        yield warning(title, *by_reason(problems))
-    if remarks := [
-        (node.name, text)
-        for node in declared
-        if node.target and node.machine
-        for text in preflight.warnings(node.target, node.machine)
-    ]:
-        yield warning(roll.PREFLIGHT, *by_reason(remarks))
-    if run.test:
-        if remarks := [
-            (node.name, text)
-            for node in declared
-            if node.target and node.is_unsynced and node.name in registering
-            for text in update.forecast(node.target)
-        ]:
-            yield warning(roll.PREFLIGHT, *by_reason(remarks))
-        unsynced = [node.name for node in declared if node.is_unsynced and node.name not in registering]
-        unknown |= dict.fromkeys(unsynced, "no modules of this version of the formula. A real run sends them.")
-    if unknown and run.test:
-        yield Report(title, Result(f"Not known yet: {' '.join(by_reason(unknown))}", Outcome.UNKNOWN))
-    elif unknown:
-        yield Report(title, Result("See the warning.", pending=f"has reached all nodes but {some(unknown)}"))
 
 
 def _check_manual_workers(run: Run) -> Iterator[Step]:

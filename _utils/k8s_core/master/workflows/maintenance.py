@@ -9,7 +9,7 @@ from k8s_core.master.controllers import access
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.steps import Apply, CheckHealth, Survey, options
 from k8s_core.master.engine.step import Plan, Step, refusal
-from k8s_core.master.nodes.manual import PrepareWorker
+from k8s_core.master.nodes.manual import CheckName, PrepareWorker
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import RESTART_LOCK, Request
@@ -57,6 +57,8 @@ def _defragment(config: Config, cluster: ClusterStatus) -> Iterator[Step]:
 def worker(config: Config, request: Request) -> Iterator[Step]:
     """Write the files with which a manual worker joins."""
     title = "Generate the worker's files"
+    if request.worker:
+        yield CheckName("Check the worker's name", request.worker)
     yield PrepareWorker(title, request.worker) if request.worker else refusal(title, "Run `salt-run k8s_rollout.worker NAME IP`.")
     if refresh := [*deploy.refresh_backup_keys(config)]:
         yield from (Survey(required=False), *refresh)

@@ -13,7 +13,7 @@ from k8s_core.master.nodes import reboot as steps
 from k8s_core.master.nodes.action import Task
 from k8s_core.master.nodes.reboot import Finish, MarkDone, Progress, Recover, Settle
 from k8s_core.master.nodes.wording import some
-from k8s_core.model import globs, messages, node_gate
+from k8s_core.model import globs, messages, node_health
 from k8s_core.model.config.types import Config
 from k8s_core.model.inventory import Node
 from k8s_core.model.operation import Kind
@@ -81,7 +81,7 @@ def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str
     action = patching.Patching(progress)
     for node in (members[minion] for minion in interrupted if any(other.is_ready for other in run.nodes)):
         if node.cordon == "formula":  # release 1.1 kept no baseline
-            node.notes["trials"].setdefault(action.name, inventory.assumed_trial(action.name, "kubelet", node_gate.READY))
+            node.notes["trials"].setdefault(action.name, inventory.assumed_trial(action.name, "kubelet", node_health.READY))
     due = {
         minion: members[minion]
         for minion in progress.remaining
@@ -126,7 +126,7 @@ def _question(run: Run, progress: Progress, again: list[str], members: dict[str,
         lines.append(f"These controllers are shut down gracefully and rebooted, one at a time: {', '.join(controllers)}.")
     if workers := [node for node in nodes if node not in controllers]:
         lines.append(f"These workers are drained and rebooted, one at a time: {', '.join(workers)}.")
-    if down := [node.name for node in run.nodes if node.api and not node.works]:
+    if down := [f"{node.name} ({node.trouble})" for node in run.nodes if node.api and not node.works]:
         lines.append(f"These nodes do not work now, and take no drained pods: {some(down)}.")
     if with_pods := [node for node in controllers if members[node].api]:
         lines.append(f"The pods on {', '.join(with_pods)} are drained, too.")

@@ -4,17 +4,25 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import displacement, drain, node_gate, nodes
+from k8s_core.model import displacement, drain, node_gate, node_health, nodes
 from k8s_core.model.config.types import Instance
-from k8s_core.model.node_gate import FULL, LOGS, NEW_POD, OF_TEST_POD, PRESSURE, READY, SANDBOX, Observation
+from k8s_core.model.node_gate import FULL, OF_TEST_POD, REFUSED, Observation
+from k8s_core.model.node_health import LOGS, NEW_POD, SANDBOX
 from k8s_core.node.clients.apiserver import ApiError, Client, Object
-from k8s_core.node.cluster import workloads
+from k8s_core.node.cluster import probes, workloads
 from k8s_core.node.cluster.nodes import NODES, TRIES, pods_on
 from k8s_core.system import observations
 
 NAMESPACE = f"/api/v1/namespaces/{drain.TEST_NAMESPACE}"
 PAUSE_USER = 65535
-LOG_TRIES = 3  # a kubelet that has just started may refuse the first request
+LIMITS = {"cpu": "500m", "memory": "64Mi"}
+# The first of these that the API admits is taken. A quota demands requests and limits, and with requests of zero the pod fits
+# on a full node. A LimitRange with a minimum refuses that, but has defaults. A policy may demand requests above zero.
+RESOURCES: tuple[Object, ...] = (
+    {"requests": dict.fromkeys(LIMITS, "0"), "limits": LIMITS},
+    {},
+    {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {**LIMITS, "cpu": "100m"}},
+)
 
 
 class _Skipped(FormulaError):
@@ -35,7 +43,18 @@ def observe(
     return {name: result for name, result in results.items() if result}
 
 
-def manifest(node: Object, image: str, timeout_s: float) -> Object:
+def refusal(api: Instance, name: str, image: str) -> str:
+    """Return why the API would refuse the test pod on a node; "" if it would not, or if there is none to try."""
+    with Client(api, TRIES) as client:
+        try:
+            if (node := client.find(f"{NODES}/{name}")) and (image := image or _pause_image(node)):
+                _submit(client, node, image, 0, "?dryRun=All")
+        except _Skipped as exc:
+            return str(exc)
+    return ""
+
+
+def manifest(node: Object, image: str, timeout_s: float, resources: Object) -> Object:
     """Return the test pod. It passes the Pod Security level ``restricted``, and ends by itself if nobody deletes it."""
     name = node["metadata"]["name"]
     owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"], "controller": True}
@@ -47,6 +66,7 @@ def manifest(node: Object, image: str, timeout_s: float) -> Object:
         "capabilities": {"drop": ["ALL"]},
         "seccompProfile": {"type": "RuntimeDefault"},
     }
+    container = {"name": "test", "image": image, "imagePullPolicy": "IfNotPresent", "securityContext": security}
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -59,7 +79,7 @@ def manifest(node: Object, image: str, timeout_s: float) -> Object:
             "terminationGracePeriodSeconds": 0,
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
-            "containers": [{"name": "test", "image": image, "imagePullPolicy": "IfNotPresent", "securityContext": security}],
+            "containers": [{**container, "resources": resources}],
         },
     }
 
@@ -81,8 +101,7 @@ def _observe(api: Instance, name: str, image: str | None, owners: Collection[str
             checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
     checks.setdefault(LOGS, "its kubelet does not report")
     summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
-    checks[READY] = "" if summary["ready"] else f"its Node is NotReady: {summary['message']}"
-    checks[PRESSURE] = f"its Node has {', '.join(summary['pressure'])}" if summary["pressure"] else ""
+    summary["probes"], checks = checks, node_health.of_object(summary) | checks
     summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
     keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
     return {"node": summary, "checks": checks, "skipped": skipped, "pods": summaries, "workloads": workloads.readiness(api, keys)}
@@ -130,12 +149,21 @@ def _create(client: Client, node: Object, image: str, timeout_s: float) -> Objec
     # The last place is left to the scheduler, which does not know of this pod in time.
     if count + 1 >= displacement.quantity(node["status"].get("allocatable", {}).get("pods")):
         raise _Skipped(FULL)
-    try:
-        return client.call(f"{NAMESPACE}/pods", "POST", manifest(node, image, timeout_s))
-    except ApiError as exc:
-        if not exc.status:
-            raise
-        raise _Skipped(f"the API refuses the test pod: {exc.reason.split(' is forbidden: ')[-1][:300]}") from exc
+    return _submit(client, node, image, timeout_s)
+
+
+def _submit(client: Client, node: Object, image: str, timeout_s: float, query: str = "") -> Object:
+    reasons = []
+    for resources in RESOURCES:
+        try:
+            return client.call(f"{NAMESPACE}/pods{query}", "POST", manifest(node, image, timeout_s, resources))
+        except ApiError as exc:
+            if not exc.status:
+                raise
+            reasons.append(exc.reason.split(" is forbidden: ")[-1][:300])
+            if exc.status >= 500:  # a webhook that fails would take as long again
+                break
+    raise _Skipped(f"{REFUSED}: {reasons[0]}")
 
 
 def _runs(pod: Object) -> bool:
@@ -148,13 +176,4 @@ def _log_error(client: Client, name: str, pod: Object | None) -> str:
     if pod:
         place, container = pod["metadata"], pod["spec"]["containers"][0]["name"]
         path = f"/api/v1/namespaces/{place['namespace']}/pods/{place['name']}/log?container={container}&tailLines=0"
-    for attempt in range(LOG_TRIES):
-        observations.pause(attempt)
-        try:
-            client.send(path, probe=True, accept="*/*")
-            return ""
-        except ApiError as exc:
-            error = exc
-            if not exc.status:
-                break
-    return f"logs cannot be read: {error.reason[:300]}"
+    return probes.kubelet_error(client, path)

@@ -160,6 +160,8 @@ def _evict(api: Instance, pod: Object) -> str:
         raise FormulaError(f"the API server does not respond: {exc}") from exc
     if response["status"] < 400 or response["status"] in (404, CONFLICT):
         return drain.terminating(pod)
+    if response["status"] != apiserver.TOO_MANY:
+        return f"{drain.DENIED}: {apiserver.error_of(response)}"
     with suppress(ValueError, LookupError, TypeError):  # only this has the name of the budget
         return str(json.loads(response["body"])["details"]["causes"][0]["message"])
     return apiserver.error_of(response)

@@ -41,6 +41,31 @@ def _is_active(pod: Object) -> bool:
     return not drain.has_ended(pod) and not pod["metadata"].get("deletionTimestamp")
 
 
+def unscheduled(api: Instance, keys: Collection[str]) -> dict[str, str]:
+    """Return by workload what the scheduler says about a pod for which it finds no node."""
+    reasons = {}
+    with Client(api, TRIES) as client:
+        for namespace in {key.partition("/")[0] for key in keys}:
+            for pod in client.items(f"/api/v1/namespaces/{namespace}/pods", "spec.nodeName="):
+                message = node_gate.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
+                if message and node_gate.workload_of(pod) in keys:
+                    reasons[node_gate.workload_of(pod)] = f"{drain.name_of(pod)} is Pending: {message[:500].rstrip('.')}"
+    return reasons
+
+
+def handler_users(api: Instance, handlers: Mapping[str, Collection[str]]) -> dict[str, dict[str, list[str]]]:
+    """Return by node and runtime the pods that use one of the node's ``handlers``. "" stands for the default runtime."""
+    users: dict[str, dict[str, list[str]]] = {}
+    with Client(api, TRIES) as client:
+        classes = {item["metadata"]["name"]: item["handler"] for item in client.items("/apis/node.k8s.io/v1/runtimeclasses")}
+        for name, own in handlers.items():
+            for pod in filter(_is_active, pods_on(client, name)):
+                class_name = pod["spec"].get("runtimeClassName", "")
+                if (handler := classes.get(class_name, class_name)) in own and not drain.is_test_pod(pod):
+                    users.setdefault(name, {}).setdefault(handler, []).append(drain.name_of(pod))
+    return users
+
+
 def displaced(api: Instance, limits: Mapping[str, displacement.Limits]) -> dict[str, str]:
     """Return by node why its new limits would push running pods out."""
     reasons = {}
@@ -65,7 +90,7 @@ def without_sandbox(api: Instance) -> dict[str, str]:
             pods = {path: client.find(path, probe=True) for path in [*by_path][:MAX_LOOKUPS]}
             if stuck := {path: drain.name_of(pod) for path, pod in pods.items() if pod and _lacks_sandbox(pod, by_path[path])}:
                 reason = by_path[next(iter(stuck))].get("message", "")[:700]
-                errors[node] = f"{messages.some(stuck.values(), MAX_LOOKUPS)}: {reason}"
+                errors[node] = f"pods cannot get a sandbox: {messages.some(stuck.values(), MAX_LOOKUPS)}: {reason}"
     return errors
 
 

@@ -7,6 +7,7 @@ import signal
 from collections.abc import Iterable, Iterator, Mapping
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import handlers as runtimes
 from k8s_core.model import nodes
 from k8s_core.node.generation import binaries
 from k8s_core.node.kubelet import layout
@@ -24,6 +25,13 @@ def program(texts: Mapping[str, str], name: str = UNIT) -> str:
 def downloaded(texts: Mapping[str, str]) -> dict[str, str]:
     """Return the directories of the runtime's programs that a generation takes from the formula's downloads."""
     return dict(layout.manifest(texts).get("runtime", {})) if nodes.RUNTIME_UNIT in texts else {}
+
+
+def handlers() -> dict[str, str]:
+    """Return the runtimes that containerd's file and its imports define, each with the path of its file."""
+    patterns = runtimes.imports(files.text(layout.RUNTIME_CONFIG))
+    paths = [layout.RUNTIME_CONFIG, *(path for pattern in patterns for path in sorted(glob.glob(pattern)))]
+    return {name: path for path in paths for name in runtimes.defined(files.text(path))}
 
 
 def ctr(*arguments: str) -> str:

@@ -107,6 +107,20 @@ def put(texts: Mapping[str, str]) -> list[str]:
     return changed
 
 
+def tampered() -> tuple[list[str], list[str]]:
+    """Return the paths of the live files that were edited in their places, and of those that were deleted there."""
+    live = {} if os.path.exists(ACTIVATING) else read("live")  # a change has yet to put them there
+    present = in_place(live)
+    edited = [name for name, text in present.items() if file_fingerprint(text) != file_fingerprint(live[name])]
+    return [*map(place, edited)], [place(name) for name in live if name not in present]
+
+
+def save_edits() -> None:
+    """Keep a copy of each file that was edited on this machine, before a change replaces it."""
+    for path in tampered()[0]:
+        files.write(f"{path}{nodes.EDITED}", files.text(path), "0600", "root", "root")
+
+
 def is_exposed(path: str) -> bool:
     """Tell whether a file that may have a secret is open to an account other than root."""
     if path.endswith(".crt") or not os.path.isfile(path):
@@ -138,7 +152,7 @@ def put_credentials(texts: Mapping[str, str]) -> None:
     if not os.path.exists(TRUST):
         os.makedirs(HOME, exist_ok=True)
         files.write(TRUST, trust())
-    put({name: texts[name] for name in nodes.CREDENTIALS})
+    put({name: texts[name] for name in nodes.CREDENTIALS if name in texts})
 
 
 def secrets() -> list[str]:

@@ -84,6 +84,8 @@ def _of_runtime(texts: Mapping[str, str]) -> dict[str, str]:
 def conclude(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
     """Keep the live generation, or roll it back because of an ``error``."""
     began, name, good = time.monotonic(), disk.target(HOME, "live"), disk.target(HOME, "good")
+    if not error and os.path.exists(layout.ACTIVATING):  # so the gate has judged programs that may run with other files
+        return {"result": "not serving", "error": "its change was interrupted, and a deploy has to finish it", "seconds": 0}
     if name and not error:
         store.promote(HOME, name, "good")
         _tidy(layout.read("live"), keep)
@@ -101,13 +103,13 @@ def renew(job: Job, expected: Mapping[str, str], timeout_s: float, server: str =
     """
     Install the credentials. Raises FormulaError.
 
-    A kubelet reloads its certificate. It is restarted for other CAs, and to register with a ``server``.
+    A kubelet reloads its certificate. It is restarted if ``expected`` has other CAs, and to register with a ``server``.
     """
     layout.put_credentials(delivered(job, expected))
     if server:
         files.write(layout.TRUST, "")  # if this is interrupted, the next run restarts the kubelet
         _set_server(server)
-    if layout.has_new_authorities():
+    if layout.has_new_authorities() and not expected.keys().isdisjoint(nodes.AUTHORITIES):
         units = layout.units(layout.read("live") or layout.in_place(STANDARD_UNITS))
         _restart(units)
         if error := registration.wait(layout.node_name(job.minion), units, "", "connected", timeout_s):
@@ -210,6 +212,7 @@ def _activate(name: str) -> dict[str, str]:
     previous = [texts for texts in (layout.read("good"), layout.read("live")) if texts]
     was_interrupted = os.path.exists(layout.ACTIVATING)
     texts, known = layout.stored(name), {file for former in previous for file in former}
+    layout.save_edits()
     containerd.save_originals(_of_runtime(texts).keys() - known)
     is_due = bool(files.text(layout.ACTIVATING)) or any(_of_runtime(former) != _of_runtime(texts) for former in previous)
     files.write(layout.ACTIVATING, containerd.UNIT if is_due else "")  # a rollback may leave no file that shows this

@@ -8,18 +8,16 @@ from collections.abc import Mapping
 from typing import TypedDict
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import net, nodes
-from k8s_core.model.config import election
+from k8s_core.model import handlers, net, node_health, nodes
 from k8s_core.model.config.types import Download
 from k8s_core.model.formats import systemd
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
-from k8s_core.node.kubelet import containerd, incumbent, kernel, layout, plugins, vitals
+from k8s_core.node.kubelet import containerd, host, incumbent, kernel, layout, plugins, vitals
 from k8s_core.node.probe import installer
 from k8s_core.system import files, https, observations, pillar, processes, run
 
-CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
 EXEMPTION = "/etc/needrestart/conf.d/kubernetes_node.conf"
 NEEDRESTART = systemd.needrestart([KUBELET, PROXY, containerd.UNIT], "nodes")
 RTF_ADDRCONF = 0x40000
@@ -29,6 +27,7 @@ class Needs(TypedDict):
     containerd: bool  # the distribution's package
     plugins: bool
     packages: list[str]  # others, which it lacks
+    modules: list[str]
     sysctls: dict[str, int]
     needrestart: str  # the text that exempts the units; "" without needrestart
     exposed: list[str]  # files that may have a password, and that others than root can read
@@ -42,7 +41,8 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     own = runtime(question["socket"], question.get("adopts_runtime", False))  # a question of release 1.1 lacks that
     arch, lacking = pillar.architecture(job), needs(job, question)
     rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in nodes.RUNTIME_PROGRAMS]
-    manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
+    good, facts, unprepared = layout.read("good"), host.facts(job), _unprepared(own, lacking, question["ipv6"])
+    manifests = [layout.manifest(texts) for texts in (live, good)]
     runtime_units = ["containerd"] if nodes.RUNTIME_CONFIG in live else []
     units = [*runtime_units, *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
@@ -52,28 +52,30 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     server, texts = nodes.server_of(files.text(layout.KUBECONFIG)) or layout.server(), layout.in_place(live)
     return {
+        **facts,
+        "boot_id": vitals.boot_id(),
         "test": job.forbids_changes,
         "arch": arch,
         "is_debian": job.grains.get("os_family") == "Debian",
-        "addresses": pillar.addresses(job),
-        "swap": [line.split()[0] for line in files.text("/proc/swaps").splitlines()[1:]],
-        "cgroup_v1": not os.path.exists(CGROUP_V2),
         "advertised": _advertised() if question["ipv6"] else [],
         "runtime": own,
         "server_error": question["server"] and _server_error(question["server"]),
         "server": server,
         "is_server_gone": bool(server and question["server"] not in ("", server) and _server_error(server)),
-        "problems": {check: error for check, error in vitals.checks().items() if error} if installed else {},
+        "problems": node_health.failures(vitals.checks(facts)) if installed else {},
         "container_settings": nodes.container_settings(live | ({nodes.RUNTIME_UNIT: running} if running else {}), True),
-        "tolerated": _tolerated(),
+        "good_container_settings": nodes.container_settings(good or live, True),
+        "handlers": containerd.handlers(),
+        "default_handler": handlers.default(files.text(layout.RUNTIME_CONFIG)),
+        "stacks_profiles": kernel.stacks_profiles(),
+        "package_lock": host.package_lock() if unprepared else "",
         "untrusted": next(filter(None, [files.untrusted(layout.HOME), *map(binaries.untrusted, rows), lacking["error"]]), ""),
         "foreign": other,
         "foreign_settings": incumbent.settings() if other else {},
         "foreign_server": incumbent.server() if other else "",
         "foreign_options": incumbent.options() if other else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
-        "overridden": kernel.overridden(question["ipv6"]),
-        "unprepared": _unprepared(own, lacking, question["ipv6"]),
+        "unprepared": unprepared,
         "has_plugin_update": plugins.has_update(),
         "downloads": [row["name"] for row in rows if _needs_fetch(row)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
@@ -84,16 +86,6 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
-
-
-def _tolerated() -> list[str]:
-    """Return what a restarted kubelet would put up with. The cgroup version cannot have changed under one that runs."""
-    pid = processes.of_unit(KUBELET).pid
-    command = files.text(layout.place(f"{KUBELET}.service")) + files.text(f"/proc/{pid}/cmdline")
-    return [
-        *nodes.tolerated(election.parsed(files.text(layout.place("kubelet.yaml"))), command),
-        *(["failCgroupV1"] if pid else []),
-    ]
 
 
 def _needs_fetch(download: Download) -> bool:
@@ -133,6 +125,7 @@ def needs(job: Job, question: Question) -> Needs:
         "containerd": is_own,
         "plugins": has_plugins,
         "packages": [package for package, tool in tools.items() if not shutil.which(tool)],
+        "modules": [*kernel.NEEDED_MODULES],
         "sysctls": kernel.wanted(question["ipv6"]),
         "needrestart": NEEDRESTART if os.path.isdir(os.path.dirname(os.path.dirname(EXEMPTION))) else "",
         "exposed": layout.exposed(),

@@ -9,6 +9,7 @@ from typing import Any
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net
 from k8s_core.model.config import election
+from k8s_core.model.node_health import NO_TABLE
 from k8s_core.model.nodes import PROXY
 from k8s_core.node.kubelet import layout
 from k8s_core.system import files, processes, run
@@ -17,7 +18,6 @@ METRICS_PORT, HEALTH_PORT, TIMEOUT_S = 10249, 10256, 3
 SYNCED = re.compile(r'^kubeproxy_sync_proxy_rules_last_timestamp_seconds(?:\{ip_family="(\w+)"\})? [1-9]', re.M)
 NFT_FAILS = re.compile(r"^kubeproxy_sync_proxy_rules_nftables_sync_failures_total\S* [1-9]", re.M)
 NFT_ADVICE = ". If this machine's nft cannot read another program's rules, set `mode: iptables` in worker:files:kube-proxy.yaml"
-NO_TABLE = "the nftables table of kube-proxy is gone, as after `nft flush ruleset`. Restart kube-proxy"
 
 
 def error(pid: int) -> str | None:

@@ -7,10 +7,11 @@ import socket
 import time
 
 from k8s_core.errors import FormulaError, describe, suppress
-from k8s_core.model import nodes
-from k8s_core.model.node_gate import RUNTIME
-from k8s_core.model.nodes import KUBELET, PROXY, Vitals
-from k8s_core.node.kubelet import bridge, containerd, layout, proxy, registration
+from k8s_core.model import node_health, nodes
+from k8s_core.model.job import Job
+from k8s_core.model.node_health import POD_RULES, RUNTIME
+from k8s_core.model.nodes import KUBELET, PROXY, Host, Vitals
+from k8s_core.node.kubelet import bridge, containerd, host, layout, pod_rules, proxy, registration
 from k8s_core.node.probe import installer
 from k8s_core.system import files, processes, run
 
@@ -18,18 +19,21 @@ SANDBOX_IMAGE = re.compile(r"""^[ #]*(?:sandbox|sandbox_image|pause_image) = ["'
 STEADY_S = 30  # for which a unit has to run until its restarts no longer count
 
 
-def report() -> Vitals:
+def report(job: Job) -> Vitals:
     ranges = sorted({text for own in bridge.ranges().values() for text in own})
-    return {"boot_id": boot_id(), "checks": checks(), "sandbox_image": _sandbox_image(), "pod_ranges": ranges}
+    return {"boot_id": boot_id(), "checks": checks(host.facts(job)), "sandbox_image": _sandbox_image(), "pod_ranges": ranges}
 
 
 def boot_id() -> str:
     return files.text("/proc/sys/kernel/random/boot_id").strip()
 
 
-def checks() -> dict[str, str]:
-    """Return an error or "" for each program."""
-    results, unit = {KUBELET: _unit_error(KUBELET), RUNTIME: _runtime_error()}, processes.of_unit(PROXY)
+def checks(facts: Host) -> dict[str, str]:
+    """Return an error or "" for each check that a machine makes itself."""
+    results = {KUBELET: _unit_error(KUBELET), RUNTIME: _runtime_error(), **node_health.of_host(facts)}
+    with suppress(FormulaError):  # a program that lists the rules hangs
+        results[POD_RULES] = pod_rules.error()
+    unit = processes.of_unit(PROXY)
     has_unit = unit.enabled or unit.pid or os.path.exists(f"{layout.HOME}/live/{PROXY}.service")
     error = (_unit_error(PROXY) or proxy.error(unit.pid)) if has_unit else proxy.error(0)
     return results if error is None else results | {PROXY: error}
@@ -38,7 +42,9 @@ def checks() -> dict[str, str]:
 def _unit_error(name: str) -> str:
     unit = processes.of_unit(name)
     is_young = time.monotonic() - (unit.started or time.monotonic()) < STEADY_S
-    if unit.restarts >= registration.MAX_RESTARTS and is_young and unit.state != "inactive":
+    if unit.state == "inactive":
+        return node_health.stopped(name)
+    if unit.restarts >= registration.MAX_RESTARTS and is_young:
         return registration.with_log(f"{name} keeps exiting", name)
     return "" if unit.state == "active" else registration.with_log(f"{name} is {unit.state}", name)
 
@@ -57,6 +63,8 @@ def _runtime_error() -> str:
             connection.settimeout(proxy.TIMEOUT_S)
             connection.connect(path)
     except OSError as exc:
+        if containerd.UNIT in path and (unit := processes.of_unit(containerd.UNIT)).unit and unit.state == "inactive":
+            return node_health.stopped(containerd.UNIT)
         return f"the container runtime does not listen on {path}: {describe(exc)}"
     return ""
 

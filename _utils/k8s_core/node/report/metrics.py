@@ -7,19 +7,20 @@ from typing import Any, NamedTuple
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
-from k8s_core.model import tasks
+from k8s_core.model import node_health, tasks
 from k8s_core.model.adoption.leftovers import COMPONENT
-from k8s_core.model.config import workers
+from k8s_core.model.config import placeholders, workers
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.formats import prometheus
 from k8s_core.model.job import Job
-from k8s_core.model.nodes import KUBELET, STARTUP_TAINT
+from k8s_core.model.node_health import Impact
+from k8s_core.model.nodes import KUBELET
 from k8s_core.model.pki import pem
 from k8s_core.node.backup import records, scheduled
-from k8s_core.node.cluster import nodes, workloads
+from k8s_core.node.cluster import nodes, probes
 from k8s_core.node.generation import difference, disk, store
-from k8s_core.node.kubelet import layout, vitals
+from k8s_core.node.kubelet import host, layout, vitals
 from k8s_core.node.operations import leftovers
 from k8s_core.node.probe import space, vip
 from k8s_core.node.report import health
@@ -43,9 +44,12 @@ HELP = {
     "task_due_timestamp_seconds": "When a scheduled task is overdue, unless it succeeds before.",
     "task_failed": "Whether the last run of a scheduled task failed or timed out.",
     "asked_timestamp_seconds": "When these metrics were collected.",
-    "node_ready": "Whether a Node is Ready and initialized; 0 for a declared node that is not registered.",
+    "node_ready": "Whether a Node is Ready and may take pods; 0 for a declared node that is not registered.",
+    "node_check_passed": "Whether a node passed a check that a controller makes through the API.",
+    "dns_ready_endpoints": "How many endpoints of the cluster's DNS Service are ready; missing if there is no such Service.",
     "node_sandbox_failing": "Whether pods on a node cannot get a sandbox.",
-    "node_healthy": "Whether a check of a node's own programs passed; k8s_rollout.status says why it did not.",
+    "node_healthy": "Whether a check of a node's machine or programs passed; k8s_rollout.status says why it did not.",
+    "node_at_risk": "Whether a node that works now would not after a restart; k8s_rollout.status says why.",
     "node_certificate_expiry_timestamp_seconds": "When the certificate that a kubelet serves with expires.",
     "node_asked_timestamp_seconds": "When a node collected its own metrics.",
 }
@@ -114,13 +118,16 @@ def _of_leftovers(api: Component) -> Iterable[Metric]:
 
 def _of_nodes(cfg: NodeConfig) -> Iterable[Metric]:
     api = cfg["components"][API]
-    objects = nodes.listed(api, probe=True)
-    for name in dict.fromkeys([*(entry.name for entry in workers.declared(cfg).values()), *objects]):
-        node = objects.get(name)
-        yield Metric("node_ready", {"node": name}, bool(node and node["ready"] and STARTUP_TAINT not in node["taints"]))
-    failing = workloads.without_sandbox(api) if objects else {}
-    for name in objects:
-        yield Metric("node_sandbox_failing", {"node": name}, name in failing)
+    objects, declared = nodes.listed(api, probe=True), [entry.name for entry in workers.declared(cfg).values()]
+    for name in dict.fromkeys([*declared, *objects]):
+        is_fit = name in objects and node_health.impact(node_health.of_object(objects[name])) < Impact.UNFIT
+        yield Metric("node_ready", {"node": name}, is_fit)
+    for name, node in probes.probed(api, objects, declared).items():
+        yield Metric("node_sandbox_failing", {"node": name}, bool(node["probes"][node_health.SANDBOX]))
+        for check, error in (node_health.of_object(node) | node["probes"]).items():
+            yield Metric("node_check_passed", {"node": name, "check": check}, not error)
+    if (service := probes.dns(api, placeholders.values(cfg, None)["dns_ip"]))["name"]:
+        yield Metric("dns_ready_endpoints", {}, service["ready"])
 
 
 def of_kubelet(job: Job) -> Iterable[Metric]:
@@ -128,8 +135,9 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
     if not layout.has_kubelet_files() and not processes.of_unit(KUBELET).unit:
         return
     labels, links = {"node": layout.node_name(job.minion)}, disk.links(layout.HOME)
-    for check, error in vitals.checks().items():
-        yield Metric("node_healthy", {**labels, "check": check}, not error)
+    for check, error in vitals.checks(host.facts(job)).items():
+        is_risk = node_health.CHECKS[check].impact is Impact.RISK
+        yield Metric("node_at_risk" if is_risk else "node_healthy", {**labels, "check": check}, bool(error) is is_risk)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])
     with suppress(CommandExecutionError, OSError, ValueError):  # another installer's kubelet has no such file
         expires = issue.read_certificate(layout.place("kubelet.crt")).not_valid_after_utc

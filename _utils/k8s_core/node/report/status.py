@@ -5,20 +5,23 @@ import contextvars
 import math
 import socket
 import time
+from typing import TypeVar
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Check, Finding
+from k8s_core.model.config import placeholders, workers
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.etcd import space
 from k8s_core.model.job import Job
+from k8s_core.model.nodes import NodeObject
 from k8s_core.model.status import Diagnosis, EtcdStatus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
-from k8s_core.node.cluster import nodes, workloads
+from k8s_core.node.cluster import nodes, probes
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import adoption, disk
 from k8s_core.node.operations import leftovers
@@ -29,6 +32,7 @@ from k8s_core.system import backups, observations, outages, pillar, processes, r
 from k8s_core.system.pki import expiry
 
 LEAST_S = 3  # for the checks, however long the pillar took
+T = TypeVar("T")
 
 
 @observations.once()
@@ -47,12 +51,14 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 
 def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
-    components, started, pool = cfg["components"], time.monotonic(), concurrent.futures.ThreadPoolExecutor(3)
+    components, started, pool = cfg["components"], time.monotonic(), concurrent.futures.ThreadPoolExecutor(4)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
     listing = (
         pool.submit(contextvars.copy_context().run, nodes.listed, components[API], probe=True) if API in components else None
     )
-    sandboxes = pool.submit(contextvars.copy_context().run, workloads.without_sandbox, components[API]) if listing else None
+    probing = pool.submit(contextvars.copy_context().run, _probe, cfg, listing, timeout_s) if listing else None
+    dns_ip = placeholders.values(cfg, None)["dns_ip"]
+    dns = pool.submit(contextvars.copy_context().run, probes.dns, components[API], dns_ip) if listing else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
         "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
@@ -70,12 +76,11 @@ def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
         report["etcd"] = member
     results = checking.result()
     # The master asks all controllers, and tells if none has listed them.
-    with suppress(CommandExecutionError, OSError, concurrent.futures.TimeoutError):
-        if listing:
-            objects = listing.result(timeout_s and max(timeout_s - (time.monotonic() - started), 0))
-            report["nodes"] = {name: {**node, "labels": {}} for name, node in objects.items()}
-        if sandboxes:
-            report["sandboxes"] = sandboxes.result(timeout_s and max(timeout_s - (time.monotonic() - started), 0))
+    deadline = timeout_s and started + timeout_s
+    if (objects := _result(probing, deadline) or _result(listing, deadline)) is not None:
+        report["nodes"] = {name: {**node, "labels": {}} for name, node in objects.items()}
+    if service := _result(dns, deadline):
+        report["dns"] = service
     # The master reports the unfinished adoption, with its next command.
     previous = [
         name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)
@@ -85,6 +90,22 @@ def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
     report["drift"] = {name: reason for name, reason in report["drift"].items() if name not in previous}
     report["findings"] = [check.finding for name, check in results.items() if check.finding and name not in previous] + findings
     return report
+
+
+def _probe(
+    cfg: NodeConfig, listing: concurrent.futures.Future[dict[str, NodeObject]], timeout_s: float | None
+) -> dict[str, NodeObject]:
+    """Probe the listed Nodes. The declared ones come first, because the master may not ask about the others."""
+    objects = listing.result()
+    kubelets = dict.fromkeys([*(node.name for node in workers.declared(cfg).values()), *objects])
+    return probes.probed(cfg["components"][API], objects, kubelets, timeout_s / 2 if timeout_s else probes.LIMIT_S)
+
+
+def _result(future: concurrent.futures.Future[T] | None, deadline: float | None) -> T | None:
+    """Return the result of a request to the API; None if it has failed, or has not ended by the ``deadline``."""
+    with suppress(CommandExecutionError, OSError, concurrent.futures.TimeoutError):
+        return future.result(deadline and max(deadline - time.monotonic(), 0)) if future else None
+    return None
 
 
 def _list_backups(report: Diagnosis, directory: str) -> None:

@@ -1,0 +1,88 @@
+"""This module ends a rollout with what it could not reach or mend, so that it never claims that everything is as declared."""
+
+from collections.abc import Collection, Iterator
+
+from k8s_core.master.engine.step import Report, Run, Step, warning
+from k8s_core.master.nodes import findings, preflight, roll, update
+from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.model import causes, node_health
+from k8s_core.model.causes import Cause
+from k8s_core.model.inventory import Kind, Node
+from k8s_core.model.node_health import CHECKS, Impact
+from k8s_core.model.request import Workflow
+from k8s_core.model.result import Outcome, Result
+
+TITLE = "Check that all nodes were reached"
+
+
+def troubled(run: Run, excluded: Collection[str]) -> list[Node]:
+    """Return the declared nodes that have responded and fail a check."""
+    return [node for node in run.nodes.of(Kind.DECLARED) if node.machine and node.failures and node.name not in excluded]
+
+
+def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> Iterator[Step]:
+    """
+    Yield the steps that report the nodes which were not reached, or do not work. Such nodes do not fail the run.
+
+    The nodes in ``registering`` were reported when they were admitted. In a dry run, a real one would mend those in ``changing``.
+    """
+    declared = run.nodes.of(Kind.DECLARED)
+    yield from _problems(run, troubled(run, registering), changing)
+    remarks = [
+        (node.name, text)
+        for node in declared
+        if node.target and node.machine
+        for text in preflight.warnings(node.target, node.machine)
+    ]
+    unknown = {node.name: "not reached." for node in declared if node.error}
+    if run.test:
+        unsynced = [node for node in declared if node.is_unsynced]
+        new = [(node.name, node.target) for node in unsynced if node.target and node.name in registering]
+        remarks += [(name, text) for name, target in new for text in update.forecast(target)]
+        advice = "no modules of this version of the formula. A real run sends them."
+        unknown |= {node.name: advice for node in unsynced if node.name not in registering}
+    if remarks:
+        yield warning(roll.PREFLIGHT, *by_reason(remarks))
+    if unknown and run.test:
+        yield Report(TITLE, Result(f"Not known yet: {' '.join(by_reason(unknown))}", Outcome.UNKNOWN))
+    elif unknown:
+        yield Report(TITLE, Result("See the warning.", pending=f"has reached all nodes but {some(unknown)}"))
+
+
+def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Iterator[Step]:
+    entries = [
+        (node, name, finding)
+        for node in members
+        for name, finding in findings.of_checks(node).items()
+        if not (run.test and _would_be_mended(node, name, node.name in changing))
+    ]
+    problems = causes.problems(((node.id, finding) for node, _, finding in entries), run.request.cluster)
+    # Installing a pod network is the operator's next step after a first rollout.
+    impaired = dict.fromkeys(
+        node.name
+        for node, name, finding in entries
+        if CHECKS[name].impact > Impact.RISK and finding.cause is not Cause.NO_POD_NETWORK
+    )
+    if problems:
+        pending = f"{'would leave' if run.test else 'leaves'} a problem on {some(impaired)}" if impaired else ""
+        yield Report(TITLE, Result("See the warning.", warnings=[*map(causes.describe, problems)], pending=pending))
+
+
+def _would_be_mended(node: Node, name: str, is_changing: bool) -> bool:
+    if name in (node_health.FORWARDING, node_health.PREPARED, node_health.INITIALIZED):
+        return True
+    is_restarted = bool(node_health.unit_to_restart(name, node.failures[name]))
+    return is_changing and (is_restarted or name in (node_health.FILES, node_health.ADDRESS))
+
+
+def verdict(run: Run) -> Iterator[Step]:
+    """
+    Yield the step that fails a deploy if a machine lacks its declared address, as no rollout can make that node as declared.
+
+    It comes last, so that this node holds up no other.
+    """
+    errors = {node.name: node.failures.get(node_health.DECLARED_ADDRESS) for node in run.nodes}
+    lines = by_reason({name: f"{error}." for name, error in errors.items() if error})
+    if lines and run.request.workflow is Workflow.DEPLOY and not run.request.scheduled:
+        advice = "Give the machine that address, or declare its present one. This holds up nothing else."
+        yield Report(TITLE, Result("\n".join([*lines, advice]), Outcome.FAILED, is_final=True))

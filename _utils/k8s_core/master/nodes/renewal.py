@@ -1,0 +1,137 @@
+"""
+This module delivers renewed certificates to the nodes.
+
+A kubelet reloads its certificate, so a renewal restarts nothing and needs no roll. It is judged by the one thing that a
+certificate can break, the way from the API server to the kubelet. It leaves no trial, so no later run waits for it.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.engine.step import Plan, Report, Run, Step, error_of, warning
+from k8s_core.master.nodes import credentials, inventory, jobs, roll
+from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.master.pki import workers as shares
+from k8s_core.model import nodes
+from k8s_core.model.config import workers
+from k8s_core.model.inventory import Kind, Node
+from k8s_core.model.node_health import LOGS
+from k8s_core.model.operation import ROLLOUTS
+from k8s_core.model.request import Workflow, command
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar
+
+TITLE = "Renew the nodes' certificates"
+MAX_LOSSES = 2  # batches in a row after which a kubelet is out of reach. A single one may be a node's own trouble
+
+
+def steps(run: Run) -> Iterator[Step]:
+    """
+    Yield the steps that bring each node its current certificate: one node first, and then batches.
+
+    In a rotation, a node that needs other CAs gets its certificate with them. A rollout does not wait for these.
+    """
+    due = [
+        node
+        for node in credentials.installed(run)
+        if node.name not in run.unrenewed and (node.api or run.nodes.listing_error) and _is_outdated(run, node)
+        if run.request.workflow in ROLLOUTS or credentials.outdated(run, node).isdisjoint(nodes.AUTHORITIES)
+    ]
+    if not (run.test or run.request.overrule_test) and (
+        forbidden := {node.name: roll.FORBIDDEN for node in due if node.machine and node.machine["test"]}
+    ):
+        run.unrenewed |= forbidden
+        yield warning(TITLE, *by_reason(forbidden))
+    queue = sorted((node for node in due if node.name not in run.unrenewed), key=lambda node: not _is_reached(node))
+    yield from _remaining(queue, 1, 0)
+
+
+def _is_outdated(run: Run, node: Node) -> bool:
+    return not credentials.outdated(run, node).isdisjoint(nodes.PAIR)
+
+
+def _is_reached(node: Node) -> bool:
+    """Tell whether the API server has reached a node's kubelet when it last tried."""
+    return bool(node.api and node.api["probes"].get(LOGS) == "")
+
+
+def _remaining(queue: Sequence[Node], size: int, losses: int) -> Iterator[Step]:
+    """Yield the next batch, and the plan for the rest. ``losses`` counts the batches in a row that have lost a kubelet."""
+    batch, rest = queue[:size], queue[size:]
+    reached = [node for node in batch if _is_reached(node)]
+
+    def follow(run: Run) -> Iterator[Step]:
+        count = 0 if all(map(_is_reached, reached)) else losses + 1
+        if count < MAX_LOSSES:
+            yield from _remaining(rest, 1 if count else workers.batch_size(run.config), count)
+        else:
+            reason = "it was left out, as other kubelets are out of reach since their renewal. The next run goes on."
+            run.unrenewed |= {node.name: reason for node in rest}
+            yield warning(TITLE, *by_reason({node.name: reason for node in rest}))
+
+    if batch:
+        yield RenewNodes(f"Update the credentials of {some(node.name for node in batch)}", batch)
+    if rest:
+        yield Plan(TITLE, follow)
+
+
+@dataclass(frozen=True)
+class RenewNodes(Step):
+    """Gives nodes their new certificate and key. A failure is only a warning here, so that it holds up no other node."""
+
+    members: Sequence[Node]
+    part, activity, changes_nodes = "nodes", "install its certificate", True
+
+    def execute(self, run: Run) -> Result:
+        errors = {} if run.test else self._deliver(run)
+        run.unrenewed |= errors
+        renewed = [node for node in self.members if node.name not in errors]
+        if not run.test:
+            errors |= self._losses(run, [node for node in renewed if _is_reached(node)])
+        if not (names := [node.name for node in renewed]):
+            return Result("See the warning.", warnings=by_reason(errors))
+        message = f"{some(names)} {'would get' if run.test else 'got'} new credentials."
+        return Result(message, run.changed, dict.fromkeys(names, "credentials"), by_reason(errors))
+
+    def _deliver(self, run: Run) -> dict[str, str]:
+        """Install the certificates, and return the error of each node that has not confirmed that."""
+        current = {node.id: shares.credentials(run.config["pki"], node.id) for node in self.members}
+        expected = {minion: {name: digests[name] for name in nodes.PAIR} for minion, digests in current.items()}
+        pillar.forget(run.transport.opts, expected)
+        timeout_s = run.config["worker"]["ready_timeout_s"]
+        responses = jobs.call(run, self.members, jobs.change_s(run), "renew", expected, timeout_s, {})
+        for node in (node for node in self.members if responses[node.name] is True):
+            inventory.confirm(run, node, node.notes["server"], node.notes["credentials"] | expected[node.id])
+        return {name: f"{error_of(response).rstrip('.')}." for name, response in responses.items() if response is not True}
+
+    def _losses(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
+        """Probe the kubelets again, and return why the API server no longer reaches them."""
+        names = [node.name for node in members]
+        with suppress(FormulaError):  # without the API, the certificates are needed no less
+            for name, entry in (jobs.listed(run, names, names) if names else {}).items():
+                run.nodes[name].api = entry
+        errors = {node.name: node.failures.get(LOGS) for node in members}
+        return {name: f"since its renewal, {error.rstrip('.')}." for name, error in errors.items() if error}
+
+
+def verdict(run: Run) -> Iterator[Step]:
+    """
+    Yield the step that names the nodes whose kubelets run, and still lack their current certificate.
+
+    It fails a renewal. A node that is off gets its certificate when it is back, and fails nothing.
+    """
+    left = {
+        node.name: run.unrenewed.get(node.name) or node.error or "it has not confirmed its certificate."
+        for node in run.nodes
+        if node.has_files and node.notes["server"] and node.reports and not node.is_broken
+        if (node.machine or node.kind is not Kind.MANUAL) and _is_outdated(run, node)
+    }
+    if run.test or not left:
+        return
+    if run.request.workflow is Workflow.RENEW:
+        lines = [f"These nodes still lack their new certificate: {some(left)}.", *by_reason(left)]
+        text = "\n".join([*lines, f"  Next: {command(run.request, 'status')}"])
+        yield Report(TITLE, Result(text, Outcome.FAILED, unrenewed=[*left], is_final=True))
+    else:
+        yield Report(TITLE, Result("See the warning.", pending=f"has not renewed the certificate of {some(left)}"))

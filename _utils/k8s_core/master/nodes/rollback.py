@@ -1,0 +1,49 @@
+"""This module rolls back interrupted changes for which the master has no baseline, so that it can take one."""
+
+from collections.abc import Iterable, Mapping
+
+from k8s_core.master.engine.step import Run
+from k8s_core.master.nodes import changes, update
+from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes.wording import some
+from k8s_core.model.inventory import Node
+from k8s_core.model.nodes import Update
+from k8s_core.model.result import Result
+
+
+class Rollback(Action):
+    """Returns a node to its good generation. Like any change, that needs a drain if running containers would not survive it."""
+
+    name = "rollback"
+    affects_pods = False  # the update that follows tries a test pod
+
+    def without_drain(self, task: Task) -> str:
+        return update.without_drain(task.node)
+
+    def title(self, batch: Batch) -> str:
+        return f"Roll back the interrupted change of {some(task.name for task in batch)}"
+
+    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
+        outcomes = update.KubeletUpdate.conclude(run, {task.name: "its change was interrupted" for task in batch})
+        return {name: outcome("" if result["result"] == "old serving" else result["error"]) for name, result in outcomes.items()}
+
+    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
+        return Result("Rolled back.", changes={name: "rolled back" for name, result in outcomes.items() if not result["error"]})
+
+
+def roll(updates: Iterable[Task]) -> Roll:
+    """Return the roll for those of the nodes that are in the middle of a change of which this master has no baseline."""
+    tasks = [
+        Task(task.node, changes.rollback_drains(task.node.machine), is_optional=True)
+        for task in updates
+        if task.node.machine and _is_unverified(task.node) and not task.is_optional
+    ]
+    return Roll(Rollback(), tasks)
+
+
+def _is_unverified(node: Node) -> bool:
+    machine, trial = node.machine, node.trials.get(update.KubeletUpdate.name)
+    return bool(
+        node.api and machine and machine["unfinished"] and len(machine["releases"]) > 1 and not (trial and trial["observed"])
+    )
