@@ -145,6 +145,30 @@ groups:
           summary: "{{ $labels.node }}: the check {{ $labels.check }} fails"
           run: salt-run k8s_rollout.status
 
+      - alert: WorkerUnreachable
+        expr: min without (instance, check) (kubernetes_controller_node_check_passed{check="logs"}) == 0
+        for: 20m # longer than a reboot may take
+        labels: {severity: ticket}
+        annotations:
+          summary: "an API server cannot reach the kubelet of {{ $labels.node }}"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkerAtRisk
+        expr: kubernetes_controller_node_at_risk == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }}: the check {{ $labels.check }} fails, so a restart or a deploy may break the node"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkersWithoutDNS
+        expr: max without (instance) (kubernetes_controller_dns_ready_endpoints) == 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: the cluster's DNS Service has no ready endpoint, so pods cannot resolve names
+          run: salt-run k8s_rollout.status
+
       - alert: WorkerHealthUnknown
         expr: time() - kubernetes_controller_node_asked_timestamp_seconds > 600
         for: 10m

@@ -128,6 +128,17 @@ def test_failure_shows_until_a_run_succeeds_and_stops_no_other_cluster(master):
     assert master.causes("a") == []
 
 
+def test_renewal_that_leaves_out_a_working_machine_is_no_success(master):
+    master.start()
+    task_log.record(Request(Workflow.RENEW, "a", scheduled=True), master.declaration, {"result": "ok", "unrenewed": ["w5"]})
+    assert (master.causes("a"), "it has left out w5" in master.published[-1]["renewal"]["error"]) == (
+        [Cause.RENEWAL_FAILED],
+        True,
+    )
+    task_log.record(Request(Workflow.RENEW, "a"), master.declaration, {"result": "ok", "unrenewed": ["w5"]})
+    assert master.causes("a") == [Cause.RENEWAL_FAILED]
+
+
 @pytest.mark.parametrize(
     ("fields", "result"), [({"test": True}, "ok"), ({"source": {"file": "/old"}}, "ok"), ({}, "failed")], ids=str
 )

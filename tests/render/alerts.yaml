@@ -134,6 +134,12 @@ tests:
       - {series: 'kubernetes_controller_node_sandbox_failing{instance="a:9100", node="w2"}', values: "0x90"}
       - {series: 'kubernetes_controller_node_healthy{node="w1", check="kube-proxy"}', values: "0x90"}
       - {series: 'kubernetes_controller_node_healthy{node="w2", check="kube-proxy"}', values: "1x90"}
+      - {series: 'kubernetes_controller_node_at_risk{node="w1", check="swap"}', values: "1x90"}
+      - {series: 'kubernetes_controller_node_at_risk{node="w2", check="swap"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_check_passed{instance="a:9100", node="w1", check="logs"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_check_passed{instance="b:9100", node="w1", check="logs"}', values: "1x90"}
+      - {series: 'kubernetes_controller_node_check_passed{instance="a:9100", node="w2", check="logs"}', values: "1x90"}
+      - {series: 'kubernetes_controller_dns_ready_endpoints{instance="a:9100"}', values: "1x80 0x10"}
       - {series: 'kubernetes_controller_node_asked_timestamp_seconds{node="w1"}', values: "0x90"}
       - {series: 'kubernetes_controller_node_asked_timestamp_seconds{node="w2"}', values: "0+60x90"}
       - {series: 'kubernetes_controller_node_certificate_expiry_timestamp_seconds{node="w1"}', values: "86400x90"}
@@ -142,11 +148,16 @@ tests:
       - expr: 'count by (alertname, node) (ALERTS{alertname=~"Worker.+", alertstate="firing"})'
         eval_time: 70m
         exp_samples:
+          - {labels: '{alertname="WorkerAtRisk", node="w1"}', value: 1}
           - {labels: '{alertname="WorkerCertificateEnds", node="w1"}', value: 1}
           - {labels: '{alertname="WorkerCheckFails", node="w1"}', value: 1}
           - {labels: '{alertname="WorkerHealthUnknown", node="w1"}', value: 1}
           - {labels: '{alertname="WorkerNotReady", node="w1"}', value: 1}
           - {labels: '{alertname="WorkerStartsNoPods", node="w1"}', value: 1}
+          - {labels: '{alertname="WorkerUnreachable", node="w1"}', value: 1}
+      - expr: 'count(ALERTS{alertname="WorkersWithoutDNS", alertstate="firing"})'
+        eval_time: 88m
+        exp_samples: [{labels: "{}", value: 1}]
       - expr: 'count(ALERTS{alertname="WorkersAllNotReady", alertstate="firing"})'
         eval_time: 88m
         exp_samples: [{labels: "{}", value: 1}]

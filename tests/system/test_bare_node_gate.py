@@ -9,27 +9,17 @@ from kclab import worker
 
 from tests.support.nodes import webhook
 from tests.support.nodes.signals import signalled
-from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
+from tests.support.nodes.two_workers import WORKERS, assert_runs_a_pod, deployed, kubelet, problems, run, shell, spec, started
+from tests.support.nodes.variants import merge
 
-WORKERS = ["worker-1", "worker-2"]
 BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
 UNINITIALIZED = "kubernetes-controller/uninitialized"
 
 
 @pytest.fixture(scope="module")
 def cluster(bare_shared):
-    lab = bare_shared.lab
-    lab.boot_with_mirror(workers=2)
-    worker.declare(lab)
-    limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
-    cluster = variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
-    lab.nodes[2].kill()
-    run(cluster, "deploy")
-    worker.connect(lab)
-    cluster.service = webhook.serve(cluster.kubectl)[0]
-    yield cluster
-    lab.pillar(None)
-    lab.boot(workers=0)
+    with deployed(bare_shared) as cluster:
+        yield cluster
 
 
 @pytest.fixture(autouse=True)
@@ -37,51 +27,11 @@ def usual_pillar(cluster):
     cluster.pillar()
 
 
-def run(cluster, command, *arguments, status=0):
-    """Return the output in one line."""
-    result = cluster.orchestrate(*arguments, sls=[f"k8s_rollout.{command}"])
-    assert result.returncode == status, result.stdout[-3000:] + result.stderr[-2000:]
-    return " ".join(result.stdout.split())
-
-
-def problems(cluster):
-    output = cluster.orchestrate("timeout_s=40", "--out=json", sls=["k8s_rollout.status"]).stdout
-    document = json.JSONDecoder().raw_decode(output, output.index("{\n"))[0]
-    return {(node, problem["cause"]) for problem in document["problems"] for node in problem["nodes"]}
-
-
-def shell(cluster, name, script):
-    return cluster.lab.node(name).exec(["sh", "-ec", script]).stdout.strip()
-
-
-def started(cluster, name="worker-2"):
-    return shell(cluster, name, "systemctl show --value -p InvocationID kubelet")
-
-
-def kubelet(**settings):
-    return {"worker": {"files": {"kubelet.yaml": settings}}}
-
-
-def spec(cluster, name):
-    return json.loads(cluster.kubectl("get", "node", name, "-o", "jsonpath={.spec}").stdout)
-
-
-def assert_runs_a_pod(cluster, name):
-    overrides = json.dumps({"spec": {"nodeSelector": {"kubernetes.io/hostname": name}, "terminationGracePeriodSeconds": 0}})
-    cluster.kubectl("run", "probe", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
-    try:
-        cluster.kubectl("wait", "--for=condition=Ready", "pod/probe", "--timeout=60s")
-        request = ["exec", "probe", "--", "timeout", "5", "wget", "-qO-", f"http://{cluster.service}/"]
-        cluster.wait_for("the Service", lambda: cluster.kubectl(*request, check=False).stdout == "ok")
-    finally:
-        cluster.kubectl("delete", "pod", "probe")
-
-
 def write_patch(cluster, script):
     cluster.lab.master.write("/srv/salt/patch.sls", "#!yaml\n" + json.dumps({"patch": {"cmd.run": [{"name": script}]}}))
 
 
-def test_test_pod_is_restricted_and_a_policy_against_it_blocks_nothing(cluster):
+def test_test_pod_is_restricted_and_a_policy_against_it_needs_an_override(cluster):
     cluster.kubectl("label", "namespace", "kube-system", "pod-security.kubernetes.io/enforce=restricted")
     try:
         cluster.pillar(kubelet(maxPods=50))
@@ -90,7 +40,10 @@ def test_test_pod_is_restricted_and_a_policy_against_it_blocks_nothing(cluster):
         assert cluster.kubectl("get", "pods", "-A", "-l", "kubernetes-controller/test-pod", "-o", "name").stdout == ""
         cluster.kubectl("create", "quota", "-n", "kube-system", "none", "--hard=pods=0")
         cluster.pillar()
-        assert "worker-1, worker-2: not checked: new pod (the API refuses the test pod: exceeded quota" in run(cluster, "deploy")
+        before, output = started(cluster, "worker-1"), run(cluster, "deploy", status=1)
+        assert ("the API refuses the test pod: exceeded quota" in output, started(cluster, "worker-1")) == (True, before)
+        override = shlex.split(re.search(r"pillar='.*?'", output)[0])
+        assert "worker-1, worker-2: not checked: new pod (the API refuses the test pod" in run(cluster, "deploy", *override)
     finally:
         cluster.kubectl("delete", "quota", "-n", "kube-system", "--all")
         cluster.kubectl("label", "namespace", "kube-system", "pod-security.kubernetes.io/enforce-")
@@ -135,7 +88,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     shell(cluster, "worker-1", "echo damaged >/var/lib/kubelet/cpu_manager_state; systemctl restart kubelet")
     shell(cluster, "worker-2", "nft flush ruleset")
     try:
-        expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing")}
+        expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing"), ("worker-2", "PodRulesMissing")}
         cluster.wait_for("the status", lambda: problems(cluster) == expected)
         assert 'check="kube-proxy"} 0' in cluster.salt("k8s_node.metrics", target="worker-2")["worker-2"]
         archive = re.search(r"Wrote (\S+)\. ", run(cluster, "support"))[1]
@@ -144,6 +97,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     finally:
         shell(cluster, "worker-1", "rm /var/lib/kubelet/cpu_manager_state; systemctl reset-failed; systemctl restart kubelet")
         shell(cluster, "worker-2", "systemctl restart kube-proxy")
+        cluster.kubectl("delete", "pods", "--field-selector=spec.nodeName=worker-2")
     cluster.wait_for("the status", lambda: not problems(cluster))
 
 

@@ -64,5 +64,5 @@ def _verdict(record: Record, deploy: str) -> str:
     planned = [row for row in record["rows"] if row["result"] != UNKNOWN]
     unknown = [f"{row['component']} of {row['node']}" for row in record["rows"] if row["result"] == UNKNOWN]
     more = f", {len(unknown)} {UNKNOWN} ({', '.join(unknown)})" if unknown else ""
-    result = summary.changes(record, planned)
+    result = summary.changes(record, planned, "would change")
     return f"{result[0].upper()}{result[1:]}{more}. Nothing was changed yet.\n  To roll out: {deploy}"

@@ -207,7 +207,7 @@ def _success(record: Record) -> str:
         return f"{count(record['nodes'], 'controller')} can take part in a rollout."
     if what == "preparation" and not rows:
         return " ".join(message["said"] for message in record["others"]) or "The certificates are up to date."
-    result = changes(record, changed)
+    result = changes(record, changed, "would change" if record["test"] else "changed")
     if what == "defragmentation":
         verb = "would be defragmented" if record["test"] else "defragmented"
         result = f"{count(changed, 'member')} {verb}" if changed else "no member needs it"
@@ -215,9 +215,8 @@ def _success(record: Record) -> str:
     return f"The {noun(record)} succeeded after {record['seconds']} s: {result}.\n{answer}".rstrip()
 
 
-def changes(record: Record, rows: Sized) -> str:
+def changes(record: Record, rows: Sized, verb: str) -> str:
     """Return how many components a run changes. If it changes none, return what else it changes."""
-    verb = "would change" if record["test"] else "changed"
     subjects: dict[str, list[str]] = {}
     for message in record.get("others", []):
         subjects.setdefault(message.get("part", message["state"]), []).append(message["node"])
