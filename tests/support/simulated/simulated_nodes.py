@@ -361,7 +361,7 @@ class Nodes:
 
     def _observe(self, name, node, has_test_pod):
         own, skipped, harms = self.kubelet(name), {}, self.kubelet(name).harms
-        checks = node["probes"] = {node_health.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"]}
+        checks = {node_health.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"]}
         if has_test_pod and (own.is_full or not node["ready"]):
             skipped = dict.fromkeys(node_gate.OF_TEST_POD, "the node has no room")
         elif has_test_pod and (refusal := self.test_pod_error(None, name, "")["error"]):

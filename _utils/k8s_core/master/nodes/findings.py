@@ -172,7 +172,8 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
         checks = {}  # the Node is that of a former installation
         yield Finding(Cause.NODE_MISSING)
     elif is_outdated and machine and not node.is_broken:
-        checks = {name: finding for name, finding in checks.items() if name not in (node_health.READY, node_health.LOGS)}
+        symptoms = (node_health.READY, node_health.LOGS, nodes.PROXY)
+        checks = {name: finding for name, finding in checks.items() if name not in symptoms}
         yield Finding(Cause.NODE_CREDENTIALS)
     elif node.serves and node.cordon == "formula" and node.kind is not Kind.LEAVING and not (node.trials or is_running):
         yield Finding(Cause.NODE_CORDONED)

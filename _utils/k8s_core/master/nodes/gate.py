@@ -19,7 +19,7 @@ from k8s_core.model import node_gate, node_health, nodes, operation
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.inventory import Node
 from k8s_core.model.node_gate import Baseline, Observation
-from k8s_core.model.node_health import LOGS, NEW_POD, Impact
+from k8s_core.model.node_health import LOGS, NEW_POD, SANDBOX, Impact
 from k8s_core.model.nodes import KUBELET, Vitals
 from k8s_core.model.result import Result
 
@@ -76,7 +76,9 @@ def observe(
         observations |= jobs.ask(run, "observe", chunk, images, owners, timeout_s)
     for name, observation in observations.items():
         node, report = run.nodes[name], reports[name]
-        node.api, observation["checks"] = observation["node"], report["checks"] | observation["checks"]
+        # A test pod that has a sandbox may fail for its image, so that alone does not count against the node.
+        probes = {check: error for check, error in observation["checks"].items() if check in (SANDBOX, LOGS)}
+        node.api, observation["checks"] = observation["node"] | {"probes": probes}, report["checks"] | observation["checks"]
         if node.machine:
             node.machine["problems"] = node_health.failures(report["checks"])
         if report["boot_id"] != node.api["boot_id"] and not report["checks"].get(KUBELET):

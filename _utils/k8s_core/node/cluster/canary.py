@@ -101,7 +101,7 @@ def _observe(api: Instance, name: str, image: str | None, owners: Collection[str
             checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
     checks.setdefault(LOGS, "its kubelet does not report")
     summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
-    summary["probes"], checks = checks, node_health.of_object(summary) | checks
+    checks = node_health.of_object(summary) | checks
     summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
     keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
     return {"node": summary, "checks": checks, "skipped": skipped, "pods": summaries, "workloads": workloads.readiness(api, keys)}
