@@ -2,7 +2,7 @@
 This module compares two rehearsals to tell what a change of the control plane does to the cluster's workloads.
 
 A rehearsal answers questions about the stored objects, such as whether a Deployment's next pod would be admitted. A question that
-fails with the declared generations counts as a loss only if it passes with the live generations.
+fails with the declared generations counts as a loss only if it passes with the live generations, on the same data.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -73,7 +73,7 @@ class Report(TypedDict):
 
     checked: int  # workloads with an answer to every question
     affected: list[Entry]
-    already_failing: list[Entry]  # with the live generations, too
+    already_failing: list[Entry]  # with the live generations, too; no check of an object is in both lists
     not_checked: list[Entry]
 
 
@@ -97,25 +97,28 @@ def compare(declared: Answers, live: Answers) -> Report:
             losses[question] = error
     subjects = {question.subject for question in declared.errors} - {question.subject for question in unknown}
     subjects |= {question.subject for question in losses}
-    return {
-        "checked": sum(subject.kind not in NO_WORKLOADS for subject in subjects),
-        "affected": _entries(losses),
-        "already_failing": _entries(known),
-        "not_checked": _entries(unknown),
-    }
+    return _report(sum(subject.kind not in NO_WORKLOADS for subject in subjects), losses, known, unknown)
 
 
 def merge(first: Report, second: Report) -> Report:
-    """Combine the reports of two controllers."""
+    """Combine the reports of two controllers. Each has its own snapshot, so neither can excuse a loss that the other found."""
 
-    def union(*entries: Entry) -> list[Entry]:
-        return _entries({Question(_subject(entry), entry["check"]): entry["reason"] for entry in entries})
+    def union(field: Literal["affected", "already_failing", "not_checked"]) -> dict[Question, str]:
+        return {Question(_subject(entry), entry["check"]): entry["reason"] for entry in (*first[field], *second[field])}
 
+    return _report(max(first["checked"], second["checked"]), union("affected"), union("already_failing"), union("not_checked"))
+
+
+def _report(
+    checked: int, losses: Mapping[Question, str], known: Mapping[Question, str], unknown: Mapping[Question, str]
+) -> Report:
+    lost = {(question.subject, question.check) for question in losses}
+    excused = {question: error for question, error in known.items() if (question.subject, question.check) not in lost}
     return {
-        "checked": max(first["checked"], second["checked"]),
-        "affected": union(*first["affected"], *second["affected"]),
-        "already_failing": union(*first["already_failing"], *second["already_failing"]),
-        "not_checked": union(*first["not_checked"], *second["not_checked"]),
+        "checked": checked,
+        "affected": _entries(losses),
+        "already_failing": _entries(excused),
+        "not_checked": _entries(unknown),
     }
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from k8s_core.model import messages
 from k8s_core.model.impact import Subject
 
 Object = dict[str, Any]
@@ -13,9 +14,11 @@ ACCOUNT_VOLUME = "kube-api-access-"  # the prefix of the volume that the admissi
 ACCOUNT_MOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 ASSIGNED = ("priority", "preemptionPolicy", "overhead", "ephemeralContainers")  # the request for a new pod must not set these
 PLACEMENT = ("nodeName", "nodeSelector", "affinity", "topologySpreadConstraints")  # admission and scheduling rewrite these
+SCHEDULING = (*PLACEMENT, "schedulerName", "tolerations")  # all that ``placements`` and ``gets_default_spread`` read
 SPREAD = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")  # the scheduler has default constraints for these
 NODE_CONDITION = "node.kubernetes.io/"  # the prefix of the taints that the DaemonSet controller lets its pods tolerate
 DAEMON_NODES = 5  # how many of a DaemonSet's nodes are tried
+DELETED, NAMED_PODS = "the controller manager deletes it", 3
 
 
 class Kind(NamedTuple):
@@ -274,24 +277,28 @@ def spread(names: Iterable[str], count: int) -> list[str]:
     return ordered if len(ordered) <= count else [ordered[index * (len(ordered) - 1) // (count - 1)] for index in range(count)]
 
 
-def disruption(before: Workload, workloads: Mapping[Subject, Workload]) -> str:
+def disruptions(before: Workload, workloads: Mapping[Subject, Workload]) -> dict[str, str]:
     """
-    Describe how the controller manager has disrupted a workload in a rehearsal; "" if it has not.
+    Describe each way in which the controller manager has disrupted a workload in a rehearsal, by ``Question.aspect``.
 
-    ``workloads`` holds the workloads after the controller manager has run.
+    ``workloads`` holds the workloads after the controller manager has run. The aspect "" concerns all pods. The others keep what
+    any controller manager would do, such as deleting the pod of a lost Node, from hiding what a change adds to it.
     """
     after = workloads.get(before.subject)
     if before.subject.kind in BATCH or not before.is_observed:
-        return ""
+        return {}
     if after is None:  # the rehearsal's data lacks some owners, such as ConfigMaps, so the garbage collector may be right
-        return "" if before.has_owner else "the controller manager deletes it"
+        return {} if before.has_owner else {"": DELETED}
     if after.replicas != before.replicas:
-        return f"the controller manager scales it from {before.replicas} to {after.replicas}"
+        return {"": f"the controller manager scales it from {before.replicas} to {after.replicas}"}
     if before.pods and before.replaces_pods and after.revisions - before.revisions:
-        return "the controller manager treats its template as a new revision, and restarts its pods"
+        return {"": "the controller manager treats its template as a new revision, and restarts its pods"}
+    errors = {}
     is_steady = (before.is_updated or not before.replaces_pods) and before.replicas in (None, len(before.pods))
-    if is_steady and (deleted := before.pods.keys() - after.pods.keys()):
-        return f"the controller manager deletes its pod {min(before.pods[uid][0] for uid in deleted)}"
+    if is_steady and (deleted := sorted(before.pods[uid][0] for uid in before.pods.keys() - after.pods.keys())):
+        error = f"the controller manager deletes its {'pods' if deleted[1:] else 'pod'} {messages.some(deleted, NAMED_PODS)}"
+        # They are counted and not named, because chance may decide which pod goes first.
+        errors = {f"deletion {number}": error for number in range(len(deleted))}
     if is_steady and before.replicas is not None and len(after.pods) > before.replicas:
-        return f"the controller manager starts more than its {before.replicas} replicas"
-    return ""
+        errors["surplus"] = f"the controller manager starts more than its {before.replicas} replicas"
+    return errors

@@ -54,6 +54,11 @@ def test_message_names_ten_and_the_record_has_all_of_all_controllers():
     assert rehearsal.text(recorder.record).endswith("\n12 workloads checked, 12 workloads and 1 Node affected")
 
 
+def test_loss_on_one_controller_is_not_also_reported_as_failing_before():
+    failing = Answers({ADMISSION: "denied"})
+    assert impact.merge(impact.compare(failing, failing), losses(WEB)) == losses(WEB)
+
+
 def stored(name, owner=None, api="apps/v1", **fields):
     metadata = {"namespace": "shop", "name": name, "uid": name, "generation": 1, "creationTimestamp": "2026-01-01T00:00:00Z"}
     if owner:
@@ -119,12 +124,12 @@ CHANGES = {
 @pytest.mark.parametrize("change", CHANGES)
 def test_disruption_counts_unless_the_user_asked_for_it(objects, change):
     after, status = collect(objects | CHANGES[change]), objects["deployments"][0]["status"]
-    assert workloads.disruption(collect(objects)[WEB], collect(objects)) == ""
-    assert change in workloads.disruption(collect(objects)[WEB], after)
+    assert workloads.disruptions(collect(objects)[WEB], collect(objects)) == {}
+    assert change in "".join(workloads.disruptions(collect(objects)[WEB], after).values())
     status["updatedReplicas"] = 0  # a rollout in progress replaces pods, and does nothing else
-    assert bool(workloads.disruption(collect(objects)[WEB], after)) is ("pods" not in CHANGES[change])
+    assert bool(workloads.disruptions(collect(objects)[WEB], after)) is ("pods" not in CHANGES[change])
     status["observedGeneration"] = 0
-    assert workloads.disruption(collect(objects)[WEB], after) == ""
+    assert workloads.disruptions(collect(objects)[WEB], after) == {}
 
 
 def test_sample_of_nodes_has_both_ends():

@@ -4,9 +4,10 @@ import contextlib
 import os
 import shutil
 import tempfile
+from collections.abc import Iterator
 from typing import IO
 
-from k8s_core.errors import suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.adoption import inspection
 from k8s_core.model.config.predictions import WRITTEN
 from k8s_core.model.config.schema import API, listed
@@ -14,10 +15,13 @@ from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.formats import go_yaml
 from k8s_core.node.clients import neighbours, readiness
 from k8s_core.node.generation import adoption, disk
+from k8s_core.node.probe import space
 from k8s_core.system import files, processes
 
 MEMORY = "/dev/shm"  # noqa: S108 (the file has no name)
-MAX_MIB, SHARE, MIB = 256, 8, 1 << 20  # a second copy may take so much, and an eighth of the available memory
+MIB, SMALL_MIB = 1 << 20, 256
+SMALL_SHARE, MEMORY_SHARE = 1 / 8, 1 / 4  # of the available memory: for a small copy, and for one that fits on no disk
+DISK_RESERVE = 0.15  # with a smaller share of its disk free, a kubelet begins to evict pods
 # Flags that only connect the components with each other, with their keys and with the rehearsal.
 WIRING = (
     *("advertise-address", "anonymous-auth", "audit-", "authentication-", "authorization-kubeconfig", "bind-address", "cert-dir"),
@@ -26,27 +30,46 @@ WIRING = (
 )
 
 
-class SpareCopy:
-    """A snapshot in memory that outlasts the sandbox, and ends with this process. A large one is not kept."""
+class NoCopy(FormulaError):
+    """The snapshot of a rehearsal could not be kept, so nothing can be compared with that rehearsal."""
 
-    def __init__(self) -> None:
+
+class SpareCopy:
+    """
+    Keeps a rehearsal's snapshot for a second sandbox, because any later snapshot would have other data.
+
+    The file has no name, so it ends with this process. ``component`` has the settings of the rehearsal.
+    """
+
+    def __init__(self, component: Component) -> None:
+        self._component = component
         self._file: IO[bytes] | None = None
+        self._size_mib: float | None = None  # None for a rehearsal on empty data
 
     def keep(self, path: str | None) -> str | None:
-        """Copy the snapshot at ``path`` if it is small enough. Returns the path."""
-        if path and os.path.getsize(path) / MIB <= min(MAX_MIB, (processes.available_mib() or 0) / SHARE):
+        """Copy the snapshot at ``path`` to the first place that has room for it. Returns the path."""
+        if not path:
+            return None
+        self._size_mib = os.path.getsize(path) / MIB
+        for directory in self._places(self._size_mib):
             with suppress(OSError), contextlib.ExitStack() as stack, open(path, "rb") as source:
-                copy = stack.enter_context(tempfile.TemporaryFile(dir=MEMORY))
+                copy = stack.enter_context(tempfile.TemporaryFile(dir=directory))
                 shutil.copyfileobj(source, copy)
                 copy.flush()
                 self._file = copy
                 stack.pop_all()
+                break
         return path
 
     def move_to(self, place: str) -> str | None:
-        """Move the snapshot into a directory, and return its path; None if none was kept."""
-        if not self._file:
+        """Move the snapshot into a directory, and return its path; None for empty data. Raises NoCopy."""
+        if self._size_mib is None:
             return None
+        if not self._file:
+            raise NoCopy(
+                f"neither the memory nor {' nor '.join(self._directories())} has room for a second copy of etcd's "
+                f"{self._size_mib:.0f} MiB"
+            )
         self._file.seek(0)
         with os.fdopen(os.open(f"{place}/snapshot.db", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as target:
             shutil.copyfileobj(self._file, target)
@@ -57,6 +80,23 @@ class SpareCopy:
         if self._file:
             self._file.close()
         self._file = None
+
+    def _directories(self) -> list[str]:
+        return [*filter(None, (self._component["rehearsal"]["directory"], self._component["snapshots"]["directory"]))]
+
+    def _places(self, size_mib: float) -> Iterator[str]:
+        """Yield the directories that have room, the best first. What serves must not run short of memory or disk space."""
+        available_mib = processes.available_mib() or 0
+        if size_mib <= min(SMALL_MIB, SMALL_SHARE * available_mib):
+            yield MEMORY
+        for directory in map(space.existing, self._directories()):
+            with suppress(OSError):
+                usage = shutil.disk_usage(directory)
+                reserve_mib = max(self._component["preflight"]["min_free_mib"], DISK_RESERVE * usage.total / MIB)
+                if usage.free / MIB >= reserve_mib + 2 * size_mib:  # the next sandbox may have its copy there, too
+                    yield directory
+        if size_mib <= MEMORY_SHARE * available_mib:
+            yield MEMORY
 
 
 def is_down(api: Component) -> bool:

@@ -10,7 +10,7 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import workloads
 from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
 from k8s_core.model.config.types import Components, Instance
-from k8s_core.model.impact import TIMEOUT, WITHOUT_DEFAULTS, Answers, Question, Subject
+from k8s_core.model.impact import TIMEOUT, WITHOUT_DEFAULTS, Answers, Check, Question, Subject
 from k8s_core.model.workloads import KINDS, Workload
 from k8s_core.node.clients import apiserver
 from k8s_core.node.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiError, Client, Object
@@ -26,77 +26,128 @@ SILENT = "the API server in the sandbox did not respond"
 MERGE = "application/merge-patch+json"
 
 
+class Live:
+    """
+    Asks the cluster's own API server, with dry runs, what webhooks make of a template.
+
+    The cluster goes on while it is rehearsed. Each answer is kept, so that both sandboxes are asked about the same pods.
+    """
+
+    def __init__(self, api: Instance) -> None:
+        self.api, self.client, self._responds = api, Client(api), True
+        self._pods: dict[Subject, tuple[str, str]] = {}  # as JSON text, to save memory
+
+    @functools.cached_property
+    def has_mutators(self) -> bool:
+        return any((apiserver.peek(self.api, f"{GROUP}/{path}?limit=1") or {}).get("items") for path in MUTATORS)
+
+    def next_pod(self, workload: Workload) -> tuple[Object, str]:
+        """Return the pod that would be made of the workload's template, or else {} and the reason, if there is one."""
+        if self._responds and workload.subject not in self._pods:
+            request = workloads.next_pod(workload, json.loads(workload.template))
+            try:
+                pod, error = _create(self.client, workload, request, probe=True)
+                self._pods[workload.subject] = json.dumps(pod), error
+            except FormulaError as exc:
+                log_ignored(exc)
+                self._responds = False  # each further request might take as long to fail
+        text, error = self._pods.get(workload.subject, ("{}", ""))
+        return json.loads(text), error
+
+
 class Inquiry:
     """
-    The questions of one rehearsal. Call ``read`` before the controller manager starts, then ``ask``, and last ``finish``.
+    Asks the questions of one rehearsal. Call ``ask_api``, start the clients, and then call ``ask_clients`` and ``finish``.
 
-    ``live`` is the cluster's own API server, which only gets dry runs. ``schedulers`` are the profiles of the live scheduler: the
-    pods of any other cannot lose it.
+    Controller manager and scheduler change the data, at another pace in each sandbox. So all that does not need them is asked
+    before they start. ``schedulers`` are the profiles of the live scheduler: the pods of any other cannot lose it.
     """
 
-    def __init__(self, live: Instance, schedulers: Collection[str]) -> None:
+    def __init__(self, live: Live, schedulers: Collection[str], suspects: Collection[Question] | None = None) -> None:
         self.answers, self.live, self._schedulers = Answers(), live, schedulers
-        self._live_client, self._live_responds = Client(live), True
-        self._subjects: Collection[Subject] | None = None  # if only some are asked about
-        self._began = self._watch_s = 0.0  # when the controller manager started, and for how long it is or was watched
-        self.live_errors: dict[Question, str] = {}  # failures that the live API server has answered in the same words
+        self.broken: set[Question] = set()  # failures that the live API server has answered in the same words
+        self._suspects = suspects or ()  # the questions that this inquiry repeats
+        self._subjects = None if suspects is None else {question.subject for question in suspects}
         self._workloads: dict[Subject, Workload] = {}
-        self._pods: dict[str, str] = {}  # the path of one pod on each node
+        self._placements: list[tuple[Workload, Object, str]] = []  # the arguments of ``Canaries.expect_scheduler``
+        self._nodes: list[str] = []
+        self._services: list[Subject] = []
+        self._began = 0.0  # just before the clients started
+        self._ran_s: dict[Check, float] = {}  # for how long they had run at most when a check was made
+        self._due_s: dict[Check, float] = {}  # for how long they must have run at least
+        self._working = 0.0  # since when they are known to work
 
-    def control(self, suspects: Collection[Question]) -> "Inquiry":
-        """Return the inquiry that repeats failed questions. It watches as long as this one, so that the same timers expire."""
-        control = Inquiry(self.live, self._schedulers)
-        control._subjects = {question.subject for question in suspects}
-        if any(question.check == "stability" for question in suspects):
-            control._watch_s = self._watch_s + MARGIN_S
+    @property
+    def needs_clients(self) -> bool:
+        """Tell whether the API server alone cannot answer the repeated questions."""
+        return any(question.check not in ("admission", "access") for question in self._suspects)
+
+    def control(self) -> "Inquiry":
+        """Return the inquiry that repeats the failed questions. Its clients get at least as much time to change the data."""
+        control = Inquiry(self.live, self._schedulers, self.answers.failures)
+        checks = {question.check for question in self.answers.failures}
+        control._due_s = {check: ran_s + MARGIN_S for check, ran_s in self._ran_s.items() if check in checks}
         return control
 
-    def read(self, api: Instance) -> None:
-        """Read the workloads as the live controller manager has left them. Raises ApiError."""
+    def ask_api(self, api: Instance, deadline: float) -> None:
+        """Read the untouched data, and ask whether kubelets have access and new pods are admitted. Raises ApiError."""
+        pods: dict[str, str] = {}  # the path of one pod on each node
         for subject, workload in _collect(api).items():
             for name, node in workload.pods.values():
-                self._pods.setdefault(node, f"/api/v1/namespaces/{subject.namespace}/pods/{name}")
+                pods.setdefault(node, f"/api/v1/namespaces/{subject.namespace}/pods/{name}")
             if self._is_asked(subject):
                 self._workloads[subject] = workload
-        self._began = time.monotonic()
-
-    def ask(self, staged: Components, deadline: float) -> None:
-        """Ask whether kubelets have access, and whether new pods are admitted, created and scheduled. Raises ApiError."""
-        with Client(staged[API], TRIES) as client, self._live_client:
-            canaries = Canaries(client, staged, self.answers)
-            nodes = [node["metadata"]["name"] for node in _items(client, "/api/v1/nodes")]
-            for subject in [*self._workloads, *self._services(client)] if MANAGER in staged else ():
-                canaries.expect_controller(subject, nodes)
-            for node in workloads.spread(nodes, KUBELETS):
+        with Client(api, TRIES) as client, self.live.client:
+            self._nodes = [node["metadata"]["name"] for node in _items(client, "/api/v1/nodes")]
+            self._services = [*filter(self._is_asked, _services(client))]
+            for node in workloads.spread(self._nodes, KUBELETS):
                 if self._is_asked(Subject("Node", "", node)):
-                    self._ask_as_kubelet(client, node, deadline)
+                    self._ask_as_kubelet(client, node, client.find(pods[node]) if node in pods else None, deadline)
             for workload in self._workloads.values():
-                if workload.claims_volumes and MANAGER in staged:
-                    canaries.expect_binding(workload.subject)
                 specs = {"": self._ask_admission(client, workload, deadline)}
                 if specs[""]:
                     specs[WITHOUT_DEFAULTS] = self._ask_without_defaults(client, workload)
                 for aspect, spec in specs.items():
-                    if spec.get("schedulerName") in self._schedulers and SCHEDULER in staged:
-                        canaries.expect_scheduler(workload, spec, aspect)
+                    if spec.get("schedulerName") in self._schedulers:
+                        self._placements.append((workload, {key: spec.get(key) for key in workloads.SCHEDULING}, aspect))
+        self._began = time.monotonic()
+
+    def ask_clients(self, staged: Components, timeout_s: float) -> None:
+        """Ask whether new pods are created and scheduled. The clients must have shown that they work. Raises ApiError."""
+        self._working = time.monotonic()
+        with Client(staged[API], TRIES) as client:
+            canaries = Canaries(client, staged, self.answers)
+            self._await("scheduling")  # the controller manager may be about to taint a Node
+            deadline = time.monotonic() + timeout_s
+            for subject in [*self._workloads, *self._services] if MANAGER in staged else ():
+                canaries.expect_controller(subject, self._nodes)
+            for workload in self._workloads.values():
+                if workload.claims_volumes and MANAGER in staged:
+                    canaries.expect_binding(workload.subject)
+            for placement in self._placements if SCHEDULER in staged else ():
+                canaries.expect_scheduler(*placement)
+            self._ran_s["scheduling"] = time.monotonic() - self._began
             canaries.wait(deadline)
 
     def finish(self, staged: Components) -> None:
         """Ask what the controller manager has done to the workloads by itself. Raises ApiError."""
-        observations.pause(max(0, self._began + self._watch_s - time.monotonic()))
+        self._await("stability")
         after = _collect(staged[API]) if self._workloads else {}
-        self._watch_s = time.monotonic() - self._began
+        self._ran_s["stability"] = time.monotonic() - self._began
         for subject, workload in self._workloads.items():
-            self.answers.errors[Question(subject, "stability")] = workloads.disruption(workload, after)
+            for aspect, error in {"": "", **workloads.disruptions(workload, after)}.items():
+                self.answers.errors[Question(subject, "stability", aspect)] = error
+        for question in self._suspects:
+            if question.check == "stability" and question.subject in self._workloads and not self.answers.errors.get(question):
+                # The other sandbox may have seen only the beginning of what has happened to all pods here.
+                of_all = self.answers.errors[question._replace(aspect="")] if question.subject in after else workloads.DELETED
+                self.answers.errors[question] = of_all
+
+    def _await(self, check: Check) -> None:
+        observations.pause(max(0, self._working + self._due_s.get(check, 0) - time.monotonic()))
 
     def _is_asked(self, subject: Subject) -> bool:
         return self._subjects is None or subject in self._subjects
-
-    def _services(self, client: Client) -> Iterator[Subject]:
-        for service in _items(client, "/api/v1/services"):
-            subject = Subject("Service", service["metadata"]["namespace"], service["metadata"]["name"])
-            if service["spec"].get("selector") and self._is_asked(subject):
-                yield subject
 
     def _ask_admission(self, client: Client, workload: Workload, deadline: float) -> Object:
         """Record whether the workload's next pod is admitted. Returns the spec that it would have; {} if that is not known."""
@@ -109,13 +160,13 @@ class Inquiry:
         try:
             admitted, error = _admit(client, workload, pod)
             # A stored pod may be outdated, and a template lacks what webhooks add. The live API server has the last word on both.
-            if workload.template and (error or (not workload.has_sample and self._has_mutators)):
-                fresh, live_error = self._ask_live(workload)
-                if better := fresh or (self._has_mutators and json.loads(workload.newest_pod or "{}")):
+            if workload.template and (error or (not workload.has_sample and self.live.has_mutators)):
+                fresh, live_error = self.live.next_pod(workload)
+                if better := fresh or (self.live.has_mutators and json.loads(workload.newest_pod or "{}")):
                     admitted, error = _admit(client, workload, better)
                 if error and error == live_error:
-                    self.live_errors[question] = error
-                elif error and self._has_mutators and not better:
+                    self.broken.add(question)
+                elif error and self.live.has_mutators and not better:
                     self.answers.unknown[question] = f"its template is rejected, unless a webhook changes it: {error}"
                     return {}
         except ApiError as exc:
@@ -138,24 +189,7 @@ class Inquiry:
         # A full quota hides what the plugins before it have added.
         return dict(admitted["spec"]) if not error and "status" in admitted else {}
 
-    @functools.cached_property
-    def _has_mutators(self) -> bool:
-        return any((apiserver.peek(self.live, f"{GROUP}/{path}?limit=1") or {}).get("items") for path in MUTATORS)
-
-    def _ask_live(self, workload: Workload) -> tuple[Object, str]:
-        """Return the pod that the live API server would make of a template, or else {} and its reason."""
-        if self._live_responds:
-            try:
-                return _create(
-                    self._live_client, workload, workloads.next_pod(workload, json.loads(workload.template)), probe=True
-                )
-            except FormulaError as exc:
-                log_ignored(exc)
-                self._live_responds = False  # each further request might take as long to fail
-        return {}, ""
-
-    def _ask_as_kubelet(self, client: Client, node: str, deadline: float) -> None:
-        pod = client.find(self._pods[node]) if node in self._pods else None
+    def _ask_as_kubelet(self, client: Client, node: str, pod: Object | None, deadline: float) -> None:
         for aspect, (method, path, body) in _kubelet_requests(node, pod).items():
             question = Question(Subject("Node", "", node), "access", aspect)
             options = {"content_type": MERGE} if method == "PATCH" else {}
@@ -212,6 +246,12 @@ def _create(client: Client, workload: Workload, request: Object, probe: bool = F
         if exc.status in INCONCLUSIVE:
             raise
         return {}, re.sub(rf'^\w+ "{workloads.POD_NAME}" is \w+: ', "", exc.reason)
+
+
+def _services(client: Client) -> Iterator[Subject]:
+    for service in _items(client, "/api/v1/services"):
+        if service["spec"].get("selector"):
+            yield Subject("Service", service["metadata"]["namespace"], service["metadata"]["name"])
 
 
 def _collect(api: Instance) -> dict[Subject, Workload]:

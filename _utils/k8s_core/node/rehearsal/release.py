@@ -22,6 +22,7 @@ AGGREGATED = "aggregated APIs store their objects elsewhere"
 WEBHOOK = "the sandbox cannot reach their conversion webhooks"
 UNREADABLE = "the live API server cannot read them either"
 NO_TIME = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
+COMPACTED = "etcd has compacted the copied revision, so the live release cannot be compared with it. Run this again"
 NO_LIVE = "the live API server does not respond"
 
 
@@ -30,11 +31,12 @@ def changes(api: Component, live: Component) -> bool:
     return disk.release(live["home"]) not in (None, disk.release(api["home"]))
 
 
-def read_all(api: Component, live: Component, revision: int, deadline: float) -> list[str]:
+def read_all(api: Component, live: Component, revision: int, deadline: float, is_backup: bool = False) -> list[str]:
     """
     Let the API server in the sandbox read all objects as of ``revision``. Returns warnings on what could not be checked.
 
-    Raises Failed if it cannot read what the live one can.
+    Raises Failed if it cannot read what the live one can. The live one reads the same revision, which a backup's is not: that
+    has to be as readable as the present data.
     """
     release, unchecked = disk.release(api["home"]), collections.defaultdict[str, list[str]](list)
     with Client(api, TRIES) as new, Client(live, TRIES) as direct:
@@ -44,7 +46,7 @@ def read_all(api: Component, live: Component, revision: int, deadline: float) ->
         except ApiError as exc:
             raise Failed(api["name"], f"{release} cannot list its resources: {exc}") from exc
         for resource in sorted(served, key=lambda resource: resource.plural == "events"):  # many, and they expire
-            if reason := _check(resource, new, old, revision, deadline):
+            if reason := _check(resource, new, old, revision, 0 if is_backup else revision, deadline):
                 unchecked[reason].append(resource.name)
     return [
         f"Not checked with Kubernetes {release}, as {reason}: {messages.some(names, NAMED)}."
@@ -85,7 +87,7 @@ def unserved(api: Component, running: Instance, component: Component) -> list[st
     return [message]
 
 
-def _check(resource: Resource, new: Client, old: Client | None, revision: int, deadline: float) -> str:
+def _check(resource: Resource, new: Client, old: Client | None, revision: int, old_revision: int, deadline: float) -> str:
     """Return why a resource was not checked; "" if all of it was read. Raises Failed if the new release is the cause."""
     if not resource.versions:
         return "none of their versions is served"
@@ -100,20 +102,23 @@ def _check(resource: Resource, new: Client, old: Client | None, revision: int, d
         return NO_TIME
     if not old:
         return f"they cannot be read, and {NO_LIVE}"
+    failure = f"{disk.release(new.api['home'])} cannot read the stored {resource.name}"
+    details = f"{error.status} {error.reason[:300]}"
     try:
         present = next((other for other in inventory.of(old).resources if other.name == resource.name), None)
-        if present and not _read(old, present, deadline + sandbox.SPARE_S / 2):
+        if present and not _read(old, present, deadline + sandbox.SPARE_S / 2, old_revision):
             return f"they cannot be read, and {NO_TIME}"
     except ApiError as exc:
         log_ignored(exc)
+        if exc.status == EXPIRED and old_revision:
+            raise FormulaError(f"{failure} ({details}), and {COMPACTED}") from exc
         return UNREADABLE
     if not present:
         return UNREADABLE
-    message = f"{disk.release(new.api['home'])} cannot read the stored {resource.name}, which the live release can"
-    raise Failed(new.api["name"], f"{message}: {error.status} {error.reason[:300]}")
+    raise Failed(new.api["name"], f"{failure}, which the live release can: {details}")
 
 
-def _read(client: Client, resource: Resource, deadline: float, revision: int = 0) -> bool:
+def _read(client: Client, resource: Resource, deadline: float, revision: int) -> bool:
     """Tell whether all objects were read in time. The server decodes each, and sends only its metadata."""
     objects = client.items(resource.path(resource.versions[0]), accept=apiserver.HEADS, revision=revision)
     return time.monotonic() < deadline and all(time.monotonic() < deadline for _ in objects)

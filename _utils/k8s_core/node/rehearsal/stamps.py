@@ -13,6 +13,7 @@ from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.model.config.types import Component, Components, Instance
 from k8s_core.model.operation import is_fresh
 from k8s_core.node.clients import readiness
+from k8s_core.node.etcd import hold
 from k8s_core.node.generation import adoption, build, difference, disk, store
 from k8s_core.system import files, pillar
 
@@ -89,6 +90,7 @@ def record(components: Components, generations: dict[str, str], names: list[str]
         "generations": {name: disk.digest_in(generation) for name, generation in generations.items()},
         "live": {name: live_name(components[name]) for name in generations},
         "data": "snapshot" if data else "empty",
+        "restore": _last_restore(components),
         "mode": components[names[0]]["mode"],
         "ignore": components[names[0]]["ignore"],
     }
@@ -130,8 +132,9 @@ def _still_holds(components: Components, stamp: Stamp) -> bool:
     Tell whether what a stamp says can still be relied on.
 
     Each that took part must be live, or else declared, without a failed gate, while nothing became live in its place since:
-    that would have written to the data, and the others would meet it. A pass on empty data counts where the pillar asks
-    for no other, while the API server does not serve (what is down is to be repaired), and once it is live and serves them.
+    that would have written to the data, and the others would meet it. Nor may a restore have replaced the data. A pass on
+    empty data counts where the pillar asks for no other, while the API server does not serve (what is down is to be
+    repaired), and once it is live and serves them.
     """
     if not stamp["generations"] or not all(
         name in components and _is_unchanged(components[name], generation, stamp["live"].get(name))
@@ -139,13 +142,19 @@ def _still_holds(components: Components, stamp: Stamp) -> bool:
     ):
         return False
     component = next(iter(components.values()))
-    if not _is_current(component, stamp):
+    if not _is_current(component, stamp) or stamp.get("restore", "") != _last_restore(components):
         return False
     if stamp.get("data") == "snapshot" or component["rehearsal"]["data"] == "empty":
         return True
     if API not in components:
         return not data_serves(components)
     return stamp["generations"].get(API) == live_name(components[API]) or not readiness.serves(components[API])
+
+
+def _last_restore(components: Components) -> str:
+    """Return the name and the step of this controller's last restore; "" if it has had none."""
+    note = hold.last_note(components)
+    return f"{note.get('name')} {note.get('step')}" if note else ""
 
 
 def _is_current(component: Component, stamp: Stamp) -> bool:

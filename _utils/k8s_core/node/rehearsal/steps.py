@@ -24,7 +24,7 @@ from k8s_core.node.generation import adoption, disk, live, store
 from k8s_core.node.probe import gate, storage
 from k8s_core.node.rehearsal import baseline, exercises, outside, release, sandbox, stamps, verdict
 from k8s_core.node.rehearsal.exercises import Failed
-from k8s_core.node.rehearsal.questions import Inquiry
+from k8s_core.node.rehearsal.questions import Inquiry, Live
 from k8s_core.node.rehearsal.verdict import Passed
 from k8s_core.system import observations, processes
 
@@ -39,6 +39,7 @@ BUSY = "A controller without a free processor core can cause this. Check its loa
 SILENT_KUBELETS: Settings = {"node-monitor-grace-period": "24h", "node-startup-grace-period": "24h"}
 # A leader has no rival in the sandbox. With the default deadline of 10 s, it would exit whenever the node is busy.
 LONG_LEASE: Settings = {"leader-elect-lease-duration": "10m", "leader-elect-renew-deadline": "5m"}
+MAKE_ROOM = "Free up space there, or set kubernetes_controller:rollout:rehearsal:directory to a disk that has room."
 UNCHECKED = "The workloads were not checked against this change, because the API was down."
 SLOW_S = 12  # a copy of large data takes longer to be ready; at this interval, the cause is looked for
 
@@ -69,20 +70,19 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
     """
     generations = _generations(components, names)
     with contextlib.ExitStack() as stack:
-        spare, inquiry = stack.enter_context(contextlib.closing(baseline.SpareCopy())), None
+        spare, inquiry = stack.enter_context(contextlib.closing(baseline.SpareCopy(components[names[0]]))), None
         is_due = API in generations and (preview or verdict.can_harm(components, names))
         if is_due and not baseline.is_down(components[API]):
             schedulers = exercises.profiles(adoption.flags(components[SCHEDULER])) if SCHEDULER in components else []
-            inquiry = Inquiry(stack.enter_context(apiserver.running(components[API], generations[API])), schedulers)
+            inquiry = Inquiry(Live(stack.enter_context(apiserver.running(components[API], generations[API]))), schedulers)
 
         def copy(place: str) -> str | None:
-            path = _data(components, generations, names, place)
-            return spare.keep(path) if inquiry else path
+            return spare.keep(_data(components, generations, names, place))
 
         try:
             result, data = _rehearse(components, generations, names, copy, inquiry=inquiry)
         except Failed as exc:
-            if reason := _fails_as_live(components, exc.component):
+            if reason := _fails_as_live(components, generations, exc.component, spare):
                 raise FormulaError(f"{exc.component}: the cluster is the cause, not the pillar. {reason}") from exc
             raise
         if inquiry and data:
@@ -106,31 +106,29 @@ def beside_live(component: Component, generation: str) -> None:
 def _live_answers(
     components: Components, declared: dict[str, str], names: list[str], inquiry: Inquiry, spare: baseline.SpareCopy
 ) -> impact.Answers:
-    """Return what the running configuration answers to the questions that the ``declared`` generations have failed."""
-    api, suspects = components[API], inquiry.answers.failures.keys() - inquiry.live_errors.keys()
-    if declared == _generations(components, []):
+    """Return what the running configuration answers, on the same data, to the questions that the ``declared`` one has failed."""
+    api, suspects = components[API], inquiry.answers.failures
+    if not suspects or declared == _generations(components, []):
         return inquiry.answers
-    control = inquiry.control(suspects)
-    if suspects:
-        stand_ins, generations = baseline.running(components, declared)
-        progress.tell(api["job"], ", ".join(names), "rehearsal", "comparing with the live configuration")
-        try:
-            with _sandbox(
-                stand_ins, API, lambda place: spare.move_to(place) or _data(components, declared, names, place)
-            ) as held:
-                _run(stand_ins, generations, [*generations], *held, inquiry=control, is_baseline=True)
-        except CommandExecutionError as exc:
-            reason = f"the live configuration could not be rehearsed for comparison: {str(exc).rstrip('.')}"
-            is_repair = not all(adoption.pending(components[name]) or readiness.serves(components[name]) for name in declared)
-            if not is_repair and impact.OVERRIDE not in api["ignore"]:
-                question = min(suspects)
-                failure = f"{question.subject} fails with this change ({inquiry.answers.errors[question]})"
-                raise verdict.Refused(f"{failure}, and {reason}.", "Run this again.", api["ignore"]) from exc
-            return impact.Answers(inquiry.live_errors, dict.fromkeys(suspects, reason))
-    return impact.Answers(control.answers.errors | inquiry.live_errors, control.answers.unknown)
+    control = inquiry.control()
+    stand_ins, generations = baseline.running(components, declared)
+    needed = {name: generation for name, generation in generations.items() if control.needs_clients or name not in API_CLIENTS}
+    progress.tell(api["job"], ", ".join(names), "rehearsal", "comparing with the live configuration")
+    try:
+        with _sandbox(stand_ins, API, spare.move_to) as held:
+            _run(stand_ins, needed, [*needed], *held, inquiry=control, is_baseline=True)
+    except CommandExecutionError as exc:
+        reason = f"the live configuration could not be rehearsed for comparison: {str(exc).rstrip('.')}"
+        is_repair = not all(adoption.pending(components[name]) or readiness.serves(components[name]) for name in declared)
+        if (doubtful := suspects.keys() - inquiry.broken) and not is_repair and impact.OVERRIDE not in api["ignore"]:
+            failure = f"{min(doubtful).subject} fails with this change ({suspects[min(doubtful)]})"
+            advice = MAKE_ROOM if isinstance(exc, baseline.NoCopy) else "Run this again."
+            raise verdict.Refused(f"{failure}, and {reason}.", advice, api["ignore"]) from exc
+        return impact.Answers(unknown=dict.fromkeys(suspects, reason))
+    return control.answers
 
 
-def _fails_as_live(components: Components, name: str) -> str:
+def _fails_as_live(components: Components, declared: dict[str, str], name: str, spare: baseline.SpareCopy) -> str:
     """Return why the component would fail with its live generation, too; "" if it would not, or if that is not known."""
     live = _generations(components, [])
     if name not in live or not readiness.serves(components[name]):  # then the change may be meant to repair it
@@ -138,13 +136,19 @@ def _fails_as_live(components: Components, name: str) -> str:
     if name == API and (finding := storage.unreadable_object(components[API])):
         first = min([components[API]["minion"], *components[API]["neighbours"]])  # the same text on all controllers
         return finding.explain(first, "The live API server has the same fault")
+    if API in live and _etcd_servers(components[API], live[API]).isdisjoint(_etcd_servers(components[API], declared[API])):
+        return ""  # the pillar has chosen the data, so a fault of theirs is not the cluster's
     needed = {other: live[other] for other in live if other == name or other not in API_CLIENTS and name != "etcd"}
     with suppress(CommandExecutionError):
         try:
-            _rehearse(components, needed, [name], lambda place: _data(components, needed, [name], place), quiet=True)
+            _rehearse(components, needed, [name], spare.move_to, quiet=True)
         except Failed as exc:
             return f"The live configuration fails the rehearsal, too: {exc}. Restart nothing. Next: `salt-run k8s_rollout.status`"
     return ""
+
+
+def _etcd_servers(api: Component, generation: str) -> set[str]:
+    return identity.places(disk.flags(api["home"], link=f"generations/{generation}"), "etcd-servers")
 
 
 def on_snapshot(components: Components, path: str, inspect: Callable[[Access], None], names: list[str]) -> Passed:
@@ -182,12 +186,11 @@ def _sandbox(components: Components, name: str, copy: Callable[[str], str | None
     settings, memory_max_mib = components[name]["rehearsal"], 0
     place = _build(_addresses(components), sandbox.duration_s(components[name]), settings["directory"])
     started = time.monotonic()
-    deadline = started + settings["timeout_s"]
     try:
         data = copy(place)
         memory_max_mib = settings["memory_max_mib"] or _default_memory_mib(data)
         sandbox.bound(memory_max_mib)
-        yield data, deadline
+        yield data, time.monotonic() + settings["timeout_s"]
     except OSError as exc:  # no space in /run, for instance
         raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
     except CommandExecutionError as exc:
@@ -351,8 +354,8 @@ def _run(
         if inquiry:
             began = time.monotonic()
             if API in names and not is_baseline:
-                warnings += release.unserved(api, inquiry.live, live)
-            inquiry.read(api)
+                warnings += release.unserved(api, inquiry.live.api, live)
+            inquiry.ask_api(api, began + live["rehearsal"]["timeout_s"])
             read_s = time.monotonic() - began
             deadline += read_s  # the check of the workloads has a limit of its own
         # Only now, because a leader exits if the API server is too busy with reading to renew its lease.
@@ -364,14 +367,15 @@ def _run(
         exercises.controllers(api, staged, deadline - time.monotonic())
     if inquiry:
         began = time.monotonic()
-        inquiry.ask(staged, began + live["rehearsal"]["timeout_s"] - read_s)
+        inquiry.ask_clients(staged, live["rehearsal"]["timeout_s"] - read_s)
         deadline += time.monotonic() - began
         _watch(staged, clients, 0)  # one that has exited would look as if it ignored its work
-    _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
+    window_s = 0 if is_baseline else components[names[0]]["rehearsal"]["window_s"]
+    _watch(staged, names, max(ready[name] for name in names) + window_s)
     if inquiry:
         inquiry.finish(staged)
     if API in generations and data and release.changes(api, live):  # last, so that a lost lease no longer counts
-        unread = release.read_all(api, live, revision, deadline)
+        unread = release.read_all(api, live, revision, deadline, is_backup=bool(inspect))
         warnings += unread
         read_all = "; the new release read the stored objects" + (" that could be checked" if unread else "")
     others = [name for name in generations if name not in names]

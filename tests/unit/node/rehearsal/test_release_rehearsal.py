@@ -12,7 +12,7 @@ from k8s_core.node.cluster import inventory
 from k8s_core.node.rehearsal import release
 from k8s_core.node.rehearsal.exercises import Failed
 
-OLD, NEW = "1.36.3", "1.37.2"
+OLD, NEW, REVISION = "1.36.3", "1.37.2", 7
 DEFINITION = {
     "spec": {
         "group": "example.com",
@@ -25,7 +25,7 @@ DEFINITION = {
 
 
 def server(version, pages=(), **fields):
-    """``pages`` has the statuses of the pages of each core resource; 204 is an empty one."""
+    """``pages`` has the statuses of the pages of each core resource; 204 is an empty one. ``copied`` has those of REVISION."""
     return {"name": "kube-apiserver", "home": version, "ignore": [], "pages": {"pods": [200], **dict(pages)}, **fields}
 
 
@@ -39,8 +39,9 @@ def _servers(monkeypatch):
         fixed |= {key: {"items": items, "metadata": {}} for key, items in lists.items()}
         if url.path in fixed:
             return {"status": 200, "body": json.dumps(fixed[url.path])}
-        statuses = row["pages"].get(url.path.rpartition("/")[2], [500])
-        page = int(dict(urllib.parse.parse_qsl(url.query)).get("continue", 0))
+        query = dict(urllib.parse.parse_qsl(url.query))
+        pages = row.get("copied", row["pages"]) if query.get("resourceVersion") == str(REVISION) else row["pages"]
+        statuses, page = pages.get(url.path.rpartition("/")[2], [500]), int(query.get("continue", 0))
         metadata = {"continue": str(page + 1)} if page + 1 < len(statuses) else {}
         body = {"items": [{"metadata": {}}] * (statuses[page] == 200), "metadata": metadata, "message": "undecodable"}
         return {"status": 200 if statuses[page] == 204 else statuses[page], "body": json.dumps(body)}
@@ -51,7 +52,7 @@ def _servers(monkeypatch):
 
 
 def read_all(new, live, deadline=math.inf):
-    return " ".join(release.unserved(new, live, live) + release.read_all(new, live, 7, deadline))
+    return " ".join(release.unserved(new, live, live) + release.read_all(new, live, REVISION, deadline))
 
 
 def test_object_that_only_the_live_release_reads_is_refused():
@@ -72,6 +73,26 @@ def test_object_that_only_the_live_release_reads_is_refused():
 )
 def test_other_causes_are_named_as_not_checked(new, live, warning):
     assert warning in read_all(new, live)
+
+
+def test_object_that_was_deleted_after_the_snapshot_is_not_blamed_on_the_release():
+    assert "either: pods." in read_all(server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [500]}))
+
+
+def test_object_that_was_damaged_after_the_snapshot_excuses_no_release():
+    with pytest.raises(Failed, match="which the live release can"):
+        read_all(server(NEW, {"pods": [500]}), server(OLD, {"pods": [500]}, copied={"pods": [200]}))
+
+
+def test_compacted_revision_neither_blames_nor_passes_the_release():
+    with pytest.raises(FormulaError, match="cannot be compared with it. Run this again") as raised:
+        read_all(server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [410]}))
+    assert not isinstance(raised.value, Failed)
+
+
+def test_revision_of_a_backup_is_not_looked_for_in_the_cluster():
+    with pytest.raises(Failed, match="which the live release can"):
+        release.read_all(server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [410]}), REVISION, math.inf, is_backup=True)
 
 
 def test_deadline_refuses_nothing():
