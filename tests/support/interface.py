@@ -4,7 +4,8 @@ Writes the public interface of a commit as YAML, for test_contract.py. After eac
     tests/run --python tests/support/interface.py COMMIT
 
 The source is parsed, or run in another process, so any commit can be read. Also copy the record of a rollout by that release to
-releases/VERSION.record.json. tests/system/test_bare_takeover.py then takes over a cluster of that release, too.
+releases/VERSION.record.json. tests/system/test_bare_takeover.py then takes over a cluster of that release, too: name that
+case in tests/scenarios.txt, in place of the former release's.
 """
 
 import argparse

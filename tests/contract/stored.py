@@ -1,0 +1,104 @@
+"""
+Let the code of one checkout write what it keeps between runs. Its real workflows run on its own simulated cluster.
+
+Usage: PYTHONPATH=ROOT:ROOT/_utils stored.py DIRECTORY. Each of SITUATIONS gets a directory there, with the master's records.
+``task log`` has the results of scheduled tasks, and ``node`` is the directory of a node's generations.
+"""
+
+import shutil
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+from k8s_core.master.state.task_log import TaskLog
+from k8s_core.model.request import Request, Workflow
+from k8s_core.node.generation import store
+from k8s_core.node.kubelet import layout
+from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
+
+WORKERS = ["w1", "w2", "w3"]
+PASSWORD = {"username": "nodes", "password": {"pillar": "site:password"}}
+RUNTIME = {
+    "runtime": {"release": "2.3.7", "runc_release": "1.5.3"},
+    "registries": {"docker.io": {"mirrors": ["https://registry.example.com"]}, "registry.example.com": PASSWORD},
+    "proxy": {"url": "http://proxy.example.com:3128", **PASSWORD},
+}
+SUCCEEDED, FAILED, TIMEOUT, ERROR = 1_700_000_000, 1_700_086_400, 1_700_090_000, "w1: kubelet keeps exiting"
+
+
+def found(directory: Path) -> Cluster:
+    cluster = Cluster(directory, ["c1"], {"workers": {name: address(name) for name in WORKERS}})
+    cluster.machines |= {name: Machine() for name in WORKERS}
+    assert cluster.run("deploy").errors == []
+    return cluster
+
+
+def configure(cluster: Cluster, **settings: Any) -> None:
+    cluster.declare(worker={"files": {"kubelet.yaml": settings}})
+
+
+def open_trial(cluster: Cluster) -> None:
+    """Let the first worker's minion die in a change after which a pod fails."""
+    configure(cluster, harm="kills-pods")
+    cluster.run("deploy", Interruption("crash", "PassGate", "w1"))
+    cluster.machines["w1"].responds = True
+
+
+def rollback(cluster: Cluster) -> None:
+    configure(cluster, harm="idle-proxy")
+    cluster.run("deploy")
+
+
+def hold(cluster: Cluster) -> None:
+    """Kill a deploy before it changes a node."""
+    configure(cluster, maxPods=200)
+    cluster.run("deploy", Interruption("kill", "RecordBaseline"))
+
+
+SITUATIONS: dict[str, Callable[[Cluster], None]] = {"open trial": open_trial, "rollback": rollback, "hold": hold}
+
+
+def task_log(directory: Path) -> TaskLog:
+    declaration = SimpleNamespace(record_dir=lambda cluster: str(directory), opts={}, unchecked=lambda cluster: {})
+    return TaskLog(declaration, Request(Workflow.RENEW))
+
+
+def node_files(cluster: Cluster, **worker: Any) -> dict[str, str]:
+    """Return the generation that the master declares for the first worker."""
+    cluster.declare(worker=worker)
+    return cluster.run("deploy", test=True).runs[0].nodes["w1"].target.texts
+
+
+def write_task_log(directory: Path) -> None:
+    """Let the renewal fail after a success, and let the drill hang."""
+    log = task_log(directory)
+    with mock.patch("time.time", return_value=SUCCEEDED), mock.patch.object(log, "publish"):
+        log.succeed("renewal")
+        log.begin("drill", TIMEOUT)
+    with mock.patch("time.time", return_value=FAILED):
+        log.fail("renewal", ERROR)
+
+
+def write_node(directory: Path, cluster: Cluster) -> None:
+    """Leave a good generation with the package's containerd, one that has failed, and a live one with RUNTIME on trial."""
+    with mock.patch.object(layout, "HOME", str(directory)), mock.patch("os.chown"), mock.patch("os.fchown"):  # without root
+        store.promote(layout.HOME, layout.keep(node_files(cluster)), "good")
+        store.promote(layout.HOME, layout.keep(node_files(cluster, **RUNTIME)))
+        store.record_failure(layout.HOME, layout.keep(node_files(cluster, flags={"v": 9})), ERROR)
+
+
+def main() -> None:
+    directory = Path(sys.argv[1])
+    original = found(directory / "pki")
+    for name, situation in SITUATIONS.items():
+        situation(cluster := original.copy(directory / f"pki-{situation.__name__}"))
+        shutil.copytree(cluster.state, directory / name)
+    write_task_log(directory / "task log")
+    write_node(directory / "node", original)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,172 @@
+"""
+What a release has stored between runs is read whole, and with its meaning. stored.py lets the release's own code write it.
+
+The checkout brings a simulated cluster into the same situation, and then gets the release's files in place of its own.
+"""
+
+import json
+import runpy
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from k8s_core.master.state import node_notes
+from k8s_core.model import nodes, tasks
+from k8s_core.model.result import Outcome
+from k8s_core.node.generation import disk, store
+from k8s_core.node.kubelet import containerd, layout
+from tests.support import interface
+
+SCRIPT = Path(__file__).with_name("stored.py")
+script = SimpleNamespace(**runpy.run_path(str(SCRIPT)))
+# Trials, holds and the runtime's files came together with this function.
+RELEASES = {version: release for version, release in interface.releases().items() if "k8s_node.conclude" in release["modules"]}
+pytestmark = pytest.mark.xdist_group("stored")  # so that only one of pytest's workers runs each release
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def stored(request, tmp_path_factory):
+    """The directory with what the release wrote."""
+    root, directory = tmp_path_factory.mktemp("release"), tmp_path_factory.mktemp("stored")
+    interface.export(RELEASES[request.param]["commit"], root)
+    subprocess.run(["env", f"PYTHONPATH={root}:{root}/_utils", sys.executable, SCRIPT, directory], check=True)
+    return directory
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    return script.found(tmp_path_factory.mktemp("checkout") / "pki")
+
+
+@pytest.fixture
+def cluster(original, tmp_path):
+    return original.copy(tmp_path / "pki")
+
+
+@pytest.fixture
+def inherit(cluster, stored):
+    """Return a function that leaves the cluster in one of the release's situations, with the release's notes and hold."""
+
+    def inherit_(situation):
+        script.SITUATIONS[situation](cluster)
+        shutil.rmtree(cluster.state / "nodes.d")
+        shutil.copytree(stored / situation / "nodes.d", cluster.state / "nodes.d")
+        (cluster.state / "hold.json").unlink(missing_ok=True)
+        if situation == "hold":
+            shutil.copy(stored / situation / "hold.json", cluster.state)
+        for name in script.WORKERS:  # each simulation has its own certificates
+            notes = json.loads((path := cluster.state / "nodes.d" / name).read_text())
+            path.write_text(json.dumps({**notes, "credentials": cluster.machines[name].kubelet.credentials}))
+
+    return inherit_
+
+
+def leaves(document, path=()):
+    """Return {path: value} of a JSON document, so that a later release may add fields at any depth."""
+    if not isinstance(document, dict):
+        return {path: document}
+    return {place: leaf for key, value in document.items() for place, leaf in leaves(value, (*path, key)).items()}
+
+
+def problems(cluster):
+    return [(*problem["nodes"], problem["cause"]) for problem in cluster.run("status", test=True).results[-1].fields["problems"]]
+
+
+def restarts(cluster):
+    return {name: cluster.machines[name].kubelet.restarts for name in script.WORKERS}
+
+
+@pytest.mark.parametrize("situation", script.SITUATIONS)
+@pytest.mark.parametrize("name", script.WORKERS)
+def test_notes_on_a_node_lose_no_field(stored, situation, name):
+    """Notes that do not have today's type are taken for none at all, so a new field needs a default."""
+    written = leaves(json.loads((stored / situation / "nodes.d" / name).read_text()))
+    read = leaves(node_notes.load(str(stored / situation), name))
+    assert written["server",] and {path: read.get(path) for path in written} == written
+
+
+def test_open_trial_is_judged_by_its_baseline_and_holds_the_other_nodes(cluster, inherit):
+    inherit("open trial")
+    before = restarts(cluster)
+    assert ("w1", "NodeChangeUnverified") in problems(cluster)
+    trace = cluster.run("deploy")
+    # Only the baseline knows that this pod worked before the change.
+    assert trace.outcome is Outcome.FAILED and "kube-system/agent-w1" in trace.text and "rolled back" in trace.text
+    assert [name for name, count in restarts(cluster).items() if count != before[name]] == ["w1"]
+
+
+def test_open_trial_keeps_the_change_from_other_nodes_while_its_node_is_silent(cluster, inherit):
+    inherit("open trial")
+    cluster.machines["w1"].responds, before = False, restarts(cluster)
+    assert cluster.run("deploy").outcome is Outcome.FAILED
+    assert restarts(cluster) == before
+
+
+def test_rollback_is_reported_until_the_pillar_is_corrected(cluster, inherit):
+    inherit("rollback")
+    assert problems(cluster) == [("w1", "NodeChangeRolledBack")]
+    script.configure(cluster, harm=None)
+    assert problems(cluster) == []
+
+
+def test_timer_does_not_repeat_a_rolled_back_change_while_its_node_is_silent(cluster, inherit):
+    inherit("rollback")
+    cluster.machines["w1"].responds, before = False, restarts(cluster)
+    trace = cluster.run("renew", scheduled=True)
+    assert trace.outcome is Outcome.FAILED and "kube-proxy has written no rules" in trace.text
+    assert restarts(cluster) == before
+
+
+def test_hold_keeps_the_timer_from_finishing_a_change_until_a_deploy_has(cluster, inherit, stored):
+    inherit("hold")
+    (began,), before = json.loads((stored / "hold/hold.json").read_text()).values(), restarts(cluster)
+    assert f"`deploy` of {began} has not finished" in cluster.run("renew", scheduled=True).text
+    assert restarts(cluster) == before
+    assert cluster.run("deploy").errors == [] and restarts(cluster) != before
+    assert "has not finished" not in cluster.run("renew", scheduled=True).text
+
+
+def test_task_log_keeps_success_failure_and_deadline(stored):
+    renewal, drill = map(script.task_log(stored / "task log").state, (tasks.RENEWAL, tasks.DRILL))
+    assert renewal["succeeded"] == script.SUCCEEDED
+    assert tasks.failure(renewal, script.FAILED) == f"failed at {tasks.moment(script.FAILED)}: {script.ERROR}"
+    assert not tasks.failure(drill, script.TIMEOUT - 1) and "it hangs, or was killed" in tasks.failure(drill, script.TIMEOUT + 1)
+
+
+@pytest.fixture
+def home(stored, monkeypatch):
+    monkeypatch.setattr(layout, "HOME", str(stored / "node"))
+    return layout.HOME
+
+
+@pytest.mark.parametrize(("link", "worker"), [("good", {}), ("live", script.RUNTIME)])
+def test_generation_of_a_node_is_what_the_same_pillar_declares_now(cluster, home, link, worker):
+    """Any difference restarts kubelet, kube-proxy or containerd, which CHANGELOG.md would have to announce."""
+    texts = script.node_files(cluster, **worker)
+    assert layout.read(link) == texts
+    assert disk.target(home, link) == nodes.generation(nodes.fingerprints(texts, True))
+
+
+def test_generation_that_has_failed_on_a_node_is_still_known(cluster, home):
+    texts = script.node_files(cluster, **script.RUNTIME, flags={"v": 9})
+    assert store.failures(home) == {nodes.generation(nodes.fingerprints(texts, True)): script.ERROR}
+
+
+def test_files_of_the_runtime_keep_their_places_programs_and_secrets(home):
+    live, good = layout.read("live"), layout.read("good")
+    assert sorted(layout.place(name) for name in live if nodes.is_runtime_file(name)) == [
+        "/etc/containerd/certs.d/docker.io/hosts.toml",
+        "/etc/containerd/certs.d/registry.example.com/hosts.toml",
+        "/etc/containerd/config.toml",
+        "/etc/containerd/kubernetes.env",
+        "/etc/systemd/system/containerd.service.d/10-kubernetes.conf",
+    ]
+    assert containerd.program(live) == "/opt/kubernetes-node/containerd/2.3.7/bin/containerd"
+    assert containerd.downloaded(live)["runc"] == "/opt/kubernetes-node/runc/1.5.3/bin" and not containerd.downloaded(good)
+    # The way back to the good generation needs a drain.
+    assert {*nodes.container_settings(live, True)} - {*nodes.container_settings(good, True)} == {"containerd=2.3"}
+    assert "open-sesame" not in layout.redact("proxy login nodes:open-sesame")
