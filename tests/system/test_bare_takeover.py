@@ -1,6 +1,7 @@
 """
 Each release builds a cluster and leaves a CA rotation unfinished. From 1.0.0 on, it also leaves encrypted backups and an
-unfinished reboot, and from 1.1.0 on a worker with a pod. Then the formula is updated as docs/upgrade.md says.
+unfinished reboot, from 1.1.0 on a worker with a pod, and from 1.2.0 on two such workers. Then the formula is updated as
+docs/upgrade.md says.
 
 The tests of a release run in order on its cluster.
 """
@@ -22,8 +23,11 @@ from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RE
 from tests.support.nodes.stored import last_set
 from tests.support.nodes.variants import SHORT_REHEARSAL
 
-# What the first rollout after the update may change of a component. The upgrade steps in CHANGELOG.md must announce it.
-ANNOUNCED = dict.fromkeys(RELEASES, {"unit"}) | {"0.1.0": {"unit", "flags", "files"}}
+# What the first rollout after the update may change of a component, and what it restarts on a worker. The upgrade steps in
+# CHANGELOG.md must announce both. A release that is not listed gets no restart, and no update restarts a pod.
+ANNOUNCED = dict.fromkeys(("0.2.0", "1.0.0", "1.1.0", "1.1.1"), {"unit"}) | {"0.1.0": {"unit", "flags", "files"}}
+UNITS = ("containerd", "kubelet", "kube-proxy")
+ANNOUNCED_ON_WORKERS = dict.fromkeys(("1.1.0", "1.1.1"), (UNITS, "restart (containerd@unit.conf, kubelet.service, kubelet.yaml)"))
 # With the oldest releases, three controllers show that old and new generations serve side by side.
 # The newest comes first: pytest groups tests by a case's index, which has to be the same in each selection of ``since``.
 CASES = [(version, 3 if version.startswith("0.") else 1) for version in reversed(RELEASES)]
@@ -125,10 +129,32 @@ def interrupt_reboot(cluster):
     lab_master.wait_for_minions(cluster.lab.master, [node], 120)
 
 
-def workload(cluster):
-    """Return the containers of the worker's pod."""
-    (pod,) = json.loads(cluster.kubectl("get", "pods", "--selector=app=hello", "-o", "json").stdout)["items"]
-    return [(status["containerID"], status["state"]["running"]) for status in pod["status"]["containerStatuses"]]
+def containers(cluster):
+    """Return the containers of all pods, as the kubelets report them."""
+    pods = json.loads(cluster.kubectl("get", "pods", "--all-namespaces", "-o", "json").stdout)["items"]
+    return {
+        (pod["metadata"]["uid"], status.get("containerID")): (status["restartCount"], status["state"].get("running"))
+        for pod in pods
+        for status in pod["status"].get("containerStatuses", ())
+    }
+
+
+def worker_processes(cluster):
+    """Return {(worker, unit or "pods"): its processes}, as the machine itself knows them. A kubelet reports a restart later."""
+    processes = {}
+    for node in cluster.lab.workers:
+        for unit in UNITS:
+            shown = node.exec(["systemctl", "show", f"{unit}.service", "-p", "MainPID,ExecMainStartTimestampMonotonic"]).stdout
+            assert "MainPID=0" not in shown.split(), f"{unit} does not run on {node.name}"
+            processes[node.name, unit] = shown
+        tasks = node.exec(["ctr", "--namespace=k8s.io", "tasks", "list"]).stdout.splitlines()
+        processes[node.name, "pods"] = sorted(task.split() for task in tasks if "RUNNING" in task)
+        assert processes[node.name, "pods"], f"no pod runs on {node.name}"
+    return processes
+
+
+def restarted_on_workers(cluster, before):
+    return {place for place, processes in worker_processes(cluster).items() if processes != before[place]}
 
 
 def case_id(case):
@@ -144,10 +170,10 @@ def since(command):
 def use_release(cluster, version):
     """Let a release build and use a cluster, and return what it has reported."""
     lab, release = cluster.lab, RELEASES[version]
-    has_worker = "workers" in release["pillar"]
+    workers = 2 if "pools" in release["pillar"] else int("workers" in release["pillar"])
     kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
-    lab.boot_with_mirror(workers=int(has_worker))
-    if has_worker:
+    lab.boot_with_mirror(workers=workers)
+    if workers:
         worker.declare(lab)
     install(lab, release, cluster.nodes)
     old = SimpleNamespace(
@@ -160,9 +186,9 @@ def use_release(cluster, version):
     old.first_record = min((lab.master.root / RECORDS[1:]).glob("rollout-*.json")).stem
     shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
     cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
-    if has_worker:
+    if workers:
         worker.connect(lab)
-        cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
+        cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}", f"--replicas={workers}")
         cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
     if old.is_encrypted:
         make_backups(old)
@@ -177,11 +203,11 @@ def use_release(cluster, version):
     return {name: value for name, value in vars(old).items() if name != "cluster"}
 
 
-def running_workload(cluster):
-    """Return the containers of the worker's pod once all pods have started again after the boot."""
+def running_containers(cluster):
+    """Return the containers once all pods have started again after the boot."""
     pods = json.loads(cluster.kubectl("get", "pods", "--all-namespaces", "-o", "json").stdout)["items"]
     statuses = [status for pod in pods for status in pod["status"]["containerStatuses"]]
-    return all(status["ready"] and status["restartCount"] for status in statuses) and workload(cluster)
+    return all(status["ready"] and status["restartCount"] for status in statuses) and containers(cluster)
 
 
 @pytest.fixture(scope="module", params=CASES, ids=case_id)
@@ -200,7 +226,8 @@ def old(request, replaceable):
             interrupt_reboot(cluster)
         old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
         old.token, old.boot_id = cluster.token(), boot_id(cluster.nodes[0])
-        old.workload = cluster.wait_for("the pods", lambda: running_workload(cluster)) if lab.workers else None
+        old.containers = cluster.wait_for("the pods", lambda: running_containers(cluster)) if lab.workers else {}
+        old.worker_processes = worker_processes(cluster)
         old.keys, old.processes = private_keys(cluster), cluster.processes()
         lab_master.link_formula(lab.master)
         yield old
@@ -233,20 +260,27 @@ def test_deploy_restarts_only_what_is_announced(old, deploy):
     rows = [row for row in deploy["rows"] if row["process"] and row["component"] != "kubelet"]
     for row in rows:
         reasons = set(row["changes"]) & {"release", "unit", "flags", "files", "damage"}
-        assert reasons and reasons <= ANNOUNCED[old.version], row
+        assert reasons and reasons <= ANNOUNCED.get(old.version, set()), row
     assert sorted((row["node"], row["component"]) for row in rows) == sorted(old.cluster.renewed(old.processes))  # each once
     assert private_keys(old.cluster) == old.keys
     salt_run(old.cluster, "k8s_rollout.plan")  # status 0: nothing is left to do
 
 
 @since("k8s_rollout.adopt")
-def test_worker_and_tasks_are_kept(old, deploy):
-    assert workload(old.cluster) == old.workload
-    restarts = [row["process"] for row in deploy["rows"] if row["component"] == "kubelet"]
-    assert restarts == ["restart (containerd@unit.conf, kubelet.service, kubelet.yaml)"]
+def test_workers_restart_only_what_is_announced_and_no_pod(old, deploy):
+    (units, action), workers = ANNOUNCED_ON_WORKERS.get(old.version, ((), "")), [node.name for node in old.cluster.lab.workers]
+    assert restarted_on_workers(old.cluster, old.worker_processes) == {(name, unit) for name in workers for unit in units}
+    assert containers(old.cluster) == old.containers
+    reported = {row["node"]: row["process"] for row in deploy["rows"] if row["component"] == "kubelet" and row["process"]}
+    assert reported == dict.fromkeys(workers if units else (), action)
+
+
+@since("k8s_rollout.adopt")
+def test_status_knows_workers_and_tasks(old, deploy):
     record = salt_run_json(old.cluster, "k8s_rollout.status", "timeout_s=120", statuses=(1,))
     assert [problem["cause"] for problem in record["problems"]] == ["OperationUnfinished"]  # the reboot
-    assert record["status"]["kubelets"]["worker-1"]["ready"] and record["status"]["tasks"]["drill"]["succeeded"]
+    assert all(record["status"]["kubelets"][node.name]["ready"] for node in old.cluster.lab.workers)
+    assert record["status"]["tasks"]["drill"]["succeeded"]
 
 
 def test_data_and_credentials_work(old, deploy):
@@ -305,6 +339,15 @@ def test_reboot_resumes(old, deploy):
     node = old.cluster.nodes[0]
     salt_run(old.cluster, "k8s_rollout.reboot", f"nodes={node.name}", "confirm=True")
     assert boot_id(node) == old.boot_id
+
+
+@since("k8s_rollout.rehearse")
+def test_next_change_of_the_kubelets_keeps_containerd_and_pods(old, deploy):
+    before, change = worker_processes(old.cluster), {"worker": {"files": {"kubelet.yaml": {"maxPods": 200}}}}
+    for arguments in ([f"pillar={json.dumps({'kubernetes_controller': change})}"], []):  # and back to the release's generation
+        salt_run(old.cluster, "k8s_rollout.deploy", *arguments)
+    units = {(node.name, unit) for node in old.cluster.lab.workers for unit in ("kubelet", "kube-proxy")}
+    assert restarted_on_workers(old.cluster, before) == units
 
 
 def test_rotation_resumes(old, deploy):
