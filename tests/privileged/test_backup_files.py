@@ -635,6 +635,22 @@ def test_masterless_backup_needs_no_keys(take, identity):
     assert take(masterless=True, recipients=[identity.recipient]) == 0
 
 
+def test_scheduled_upload_goes_through_the_minions_proxy(take, node, master, identity, tmp_path, monkeypatch):
+    (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
+    (tmp_path / "proxy.env").write_text("HTTPS_PROXY=http://me:hunter2@127.0.0.1:3128\nTOKEN=other\n")
+    shown = {"salt-minion.service": f"Environment=NO_PROXY=.example\nEnvironmentFiles={tmp_path}/proxy.env (ignore_errors=no)\n"}
+    node.fake("system.processes.systemctl", side_effect=lambda verb, unit, *_, **__: shown[unit])
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    program = node.fake("system.run.program", side_effect=timer.calendar.run.program)
+    assert take(recipients=[identity.recipient], destination=str(take.destination)) == 0
+    calls = [call.args for call in program.call_args_list if "rclone" in call.args[0]]
+    assert {(env.get("HTTPS_PROXY"), env.get("NO_PROXY"), env.get("TOKEN")) for _, env, _ in calls} == {
+        ("http://me:hunter2@127.0.0.1:3128", ".example", None)
+    }
+    assert not any("hunter2" in str(command) for command, _, _ in calls)
+
+
 def test_failed_upload_does_not_count(take, master, identity, tmp_path):
     (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
     assert take(recipients=[identity.recipient], destination=str(tmp_path / "missing")) == 1

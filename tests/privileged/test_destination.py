@@ -209,6 +209,17 @@ def test_s3_does_not_create_the_bucket():
     assert "no_check_bucket = false" in rclone.config({"s3": {"type": "s3", "no_check_bucket": False}})
 
 
+@pytest.mark.parametrize(("own", "used"), [({}, "http://127.0.0.1:3128"), ({"no_proxy": "*"}, "none")])
+def test_command_without_a_proxy_of_its_own_takes_that_of_the_salt_master(place, wrap_rclone, monkeypatch, own, used):
+    """A scheduled drill has no more variables than systemd gives each service."""
+    shown = {"salt-master.service": "Environment=HTTPS_PROXY=http://me:hunter2@127.0.0.1:3128\n"}
+    monkeypatch.setattr("k8s_core.system.processes.systemctl", lambda verb, unit, *_: shown[unit])
+    wrap_rclone('echo "Failed to use ${HTTPS_PROXY:-none}" >&2; exit 1')
+    monkeypatch.setattr(os, "environ", {"PATH": os.environ["PATH"], **own})
+    with pytest.raises(FormulaError, match=f"Failed to use {used}\\.$"):
+        Destination(str(place), "").copies()
+
+
 def test_silent_server_times_out():
     with socket.create_server(("127.0.0.1", 0)) as server:
         remote = {"type": "webdav", "url": f"http://127.0.0.1:{server.getsockname()[1]}"}

@@ -1,6 +1,7 @@
 """The program rclone, with the remotes of the pillar."""
 
 import configparser
+import functools
 import math
 import os
 import re
@@ -10,11 +11,11 @@ import time
 from collections.abc import Mapping, Sequence
 
 from k8s_core.errors import FormulaError
-from k8s_core.system import files, run
+from k8s_core.system import files, proxy, run
 
 OPTIONS = ("--contimeout=10s", "--timeout=2m", "--retries=1", "--low-level-retries=3", "--stats=0")
 NOT_FOUND = (3, 4)  # exit statuses for a directory and a file
-ENVIRONMENT = re.compile(r"(?i)(https?|no)_proxy|HOME|SSL_CERT_\w+|AWS_\w+|SSH_AUTH_SOCK")
+ENVIRONMENT = re.compile(rf"(?i){proxy.VARIABLE}|HOME|SSL_CERT_\w+|AWS_\w+|SSH_AUTH_SOCK")
 HOST_KEYS = (1, 54)  # an older release ignores known_hosts_file, and trusts any host
 HINTS = {
     "obscure": "rclone takes a password only as `rclone obscure -` prints it.",
@@ -30,12 +31,18 @@ class Rclone:
     Calls for one destination. All of them together end within ``timeout_s``.
 
     ``config`` is the text of a configuration file. Each call gets a copy, as rclone writes to it what it learns of a server.
+    Without an ``environment``, rclone gets a part of this process's, and the proxy of the salt-master if that has none.
     """
 
     def __init__(self, path: str, config: str, timeout_s: float = math.inf, environment: Mapping[str, str] | None = None) -> None:
         self._config, self._deadline = config, time.monotonic() + timeout_s
-        self._environment = environment or {name: value for name, value in os.environ.items() if ENVIRONMENT.fullmatch(name)}
         self._remotes, self.local_path = _follow(path, config)
+        self._given = environment
+
+    @functools.cached_property
+    def _environment(self) -> Mapping[str, str]:
+        own = {name: value for name, value in os.environ.items() if ENVIRONMENT.fullmatch(name)}
+        return self._given or proxy.completed(own, "salt-master.service")
 
     def check(self) -> None:
         """Raise FormulaError unless this machine has an rclone that does what the remotes declare."""
@@ -68,7 +75,7 @@ class Rclone:
             return ""
         if process.returncode:
             errors = [line for line in process.stderr.splitlines() if "Failed to" in line] or [run.last_line(process.stderr)]
-            reason = re.sub(r"^[\d/]+ [\d:]+ (?:[A-Z]+ *: )?", "", errors[-1]).strip()[:400].rstrip(".")
+            reason = re.sub(r"^[\d/]+ [\d:]+ (?:[A-Z]+ *: )?", "", proxy.without_login(errors[-1])).strip()[:400].rstrip(".")
             raise FormulaError(" ".join([f"{reason}.", *[hint for text, hint in HINTS.items() if text in process.stderr][:1]]))
         return process.stdout[:64] if digest else process.stdout
 

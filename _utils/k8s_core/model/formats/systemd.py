@@ -58,6 +58,31 @@ def variable_names_in_file(text: str) -> list[str]:
     return [name.strip() for name, assignment in FILE_ENTRY.findall(text) if assignment and name.strip().isidentifier()]
 
 
+def variables(value: str) -> dict[str, str]:
+    """Return the variables of ``Environment``, as ``systemctl show`` prints it."""
+    words = (_unquoted(text).partition("=") for text in WORD.findall(value))
+    return {name: content for name, _, content in words}
+
+
+def variables_in_file(text: str) -> dict[str, str]:
+    """Return the variables that an ``EnvironmentFile`` sets."""
+    entries = {name.strip(): assignment[1:].strip() for name, assignment in FILE_ENTRY.findall(text) if assignment}
+    # A quote within a value that does not begin with one is an ordinary character.
+    return {
+        name: _unquoted(value) if value.startswith(("'", '"')) else re.sub(r"\\\n|\\(.)", r"\1", value)
+        for name, value in entries.items()
+    }
+
+
+def _unquoted(text: str) -> str:
+    """Return a text without the shell's quotes. Nothing in it is expanded."""
+
+    def content(match: re.Match[str]) -> str:
+        return re.sub(r'\\\n|\\(["\\`$])', r"\1", match[1]) if match[1] else match[2] or match[3] or ""
+
+    return re.sub(r""""((?:\\.|[^"\\])*)"|'([^']*)'|\\(.)""", content, text, flags=re.S)
+
+
 def _quoted(text: str) -> str:
     return f'"{text.translate(ESCAPES)}"'
 

@@ -26,7 +26,7 @@ from k8s_core.model.config import schedule
 from k8s_core.model.config.schedule import Settings
 from k8s_core.node.backup import part, records, source, transfer
 from k8s_core.node.generation import disk, keys
-from k8s_core.system import archives, backups, calendar, files, mounts
+from k8s_core.system import archives, backups, calendar, files, mounts, proxy
 from k8s_core.system.destination import Destination
 
 KEY = "kubernetes_controller:backups"
@@ -166,7 +166,8 @@ class Backup:
 
     def _upload(self, path: str, is_good: bool) -> None:
         config = files.text(os.path.join(self._conf_dir, schedule.RCLONE))
-        upload = Destination(self._declared["destination"], config, environment=os.environ).upload(path, self._declared["keep"])
+        environment = proxy.completed(os.environ, "salt-minion.service")
+        upload = Destination(self._declared["destination"], config, environment=environment).upload(path, self._declared["keep"])
         _log(f"A verified copy is at {upload.path}.", *upload.pruned, *upload.warnings)
         if is_good:
             with suppress(FormulaError):
