@@ -299,9 +299,10 @@ def remarks(task: str, when: str) -> Iterator[str]:
 
 
 def can_read(user: pwd.struct_passwd, path: Path) -> bool:
-    groups = os.getgrouplist(user.pw_name, user.pw_gid)
-    test = subprocess.run(["/usr/bin/test", "-r", path], user=user.pw_uid, group=user.pw_gid, extra_groups=groups, check=False)  # noqa: S603
-    return test.returncode == 0
+    """Tell whether a process of this user can open a file. Not every ``test -r`` considers the user's supplementary groups."""
+    groups, command = os.getgrouplist(user.pw_name, user.pw_gid), ["/bin/sh", "-c", ': <"$1"', "sh", str(path)]
+    child = subprocess.run(command, user=user.pw_uid, group=user.pw_gid, extra_groups=groups, capture_output=True, check=False)  # noqa: S603
+    return child.returncode == 0
 
 
 def write(path: Path, text: str, like: Path) -> None:

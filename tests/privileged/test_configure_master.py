@@ -244,3 +244,15 @@ def test_own_file_in_latin_1_is_replaced(configure, tmp_path):
 def test_doubtful_schedule_is_taken_with_a_warning(configure, units, tmp_path, option, warning):
     status, output, _ = configure({}, option, f"--identity={tmp_path}/master", "--dry-run")
     assert (status, "Warning" in output, warning in output) == (0, bool(warning), True)
+
+
+@pytest.mark.parametrize("is_member", [True, False])
+def test_file_counts_as_readable_if_a_supplementary_group_can_open_it(tmp_path, monkeypatch, is_member):
+    """The `test` of Ubuntu 26.04 judges by the primary group alone, so no such program may decide."""
+    path, group, run = tmp_path / "identity", 54321, subprocess.run
+    path.touch(0o640)
+    os.chown(path, 0, group)
+    monkeypatch.setattr(os, "getgrouplist", lambda name, primary: [primary, group] if is_member else [primary])
+    monkeypatch.setattr(subprocess, "run", lambda words, **how: run(["false"] if words[0].endswith("test") else words, **how))
+    can_read = runpy.run_path(str(ROOT / "tools/configure_master.py"))["can_read"]
+    assert can_read(pwd.getpwnam("nobody"), path) is is_member
