@@ -103,6 +103,11 @@ def _ignored_files(opts: Options) -> Iterator[str]:
 
 def _master(opts: Options) -> Iterator[str]:
     yield from _blacklist("exclude_ext_pillar", opts.get("exclude_ext_pillar"), ("file_tree",))
+    if opts.get("pillar_cache") and (seconds := opts.get("memcache_expire_seconds")):
+        yield (
+            f"memcache_expire_seconds is {seconds} and pillar_cache is True, so each process of the master keeps pillars in its "
+            "memory, where no command can replace an outdated one. Remove one of the two, and restart the master."
+        )
     if (size := opts.get("max_event_size", DEFAULT_EVENT_SIZE)) < DEFAULT_EVENT_SIZE:
         yield f"max_event_size is {size}, so Salt may truncate controllers' responses. Set it to {DEFAULT_EVENT_SIZE} or more."
 
@@ -135,6 +140,8 @@ def _jobs(opts: Options) -> Iterator[str]:
         yield "process_count_max is 1, so the minion cannot tell the master that a job still runs. Set it to 2 or more."
     if opts.get("state_data") == "terse":
         yield "state_data is terse, which drops the results of checks that passed. Remove it."
+    if opts.get("file_client") == "remote" and opts.get("pillar_cache"):
+        yield "pillar_cache is True, so the minion compiles a pillar of its own instead of asking the master. Remove it there."
     if opts.get("file_client") == "local" and opts.get("use_master_when_local"):
         yield "file_client is local, so the minion does not use the formula of its master. Set it to remote."
 

@@ -43,14 +43,25 @@ class Health(TypedDict):
     certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them
 
 
+class UsedPillar(TypedDict):
+    """Describes the pillar that a controller got, so that the master can compile it again and compare."""
+
+    saltenv: str
+    pillarenv: str | None
+    has_extra_data: bool  # the minion passes values of its configuration to ext_pillar, which the master does not know
+    share: str  # the key that has its certificates
+    fingerprints: dict[str, str]  # as ``pillar_parts.fingerprints`` returns them
+
+
 class NodeStatus(TypedDict, total=False):
-    """Holds a controller's response to the survey. With an invalid pillar, the fields below ``unrendered`` are missing."""
+    """Holds a controller's response to the survey. With an invalid pillar, the fields below ``pillar`` are missing."""
 
     formula: str  # a digest of ``code``
     code: dict[str, str]  # digests of the formula's Python files, by their paths below extension_modules
     saltenv: str  # from which it takes SLS
     errors: list[str]
     unrendered: bool  # Salt cannot render its pillar
+    pillar: UsedPillar
     notes: list[str]  # warnings about pillar values that the operator may not have intended
     test: bool  # Salt makes a test run of every state run that does not say test=False
     controllers: dict[str, str]  # as its pillar declares them

@@ -10,11 +10,16 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
-from salt.loader.dunder import __context__, __grains__, __opts__, __pillar__, loader_context
+from salt.loader.dunder import loader_context
 
 from k8s_core.errors import describe
 from k8s_core.model.job import Job
 
+# Not Salt's own objects: outside of a call, as in a new thread, those can be empty, and a dry run would look like a real one.
+__context__ = loader_context.named_context("__context__")
+__grains__ = loader_context.named_context("__grains__")
+__opts__ = loader_context.named_context("__opts__")
+__pillar__ = loader_context.named_context("__pillar__")
 __salt__ = loader_context.named_context("__salt__")
 __states__ = loader_context.named_context("__states__")
 __all__ = ["JOB", "Outcome", "__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "__states__", "state"]

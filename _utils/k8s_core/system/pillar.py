@@ -1,27 +1,31 @@
 """
 Load the configuration from the pillar of this minion or master.
 
-A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated`` finds that, ``forget`` fixes it.
+With ``pillar_cache: True``, Salt may hand out an outdated pillar. ``forget`` prevents that for minions, and ``used`` lets the
+master verify it. ``outdated`` finds it on a machine that compiles its own pillar.
 """
 
 import contextlib
 import json
 import os
+import types
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
 
 import salt.cache
 import salt.pillar
 import salt.utils.state
+import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
-from k8s_core.model import messages
+from k8s_core.model import messages, pillar_parts
 from k8s_core.model.config import certificates, clusters, downloads, limits, normalise, releases, resolve
 from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.job import Job
-from k8s_core.model.request import OVERRIDES, with_overrides
+from k8s_core.model.request import ARGUMENTS, OVERRIDES, with_overrides
+from k8s_core.model.status import UsedPillar
 from k8s_core.system import files, rendering
 
 VERSION = "1.2.0"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
@@ -31,7 +35,7 @@ KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
 ENVIRONMENT = "k8s_environment"
 SLS_SALTENV = "k8s_sls_saltenv"
 OUTDATED = (
-    "this salt-master caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
+    "this {machine} caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
     "now: run this again."
 )
 UNSYNCED = "of the formula's modules; sync them."  # the master recognizes it, also in the errors of earlier releases
@@ -63,14 +67,14 @@ def load(
         limits.check(pillar.get(PILLAR), PILLAR)
     except ConfigError as exc:
         return {"errors": exc.errors}
-    # Not repr: Salt masks the strings of a pillar in it.
+    # Not repr: some releases of Salt mask the strings of a pillar in it.
     declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], skipkeys=True, default=str)
     known = job.context.get("k8s_config", {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
-        is_outdated = job.opts.get("__role") == "master" and outdated(job)
-        cfg = {"errors": [OUTDATED.format(id=job.minion)]} if is_outdated else _load(job, defaults, pillar)
+        is_outdated, machine = outdated(job), "salt-master" if job.opts.get("__role") == "master" else "minion"
+        cfg = {"errors": [OUTDATED.format(machine=machine, id=job.minion)]} if is_outdated else _load(job, defaults, pillar)
         known = {"declared": declared, "cfg": cfg}
-        if is_outdated or "errors" not in cfg:  # the cache has the present one now, but this run does not
+        if is_outdated or "errors" not in cfg:  # the copy is deleted now, but this run still has it
             job.context["k8s_config"] = known
     return cast(dict[str, Any], known["cfg"])
 
@@ -163,11 +167,20 @@ def present_pillar(job: Job) -> dict[str, Any]:
 
     The answer has secrets, so no module that an operator calls returns it.
     """
-    # Salt 3006 and 3007 ask in a thread of their own, in which the loader's names mean nothing.
-    named = named_environment(job)
-    opts = salt.utils.state.get_sls_opts(dict(job.opts), **named) if named else dict(job.opts)  # as a state run would have them
-    compiler = salt.pillar.get_pillar(opts, dict(job.grains), opts["id"], saltenv(job), pillarenv=opts.get("pillarenv"))
-    return cast(dict[str, Any], compiler.compile_pillar())
+    with _compiler(job) as compiler:
+        return cast(dict[str, Any], compiler.compile_pillar())
+
+
+def used(job: Job, present: Mapping[str, Any], share: str) -> UsedPillar:
+    """Describe the pillar that ``refresh`` has returned, without its secrets. ``share`` is the key that has the certificates."""
+    return {
+        "saltenv": saltenv(job),
+        "pillarenv": _options(job).get("pillarenv"),
+        "has_extra_data": bool(job.opts.get("pass_to_ext_pillars")),
+        "share": share,
+        # The rest of a job reads the loader's pillar, so this also shows whether ``refresh`` has reached that.
+        "fingerprints": pillar_parts.fingerprints({key: job.pillar.get(key) for key in present}, share),
+    }
 
 
 @contextlib.contextmanager
@@ -217,26 +230,26 @@ def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
     """
     if not opts.get("pillar_cache"):
         return False
-    cache = _pillar_cache(opts)
-    for key in cache.list("pillar"):
-        if key.partition(":")[0] in nodes:  # MINION or MINION:PILLARENV
-            cache.flush("pillar", key)
+    cache, bank = salt.cache.factory(opts, driver=opts.get("pillar.cache_driver")), _bank()
+    for key in cache.list(bank):
+        if key in nodes or key.rpartition(":")[0] in nodes:  # MINION or MINION:PILLARENV
+            cache.flush(bank, key)
     return True
 
 
 def outdated(job: Job) -> bool:
     """
-    Tell, on the master, whether this run got an outdated pillar from the master's cache.
+    Tell whether this run got an outdated pillar from this machine's own cache: on the master, or on a masterless minion.
 
-    The cache is emptied for the master's own id with it, so that the next run has the present one.
+    An outdated copy is deleted, so that the next run has the present pillar.
     """
-    if not job.opts.get("pillar_cache"):
+    if not job.opts.get("pillar_cache") or (job.has_master and job.opts.get("__role") != "master"):
         return False
-    name = job.minion if not job.opts.get("pillarenv") else f"{job.minion}:{job.opts['pillarenv']}"
-    used = _pillar_cache(job.opts).fetch("pillar", name)
-    forget(job.opts, [job.minion])
-    present = present_pillar(job)
-    return bool(used) and any(used.get(key) != present.get(key) for key in KEYS)
+    with _compiler(job) as cache, _compiler(job, pillar_cache=False) as compiler:
+        cached, present = _steering(cache.compile_pillar()), _steering(compiler.compile_pillar())
+        if cached != present:
+            cache.clear_pillar()
+    return cached != present
 
 
 @contextlib.contextmanager
@@ -314,6 +327,45 @@ def _addresses(facts: Mapping[str, Any]) -> list[str]:
     return [entry["address"] for entry in [*entries, *(facts.get("secondary") or [])] if entry["type"] in ("inet", "inet6")]
 
 
-def _pillar_cache(opts: Mapping[str, Any]) -> Any:
-    """Return the master's cache of minions' pillars."""
-    return salt.cache.factory(opts, driver=opts.get("pillar.cache_driver"), expires=opts.get("pillar_cache_ttl"))
+def _options(job: Job) -> dict[str, Any]:
+    """Return Salt's options as a state run would have them."""
+    # Salt 3006 and 3007 ask the master in a thread of their own, in which the loader's names mean nothing.
+    opts, named = dict(job.opts), named_environment(job)
+    return dict(salt.utils.state.get_sls_opts(opts, **named)) if named else opts
+
+
+@contextlib.contextmanager
+def _compiler(job: Job, **settings: object) -> Iterator[Any]:
+    """Yield the object from which Salt takes this machine's pillar, given these other ``settings``."""
+    opts = {**_options(job), "pillar": {}, **settings}  # Salt starts from the pillar that the options hold
+    compiler = salt.pillar.get_pillar(opts, dict(job.grains), opts["id"], saltenv(job), pillarenv=opts.get("pillarenv"))
+    try:
+        yield compiler
+    finally:
+        if hasattr(compiler, "destroy"):  # the cache of Salt 3006 and 3007 has nothing to close
+            compiler.destroy()
+
+
+def _steering(pillar: Mapping[str, Any]) -> dict[str, Any]:
+    """Return all of a pillar that can decide what a run of the formula does."""
+    own = {key: value for key, value in pillar.items() if str(key).startswith(PILLAR) or key in ARGUMENTS}
+    return pillar_parts.declared(pillar) | own
+
+
+def _bank() -> str:
+    """
+    Return the bank of the master's cache that has the compiled pillars, by watching which one Salt itself would empty.
+
+    Its name differs within Salt 3008, and where it is not ``pillar``, that bank has what targeting by pillar reads. Salt's runner
+    ``pillar.clear_pillar_cache`` is no way out: it needs each minion's pillarenv, and loads all modules again for each minion.
+    """
+    banks: list[str] = []
+    watcher = types.SimpleNamespace(flush=lambda bank, *_, **__: banks.append(bank))
+    try:
+        salt.pillar.PillarCache.clear_pillar(types.SimpleNamespace(cache=watcher, pillar_key=""))
+        return banks[0]
+    except (AttributeError, TypeError, IndexError) as exc:
+        raise FormulaError(
+            f"pillar_cache is True, and this formula cannot empty the pillar cache of Salt {salt.version.__version__}. Set "
+            "`pillar_cache: False` on the master and restart it, or update the formula."
+        ) from exc

@@ -53,18 +53,24 @@ class Unrendered(ConfigError):
 
 
 def compile_pillar(
-    opts: Mapping[str, Any], grains: Mapping[str, Any], minion_id: str, saltenv: str | None = None, pillarenv: str | None = None
+    opts: Mapping[str, Any],
+    grains: Mapping[str, Any],
+    minion_id: str,
+    saltenv: str | None = None,
+    pillarenv: str | None = None,
+    warn: bool = True,
 ) -> dict[str, Any]:
     """
     Compile a pillar on the master, bypassing the pillar cache. Raises ``Unrendered`` with a sentence for each broken file.
 
     A broken file that is included only for named clusters does not raise. Their pillars have the sentences as ``ERRORS`` then.
+    Without ``warn``, nothing is logged about doubtful spellings.
     """
     # Salt writes into the options, and starts from the pillar that they hold.
     options = {**opts, "pillar": {}, "pillar_safe_render_error": True}
     compiler = _Compiler(options, dict(grains), minion_id, saltenv, pillarenv=pillarenv)
     try:
-        with _without_error_log():
+        with _discreet_log(warn):
             pillar: dict[str, Any] = compiler.compile_pillar()
     finally:
         compiler.destroy()
@@ -270,18 +276,21 @@ def _describe(path: str, text: str, imports: list[str], exc: BaseException) -> s
 
 
 @contextlib.contextmanager
-def _without_error_log() -> Iterator[None]:
-    """Keep Salt's tracebacks, which quote the pillar, off the operator's terminal."""
+def _discreet_log(warn: bool) -> Iterator[None]:
+    """Keep Salt's tracebacks and debug messages, which quote the pillar, out of the log. Without ``warn``, warnings too."""
 
     def is_shown(record: logging.LogRecord) -> bool:
-        return record.levelno < logging.ERROR
+        return record.levelno < (logging.ERROR if warn else logging.WARNING)
 
-    loggers = [logging.getLogger(name) for name in (COMPILER, JINJA)]
+    loggers = [logging.getLogger(name) for name in (COMPILER, JINJA, __name__)]
     for logger in loggers:
         logger.addFilter(is_shown)
+    disabled = logging.root.manager.disable
+    logging.disable(max(disabled, logging.DEBUG))  # each renderer and each ext_pillar has a logger of its own
     try:
         yield
     finally:
+        logging.disable(disabled)
         for logger in loggers:
             logger.removeFilter(is_shown)
 

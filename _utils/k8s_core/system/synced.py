@@ -12,6 +12,7 @@ import salt.fileclient
 import salt.utils.hashutils
 import salt.utils.stringutils
 
+from k8s_core.errors import FormulaError
 from k8s_core.system import files
 
 KINDS = ("utils", "modules", "states")
@@ -19,6 +20,10 @@ CORE = "utils/k8s_core"
 MASTER_ONLY = f"{CORE}/master/"
 # In the pillar of a rollout's state runs. Its survey has compared the files, which saves a request for each.
 COMPARED = "kubernetes_controller_compared"
+UNLISTED = (
+    "Salt's file server has the formula in environment {saltenv}, but does not list its files, so stale modules cannot be found. "
+    "Run `salt-run fileserver.clear_file_list_cache`. If that does not help, report it with your release of Salt."
+)
 
 
 def digest(content: bytes) -> str:
@@ -63,14 +68,17 @@ def is_stale(opts: Mapping[str, Any], saltenv: str) -> bool:
     """
     Tell whether a sync from ``saltenv`` would add or replace a file that this machine needs. No file is downloaded.
 
-    Modules that Salt loads in place, by ``module_dirs``, are never stale.
+    Modules that Salt loads in place, by ``module_dirs``, are never stale. Raises FormulaError if Salt's listing is of no use.
     """
     root = opts["extension_modules"]
     if not os.path.isdir(f"{root}/{CORE}"):
         return False
     unneeded = (f"_{MASTER_ONLY}",) if opts["file_client"] == "remote" else ()
     with salt.fileclient.get_file_client(dict(opts)) as client:  # cp.hash_file would connect again for each file
-        for path in (path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_")):
+        paths = [path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_")]
+        if (known := f"_{CORE}/__init__.py") not in paths and client.hash_file(f"salt://{known}", saltenv):
+            raise FormulaError(UNLISTED.format(saltenv=saltenv))
+        for path in paths:
             if path.endswith(".py") and not path.startswith(unneeded):
                 served = client.hash_file(f"salt://{path}", saltenv)  # empty for a removed file that the cached list still has
                 if served and not _has_hash(f"{root}/{path.removeprefix('_')}", served):

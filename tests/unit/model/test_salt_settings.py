@@ -33,6 +33,7 @@ LOCAL = {"file_client": "local"}
         ({"user": "salt", "sudo_user": "root"}, "sudo_user", "root"),
         ({"module_executors": ["splay", "direct_call"]}, "module_executors", "splay"),
         ({"process_count_max": 1}, "process_count_max", "1"),
+        ({"pillar_cache": True}, "pillar_cache", "True"),
         ({"state_data": "terse"}, "state_data", "terse"),
         ({**LOCAL, "use_master_when_local": True}, "file_client", "local"),
         ({**LOCAL, "jinja_sls_env": {"variable_start_string": "<<"}}, "jinja_sls_env:variable_start_string", "<<"),
@@ -52,6 +53,7 @@ def test_refused_on_a_minion(settings, name, value):
         ({"file_ignore_glob": ["*.swp", "*.conf"]}, "file_ignore_glob", "haproxy.conf"),
         ({"file_ignore_regex": "/_"}, "file_ignore_regex", "_modules"),
         ({"exclude_ext_pillar": ["file_tree"]}, "exclude_ext_pillar", "file_tree"),
+        ({"pillar_cache": True, "memcache_expire_seconds": 30}, "memcache_expire_seconds", "30"),
         ({"max_event_size": 4096}, "max_event_size", "4096"),
     ],
 )

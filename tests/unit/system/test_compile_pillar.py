@@ -93,3 +93,9 @@ def test_broken_file_blocks_only_the_clusters_that_include_it(compile_files, kin
             clusters.declared(pillar, name)
     with pytest.raises(rendering.Unrendered):
         compile_files({"base/cluster": named("a", "b") + "  - common\n"})
+
+
+def test_debug_log_does_not_quote_the_pillar(compile_files, caplog):
+    caplog.set_level("DEBUG")
+    assert compile_files({"base/cluster": "token: s3cret\n"}) == {"token": "s3cret"}
+    assert "s3cret" not in caplog.text

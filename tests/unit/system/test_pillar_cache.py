@@ -1,54 +1,79 @@
-"""A master with ``pillar_cache: True``."""
+"""A machine with ``pillar_cache: True``. Salt's own compiler and cache work on real files here."""
 
+import contextvars
 from unittest import mock
 
 import pytest
+import salt.cache
+import salt.config
+import salt.pillar
+import yaml
 
+from k8s_core.errors import FormulaError
 from k8s_core.model.job import Job
-from k8s_core.system import pillar
+from k8s_core.system import loader, pillar
 
-OPTS = {"pillar_cache": True, "id": "salt_master", "pillarenv": None}
-
-
-class Cache(dict):
-    def list(self, bank):
-        return list(self)
-
-    def flush(self, bank, key):
-        del self[key]
-
-    def fetch(self, bank, key):
-        return self.get(key) or {}
+DECLARED = {"kubernetes_controller": {"release": "1", "files": {"a": {"pillar": "site:token"}}}, "site": {"token": "a"}}
 
 
 @pytest.fixture
-def cache(monkeypatch):
-    cache = Cache()
-    monkeypatch.setattr("salt.cache.factory", lambda opts, **_: cache)
-    return cache
+def opts(tmp_path):
+    (tmp_path / "top.sls").write_text("base: {'*': [declared]}")
+    (tmp_path / "declared.sls").write_text(yaml.safe_dump(DECLARED))
+    places = {key: str(tmp_path / key) for key in ("cachedir", "extension_modules")}
+    own = {"id": "salt_master", "pillar_roots": {"base": [str(tmp_path)]}, "pillar_cache": True}
+    return {**salt.config.master_config(None), **places, **own}
 
 
-def test_only_the_named_minions_are_forgotten(cache):
-    cache.update({"controller-1": {}, "controller-1:base": {}, "controller-10": {}, "web-1": {}})
-    assert pillar.forget(OPTS, ["controller-1"]) is True
-    assert list(cache) == ["controller-10", "web-1"]
+def served(opts, minion, pillarenv=None):
+    return salt.pillar.get_pillar(dict(opts), {"id": minion}, minion, "base", pillarenv=pillarenv).compile_pillar()
 
 
-@pytest.mark.parametrize(("cached", "outdated"), [({}, False), ({"release": "1"}, False), ({"release": "0"}, True)])
-def test_outdated_pillar_is_noticed_and_forgotten(cache, monkeypatch, cached, outdated):
-    cache["salt_master"] = {"kubernetes_controller": cached} if cached else {}
-    monkeypatch.setattr(pillar, "present_pillar", lambda job: {"kubernetes_controller": {"release": "1"}})
-    assert pillar.outdated(Job(OPTS, {}, {}, {}, {})) is outdated
-    assert cache == {}
+@pytest.mark.parametrize("settings", [{}, {"pillar.cache_driver": "mmap_cache"}, {"cache": "mmap_cache"}], ids=str)
+def test_only_the_named_minions_get_a_new_pillar(opts, tmp_path, settings):
+    opts |= settings
+    requests = [("controller-1", None), ("controller-1", "base"), ("controller-10", None)]
+    assert [served(opts, *request) for request in requests] == [DECLARED] * 3
+    (tmp_path / "declared.sls").write_text("new: 1")
+    assert pillar.forget(opts, ["controller-1"]) is True
+    assert [served(opts, *request) for request in requests] == [{"new": 1}, {"new": 1}, DECLARED]
 
 
-def test_master_without_a_cache_is_left_alone(cache, monkeypatch):
-    cache["controller-1"] = {}
-    assert (pillar.forget({}, ["controller-1"]), pillar.outdated(Job({}, {}, {}, {}, {})), list(cache)) == (
-        False,
-        False,
-        ["controller-1"],
-    )
+def test_targeting_by_pillar_keeps_its_data(opts):
+    cache = salt.cache.factory(opts)
+    cache.store("pillar", "controller-1", {"role": "controller"})
+    is_shared = served(opts, "controller-1") == {"role": "controller"}  # earlier releases of Salt have one bank for both
+    pillar.forget(opts, ["controller-1"])
+    assert is_shared or cache.fetch("pillar", "controller-1") == {"role": "controller"}
+
+
+def test_cache_of_an_unknown_kind_is_an_error(opts, monkeypatch):
+    monkeypatch.delattr("salt.pillar.PillarCache.clear_pillar")
+    with pytest.raises(FormulaError, match="cannot empty the pillar cache of Salt .* `pillar_cache: False`"):
+        pillar.forget(opts, ["controller-1"])
+
+
+@pytest.mark.parametrize(
+    ("role", "change", "is_outdated"),
+    [
+        ("master", {"unrelated": 1}, False),
+        ("master", {"kubernetes_controller": {"release": "2"}}, True),
+        ("master", {"force": True}, True),
+        ("minion", {"site": {"token": "b"}}, True),
+        ("minion", {"kubernetes_controller_pki": {"ca.crt": "new"}}, True),
+    ],
+)
+def test_own_outdated_pillar_is_noticed_and_replaced(opts, tmp_path, role, change, is_outdated):
+    opts["__role"] = role
+    job = Job({**opts, "pillar": served(opts, opts["id"]) | {"kubernetes_controller_cluster": "typed"}}, {}, {}, {}, {})
+    (tmp_path / "declared.sls").write_text(yaml.safe_dump(DECLARED | change))
+    assert pillar.outdated(job) is is_outdated
+    assert served(opts, opts["id"]) == (DECLARED | change if is_outdated else DECLARED)
+
+
+def test_master_without_a_cache_is_left_alone(monkeypatch):
+    monkeypatch.delattr("salt.cache.factory")
+    assert (pillar.forget({}, ["controller-1"]), pillar.outdated(Job({}, {}, {}, {}, {}))) == (False, False)
 
 
 def test_salt_gets_options_and_grains_that_another_thread_can_read(node, monkeypatch):
@@ -57,3 +82,8 @@ def test_salt_gets_options_and_grains_that_another_thread_can_read(node, monkeyp
     monkeypatch.setattr("salt.pillar.get_pillar", get_pillar)
     node.core["system.pillar.present_pillar"]()
     assert [type(argument) for argument in get_pillar.call_args.args[:2]] == [dict, dict]
+
+
+def test_outside_of_a_call_by_salt_a_dry_run_does_not_pass_for_a_real_one():
+    with pytest.raises(AttributeError):
+        contextvars.Context().run(lambda: loader.JOB.test)

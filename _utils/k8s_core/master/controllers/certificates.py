@@ -188,8 +188,8 @@ class AwaitCertificates(PkiStep):
         advice = (
             "The new files did not reach these controllers, so nothing was rolled out. The ext_pillar of their master needs "
             f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (docs/salt.md), and no other source of {key} "
-            "above it. If that master caches pillars (pillar_cache: True), `salt '*' saltutil.refresh_pillar` empties the "
-            "cache. Then run this again."
+            "above it. If that is so, the master serves an outdated copy: set `pillar_cache: False`. Restart the salt-master "
+            "after either change, and run this again."
         )
         return "\n".join([*sorted(lines), advice])
 

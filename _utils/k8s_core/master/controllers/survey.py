@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.controllers import freshness
 from k8s_core.master.engine import health
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import minion_keys
@@ -52,7 +53,9 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     problems = {node: _node_errors(run, node, status, controllers) for node, status in statuses.items()}
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(nodes) else {}
     errors += minion_keys.no_responses([node for node in nodes if node not in responses], keys)
-    errors += _several_clusters(run, statuses.values()) or grouped(problems)
+    # An outdated pillar explains every other error. Alone, it does not keep a controller from a step such as a backup.
+    stale = freshness.verify(run, statuses)
+    errors += grouped(problems | stale) if stale else _several_clusters(run, statuses.values()) or grouped(problems)
     valid = {node: status for node, status in statuses.items() if not problems[node]}
     return ClusterStatus(valid, outdated if run.test else [], errors, state)
 

@@ -89,10 +89,22 @@ class Declaration:
     def rendering_errors(self, minion: str) -> list[str]:
         """Return the errors in rendering a minion's pillar, with file and line. Salt hides these details from the minion."""
         try:
-            self._compile(minion, salt.utils.minions.get_minion_data(minion, self.opts)[1] or {})
+            self._compile(minion, self._grains(minion))
         except rendering.Unrendered as exc:
             return exc.errors
         return []
+
+    def of_minion(self, minion: str, saltenv: str, pillarenv: str | None, grains: Mapping[str, Any] | None) -> Mapping[str, Any]:
+        """
+        Compile the pillar that a minion gets if it asks for these environments now. Raises ``Unrendered``.
+
+        Without ``grains``, those of its last request are taken, if the master keeps them.
+        """
+        grains = {**(self._grains(minion) if grains is None else grains), "id": minion}
+        return rendering.compile_pillar(self.opts, grains, minion, saltenv, pillarenv, warn=False)
+
+    def _grains(self, minion: str) -> Mapping[str, Any]:
+        return salt.utils.minions.get_minion_data(minion, self.opts)[1] or {}
 
     def _compile(self, minion: str, grains: Mapping[str, Any]) -> Mapping[str, Any]:
         return rendering.compile_pillar(self.opts, grains, minion, self.environment, self.pillarenv or self.opts.get("pillarenv"))

@@ -46,7 +46,10 @@ class Formula:
         if not defaults:
             raise FormulaError(pillar.NOT_SERVED.format(saltenv=saltenv))
         prefixes = tuple(f"_{kind}/k8s_" for kind in (*synced.KINDS, "runners"))
-        paths = [path for path in server.file_list({"saltenv": saltenv}) if path.startswith(prefixes) and path.endswith(".py")]
+        listed = server.file_list({"saltenv": saltenv})
+        if pillar.DEFAULTS.removeprefix("salt://") not in listed:  # without any code, every minion's would pass as current
+            raise FormulaError(synced.UNLISTED.format(saltenv=saltenv))
+        paths = [path for path in listed if path.startswith(prefixes) and path.endswith(".py")]
         code = {path.removeprefix("_"): data for path in paths if (data := content(path)) is not None}
         runners = {path: code.pop(path) for path in list(code) if path.startswith("runners/")}
         return cls(saltenv, TABLE.completed(salt.utils.yaml.safe_load(defaults.decode())), code, runners)

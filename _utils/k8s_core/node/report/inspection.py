@@ -12,6 +12,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Components, NodeConfig
 from k8s_core.model.etcd import transition
 from k8s_core.model.job import Job
@@ -58,6 +59,7 @@ def survey(
         return {**status, "errors": rendering.faults(present, []), "unrendered": True}
     loaded = pillar.load(job, pillar=present)
     status["errors"] += loaded.get("errors", [])
+    status["pillar"] = pillar.used(job, present, loaded.get("pki", TABLE.child("pki").defaults)["pillar"])
     if "errors" in loaded:
         return status
     config = pillar.valid(job, pillar=present)

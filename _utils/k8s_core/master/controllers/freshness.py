@@ -1,0 +1,70 @@
+"""
+This module verifies that each controller got the pillar that is declared now.
+
+Salt has no interface that promises this. So the master compiles each controller's pillar without any cache, and compares it with
+the fingerprints in the survey.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.master.engine.step import Run
+from k8s_core.model import messages, pillar_parts
+from k8s_core.model.status import NodeStatus, UsedPillar
+from k8s_core.system.rendering import Unrendered
+
+MAX_NAMES = 5  # of pillar keys in a message
+OUTDATED = (
+    "got another pillar from Salt than is declared now (different: {names}). If you have just changed the pillar, run this "
+    "again. Otherwise the salt-master serves an outdated copy, or runs with older settings than its files have: set "
+    "`pillar_cache: False`, and run `systemctl restart salt-master`."
+)
+UNVERIFIED = "This run cannot verify that the pillar there is the one that is declared now: {reason}"
+EXTRA_DATA = "with pass_to_ext_pillars, the master alone compiles other values for {names}."
+
+
+def verify(run: Run, statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]:
+    """
+    Return the errors of the controllers whose pillar is outdated. One that cannot be verified gets a note in its status.
+
+    This takes a job only if a pillar differs at first sight, because the master may lack the grains that it depends on.
+    """
+    used = {node: status["pillar"] for node, status in statuses.items() if "pillar" in status}
+    suspects = [node for node in used if not _matches(run, node, used[node])]
+    grains, errors = run.transport.call(suspects, "grains.items") if suspects else {}, dict[str, list[str]]()
+    for node in suspects:
+        note = ""
+        try:
+            names = _outdated(run, node, used[node], grains[node] if isinstance(grains.get(node), dict) else None)
+        except Unrendered as exc:
+            if run.transport.opts.get("pillar_cache") and not used[node]["has_extra_data"]:  # the copy is from before the mistake
+                errors[node] = exc.errors
+            else:  # an ext_pillar may need something that only the salt-master's own process has
+                note = " ".join(exc.errors)
+        else:
+            if names and used[node]["has_extra_data"]:
+                note = EXTRA_DATA.format(names=messages.some(names, MAX_NAMES))
+            elif names:
+                errors[node] = [OUTDATED.format(names=messages.some(names, MAX_NAMES))]
+        if note:
+            statuses[node]["notes"] = [*statuses[node]["notes"], UNVERIFIED.format(reason=note)]
+    return errors
+
+
+def _matches(run: Run, node: str, used: UsedPillar) -> bool:
+    try:
+        return _fingerprints(run, node, used, None) == used["fingerprints"]
+    except Unrendered:
+        return False
+
+
+def _outdated(run: Run, node: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> list[str]:
+    """Return the parts that differ. A part that is new in each compilation, such as a temporary password, cannot be judged."""
+    present, again = (_fingerprints(run, node, used, grains) for _ in range(2))
+    volatile = pillar_parts.differing(present, again)
+    names = [name for name in pillar_parts.differing(present, used["fingerprints"]) if name not in volatile]
+    return [used["share"]] if used["share"] in names else names  # other keys change every fingerprint
+
+
+def _fingerprints(run: Run, node: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> dict[str, str]:
+    return pillar_parts.fingerprints(run.declaration.of_minion(node, used["saltenv"], used["pillarenv"], grains), used["share"])
