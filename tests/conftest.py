@@ -86,6 +86,22 @@ def pytest_sessionstart(session):
         raise pytest.UsageError(error)
 
 
+@functools.cache
+def fresh_path(config):
+    directory = tempfile.mkdtemp(prefix="kc-path-")
+    config.add_cleanup(functools.partial(shutil.rmtree, directory, ignore_errors=True))
+    return needs.fresh_path(Path(directory))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    """Let the quick tests and their fixtures find only the programs of a fresh machine, in whichever run they are."""
+    with pytest.MonkeyPatch.context() as patch:
+        if needs.is_quick(item.path):
+            patch.setenv("PATH", fresh_path(item.config))
+        return (yield)
+
+
 @pytest.fixture(scope="session")
 def tmp_path_factory(tmp_path_factory, pytestconfig):
     """Directories in which every account can write its notes: what was fetched is not run as root."""

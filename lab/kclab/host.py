@@ -3,6 +3,7 @@
 import os
 import platform
 import shutil
+import sysconfig
 from pathlib import Path
 
 from .shell import LabError, run, say
@@ -15,6 +16,8 @@ TOOLS = {
     "mount": "mount",
     "/etc/ssl/certs/ca-certificates.crt": "ca-certificates",
     "/usr/share/keyrings/debian-archive-keyring.gpg": "debian-archive-keyring",
+    # For `tests/run --quick`, which follows the lab in the README, and has no root to install it.
+    f"{sysconfig.get_path('stdlib')}/ensurepip/__init__.py": "python3-venv",
 }
 SUPPORTED = {"debian": 12, "ubuntu": 22}
 

@@ -1,5 +1,6 @@
 """A machine that lacks something for the selected tests gets one message."""
 
+import shutil
 import subprocess
 import sys
 
@@ -19,3 +20,10 @@ def test_only_the_selected_tests_count(monkeypatch):
     assert not needs.error([ROOT / "tests/unit", ROOT / "tests/render/test_layers.py"])
     assert "promtool" in needs.error([ROOT / "tests/render"])
     assert "tests/salted need root" in needs.error([ROOT / "tests/salted/test_gitfs.py"])
+
+
+def test_quick_tests_find_no_program_that_only_the_full_run_installs(tmp_path):
+    installed = {program for programs in needs.PROGRAMS.values() for program in programs} - {"openssl"}
+    path = needs.fresh_path(tmp_path)
+    assert [program for program in installed if shutil.which(program, path=path)] == []
+    assert not needs.is_quick(ROOT / "tests/privileged/test_formats.py") and shutil.which("git")

@@ -90,7 +90,8 @@ def releases() -> dict[str, dict[str, Any]]:
 def export(commit: str, directory: Path) -> None:
     """Unpack a commit of this repository. Raises LookupError if the clone does not have it."""
     git = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT)]  # root runs the tests in a checkout of any user
-    archive = subprocess.run([*git, "archive", "--end-of-options", commit], capture_output=True, check=False)
+    # By env, so that a machine without git gets the same error.
+    archive = subprocess.run(["env", *git, "archive", "--end-of-options", commit], capture_output=True, check=False)
     if archive.returncode:
         raise LookupError(
             f"Cannot read commit {commit}: {archive.stderr.decode().strip()}. In a shallow clone, run `git fetch --unshallow`."

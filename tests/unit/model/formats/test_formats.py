@@ -1,37 +1,21 @@
-"""Text survives each writer and the program that reads its format. Go's YAML is in tests/system, and SLS are in tests/render."""
+"""
+Text survives each writer and the program that reads its format.
+
+systemd and rclone are in tests/privileged, Go's YAML is in tests/system, and SLS are in tests/render.
+"""
 
 import json
-import os
 import re
 import shlex
-import subprocess
 from html.parser import HTMLParser
 
 import pytest
-from hypothesis import example, given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings
 
 from k8s_core.model import messages
 from k8s_core.model.formats import html, keepalived, prometheus, rclone, shell, systemd
 from k8s_core.node.generation import disk
-
-SEEDED = settings(derandomize=True, database=None, deadline=None, max_examples=20)
-SYNTAX = [*"\"'`\\$%#!;:=&<>{}[]*~ \t\n\r\x7f\x85\u2028é😀", "%n", "${HOME}", "\\n", '"""', "&amp;", "</p>", " \\\n"]
-
-
-def texts(without="", **sizes):
-    """Any text that an argument of a program can be, and systemd takes for UTF-8."""
-    characters = st.characters(exclude_categories=["Cs", "Cn"], exclude_characters="\0" + without)
-    syntax = st.sampled_from([part for part in SYNTAX if not {*part} & {*without}])
-    return st.lists(syntax | characters, **sizes).map("".join)
-
-
-def batches(elements):
-    return st.lists(elements, min_size=10, max_size=20)
-
-
-def output(*command, **options):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, **options).stdout.decode()
+from tests.support.texts import SEEDED, batches, output, texts
 
 
 @SEEDED
@@ -52,63 +36,6 @@ def test_an_override_can_be_pasted():
     assert json.loads(argument.removeprefix("pillar=")) == {"kubernetes_controller": {"rollout": {"replace": ["o'neill"]}}}
 
 
-@pytest.fixture(scope="module")
-def loaded(tmp_path_factory):
-    """Return a function: systemd's dump of a service with these options."""
-    path = tmp_path_factory.mktemp("units") / "text.service"
-
-    def dump(*options):
-        path.write_bytes(
-            systemd.unit("A test.", {"Service": [("Type", "oneshot"), *options, ("ExecStart", "/bin/true")]}).encode()
-        )
-        environment = {**os.environ, "SYSTEMD_LOG_LEVEL": "debug"}
-        return output("systemd-analyze", "verify", "--man=no", path, env=environment, stderr=subprocess.DEVNULL)
-
-    return dump
-
-
-@settings(SEEDED, max_examples=8)
-@given(batches(texts()))
-@example(SYNTAX)
-def test_systemd_reads_each_variable(loaded, values):
-    variables = [f"LITERAL{number}={value}" for number, value in enumerate(values)]
-    plain = [f"WORD{number}={value.replace('%', '')}" for number, value in enumerate(values)]
-    dump = loaded(*(("Environment", word) for word in [*map(systemd.literal, variables), *map(systemd.word, plain)]))
-    assert "".join(f"\t\tEnvironment: {variable}\n" for variable in [*variables, *plain]) in dump
-
-
-@settings(SEEDED, max_examples=8)
-@given(batches(texts(without="/\n\r", max_size=20)))
-@example([part for part in SYNTAX if not {*part} & {*"/\n\r"}])
-def test_systemd_reads_each_path(loaded, names):
-    paths = [f"/srv/{number}{name}" for number, name in enumerate(names)]
-    dump = loaded(
-        *(("BindPaths", systemd.bind(path, path)) for path in paths),
-        *(("TemporaryFileSystem", systemd.temporary_file_system(path, "mode=1777")) for path in paths),
-    )
-    for path in paths:
-        assert f"BindPaths: {path}:{path}:rbind\n" in dump
-        assert f"TemporaryFileSystem: {path}:mode=1777\n" in dump
-
-
-@settings(SEEDED, max_examples=8)
-@given(batches(texts()))
-@example([*SYNTAX, ""])
-def test_systemd_reads_each_argument(loaded, words):
-    line = re.search(r"Command Line: /bin/echo (.*)", loaded(("ExecStart", systemd.command(["/bin/echo", *words]))))[1]
-    # The dump has C's escapes within the shell's quotes, and $$ becomes $ only when the command runs.
-    escapes = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
-    arguments = [
-        re.sub(
-            r"\\([0-7]{3}|.)",
-            lambda match: chr(int(match[1], 8)) if match[1].isdigit() else escapes.get(match[1], match[1]),
-            word,
-        )
-        for word in (quoted or plain for quoted, plain in re.findall(r'"((?:\\.|[^"\\])*)"|([^ ]+)', line))
-    ]
-    assert arguments == [word.replace("$", "$$") for word in words]
-
-
 @SEEDED
 @given(batches(texts()))
 def test_an_environment_file_is_quoted_as_for_the_shell(values):
@@ -118,14 +45,17 @@ def test_an_environment_file_is_quoted_as_for_the_shell(values):
     assert output("sh", "-c", f"{text}printf '%s\\0' {words}").split("\0")[:-1] == values
 
 
-@settings(SEEDED, max_examples=8)
-@given(batches(texts(without="\n\r").filter(lambda text: "%(" not in text)))
-@example(["`a`", "`", '"""a"""', " a ", "a # b", "a ; b"])
-def test_rclone_reads_each_option(tmp_path_factory, values):
-    options = {"type": "sftp", **{f"option{number}": value for number, value in enumerate(values)}}
-    path = tmp_path_factory.mktemp("rclone") / "rclone.conf"
-    path.write_bytes(rclone.config({"remote": options}).encode())
-    assert json.loads(output("rclone", f"--config={path}", "config", "dump")) == {"remote": options}
+@SEEDED
+@given(batches(texts()))
+def test_variables_are_read_back_from_an_environment_file(values):
+    variables = {f"V{number}": f"x{value} " for number, value in enumerate(values)}
+    assert systemd.variables_in_file(systemd.environment_file(variables)) == variables
+
+
+def test_variables_are_read_as_operators_and_systemctl_write_them():
+    text = "# A=comment\n A = http://me:p#$a'ss@proxy \r\nB='a \\ b'\nC=one,\\\ntwo\nD=\n"
+    assert systemd.variables_in_file(text) == {"A": "http://me:p#$a'ss@proxy", "B": "a \\ b", "C": "one,two", "D": ""}
+    assert systemd.variables('A=b=c "B=*, p\\$a\'ss"') == {"A": "b=c", "B": "*, p$a'ss"}
 
 
 def test_rclone_gets_keys_and_json_on_one_line():
