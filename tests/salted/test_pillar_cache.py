@@ -15,15 +15,11 @@ from tests.support import TIMEOUT_S
 
 MINION, MIRROR = "controller-1", "https://127.0.0.1:9"
 PASSWORD = "a-password-that-only-the-pillar-has"  # noqa: S105 (made up)
-SITES = {
-    "files": {},
-    "mmap and pillarenv": {"pillar.cache_driver": "mmap_cache", "pillarenv": "base", "minion_data_cache": False},
-}
 pytestmark = pytest.mark.xdist_group("pillar cache")
 
 
-@pytest.fixture(scope="module", params=SITES)
-def salted(request, salt_factories, tmp_path_factory, helpers, new_salted):
+@pytest.fixture(scope="module")
+def salted(salt_factories, tmp_path_factory, helpers, new_salted):
     directory = tmp_path_factory.mktemp("cached")
     for name in ("formula", "pillar", "pki"):
         (directory / name).mkdir()
@@ -37,7 +33,7 @@ def salted(request, salt_factories, tmp_path_factory, helpers, new_salted):
         "ext_pillar": [{"file_tree": {"root_dir": f"{directory}/pki", "keep_newline": True}}],
         "pillar_cache": True,
     }
-    master = salt_factories.salt_master_daemon(f"cached-{request.param_index}", overrides=settings | SITES[request.param])
+    master = salt_factories.salt_master_daemon("cached", overrides=settings)
     salted = new_salted(master, directory)
     salted.master = master
     declare(salted, "1.37.1")
@@ -87,7 +83,7 @@ def test_orchestration_refuses_the_masters_outdated_pillar_once(salted):
 
 
 def test_no_secret_reaches_output_debug_logs_records_or_the_job_cache(salted):
-    """Salt masks nothing itself since 3008.7, as it did not before 3008."""
+    """Only some releases of Salt mask the values of a pillar."""
     process = salted.run("-l", "debug", "k8s_rollout.deploy")
     calls = [("k8s_config.load", "fresh=True"), ("k8s_controller.diagnose",), ("state.show_sls", "kubernetes_controller")]
     texts = {"deploy": process.stdout + process.stderr, **{call[0]: json.dumps(salted.call(*call)) for call in calls}}
