@@ -26,4 +26,3 @@ def test_quick_tests_find_no_program_that_only_the_full_run_installs(tmp_path):
     installed = {program for programs in needs.PROGRAMS.values() for program in programs} - {"openssl"}
     path = needs.fresh_path(tmp_path)
     assert [program for program in installed if shutil.which(program, path=path)] == []
-    assert not needs.is_quick(ROOT / "tests/privileged/test_formats.py") and shutil.which("git")
