@@ -77,7 +77,6 @@ def test_surprising_schedule_gets_a_remark(schedule, words):
     assert words in remark
 
 
-@pytest.mark.skipif(not calendar.is_available(), reason="needs systemd-analyze")
 @pytest.mark.parametrize("schedule", [schedule for schedule in VALID if not oncalendar.parse(schedule).zone])
 def test_days_are_those_of_systemd(schedule):
     start = datetime.datetime(2027, 1, 1, tzinfo=datetime.timezone.utc)
