@@ -10,7 +10,7 @@ from . import binaries, host
 from .binaries import ARCH
 from .shell import run, say
 
-CONTAINERD, RUNC = "2.3.7", "1.5.3"
+CONTAINERD, RUNC = "2.3.9", "1.5.4"
 SITE = "https://github.com/{}/releases/download"
 CONTAINERD_MODULE, RUNC_MODULE = "github.com/containerd/containerd/v2", "github.com/opencontainers/runc"
 ARCHIVE = f"containerd-{CONTAINERD}-linux-{ARCH}.tar.gz"

@@ -147,18 +147,18 @@ def test_runtime_of_each_pool_is_pinned(core, cluster, mirror):
     base = mirror.row("x", "/")["source"].rpartition("/")[0]
     for name in ("kubelet", "kube-proxy"):
         mirror.files[f"/v1.37.2/bin/linux/amd64/{name}.sha256"] = digest(name.encode()).encode()
-    for release in ("2.2.1", "2.3.7"):
+    for release in ("2.2.1", "2.3.9"):
         archive = f"containerd-{release}-linux-amd64.tar.gz"
         mirror.files[f"/v{release}/{archive}.sha256sum"] = f"{digest(release.encode())}  {archive}\n".encode()
     sums = "".join(f"{digest(name.encode())}  {name}\n" for name in ("runc.arm64", "runc.amd64", "runc.tar.xz"))
-    mirror.files["/v1.5.3/runc.sha256sum"] = f"-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA512\n\n{sums}".encode()
+    mirror.files["/v1.5.4/runc.sha256sum"] = f"-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA512\n\n{sums}".encode()
     pillar = {
-        "worker": {"runtime": {"release": "2.2.1", "runc_release": "1.5.3", "mirror": base, "runc_mirror": base}},
-        "pools": {"new": {"runtime": {"release": "2.3.7"}}},
+        "worker": {"runtime": {"release": "2.2.1", "runc_release": "1.5.4", "mirror": base, "runc_mirror": base}},
+        "pools": {"new": {"runtime": {"release": "2.3.9"}}},
         "workers": {"w1": "10.8.0.201", "w2": {"address": "10.8.0.202", "pool": "new"}},
     }
     pins = core["master.commands.pins.collect"](cluster(pillar), {"amd64"}, None)
     pinned = cluster(pillar, yaml.safe_load(core["master.commands.pins.text"](pins, "Digests"))["kubernetes_controller"])
-    for pool, release in (("", "2.2.1"), ("new", "2.3.7")):
+    for pool, release in (("", "2.2.1"), ("new", "2.3.9")):
         checksums = [row["checksum"] for row in downloads.of_nodes(pinned, "amd64", "1.37.2", pool)]
         assert checksums == [f"sha256:{digest(text.encode())}" for text in ("kubelet", "kube-proxy", release, "runc.amd64")]

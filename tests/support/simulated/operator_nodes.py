@@ -111,7 +111,7 @@ class NodeOperator(Operator):
         self.run("deploy", interruption)
         self.cluster.machines["w1"].responds = True
 
-    @rule(release=st.sampled_from(["", "2.3.7"]), has_registry=st.booleans(), interruption=INTERRUPTIONS)
+    @rule(release=st.sampled_from(["", "2.3.9"]), has_registry=st.booleans(), interruption=INTERRUPTIONS)
     def change_the_runtime_of_a_pool(self, release, has_registry, interruption):
         login = {"username": "nodes", "password": {"pillar": "site:password"}} if has_registry else None
         proxy = {"url": "http://proxy.example.com:3128", **login} if login else None

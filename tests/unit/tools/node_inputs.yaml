@@ -15,20 +15,20 @@ silent:
   - 'worker: {containerd: {plugins: {io.containerd.gc.v1.scheduler: {pause_threshold: 0.05}}, metrics: {address: ":1338"}}}'
   - 'worker: {registries: {docker.io: "https://mirror.example", "*": [mirror.example]}, proxy: "http://proxy:3128"}'
   - 'worker: {registries: {"mirror.example:5000": {ca: /etc/ssl/site.pem, username: a, password: {pillar: "site:password"}}}}'
-  - 'pools: {gpu: {runtime: {release: v2.3.7}, files: {kube-proxy.service: null}, sandbox_image: "mirror.example/pause:3.10"}}'
+  - 'pools: {gpu: {runtime: {release: v2.3.9}, files: {kube-proxy.service: null}, sandbox_image: "mirror.example/pause:3.10"}}'
   - 'worker: {files: {kube-proxy.yaml: {conntrack: {maxPerCore: null, min: null}, nodePortAddresses: null, oomScoreAdj: null}}}'
   - 'worker: {files: {kubelet.yaml: {cpuManagerPolicy: static, reservedSystemCPUs: 0, cpuManagerPolicyOptions: {full-pcpus-only: true}}}}'
   - 'worker: {files: {kubelet.yaml: {address: 10.8.0.201, kubeReserved: {pid: 1000, memory: 1073741824}, evictionHard: {nodefs.available: 0}}}}'
   - 'worker: {registries: {docker.io: {mirrors: [m.example], skip_verify: false}, localhost: {skip_verify: true}}}'
   - 'worker: {registries: {"*": {mirrors: [mirror], fallback: false}, "mirror:443": {ca: /a}, own.example: {ca: /a, mirrors: []}}}'
   - 'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2, options: {systemdCgroup: true}}}}}}}}'
-  - 'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {runc: {options: {SystemdCgroup: true}}}}}}}}'
-  - 'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.grpc.v1.cri: {cni: {bin_dir: null, bin_dirs: [/a]}}}}}'
+  - 'worker: {runtime: {release: 2.3.9}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {runc: {options: {SystemdCgroup: true}}}}}}}}'
+  - 'worker: {runtime: {release: 2.3.9}, containerd: {plugins: {io.containerd.grpc.v1.cri: {cni: {bin_dir: null, bin_dirs: [/a]}}}}}'
   - "worker: {proxy: {url: p, no_proxy: [.example], username: a, password: {pillar: \"site:password\"}}}\n  pools: {gpu: {proxy: \"\"}}"
   - "worker: {files: {kubelet.yaml: {maxPods: 30}}}\n  pools: {gpu: {flags: {max-pods: 100}}}"
   - "worker: {flags: {feature-gates: A=true}}\n  pools: {gpu: {files: {kubelet.yaml: {featureGates: {B: true}}}}}"
   - "worker: {files: {kubelet.yaml: {cpuManagerPolicy: static}}}\n  pools: {gpu: {flags: {kube-reserved: cpu=1}}}"
-  - "worker: {runtime: {runc_release: 1.4.0}}\n  pools: {gpu: {runtime: {release: 2.3.7}}}"
+  - "worker: {runtime: {runc_release: 1.4.0}}\n  pools: {gpu: {runtime: {release: 2.3.9}}}"
   - 'worker: {flags: {node-labels: {cuda: 12.4}, cert-dir: /var/lib/kubelet/pki/}}'
   - 'worker: {files: {a.json: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}}'
 notes:
@@ -98,8 +98,8 @@ notes:
   'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: null}}}': "lacks the default's SystemdCgroup"
   'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {systemd_cgroup: true}}}}': "stops the CRI"
   'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {registry: {config_path: /a, mirrors: {a.io: {endpoint: [b]}}}}}}}': "stops the CRI"
-  'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.grpc.v1.cri: {cni: {bin_dirs: [/a]}}}}}': "is overruled"
-  'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.grpc.v1.cri: {registry: {config_path: /a}}, io.containerd.cri.v1.images: {registry: {config_path: /b}}}}}': "is replaced"
+  'worker: {runtime: {release: 2.3.9}, containerd: {plugins: {io.containerd.grpc.v1.cri: {cni: {bin_dirs: [/a]}}}}}': "is overruled"
+  'worker: {runtime: {release: 2.3.9}, containerd: {plugins: {io.containerd.grpc.v1.cri: {registry: {config_path: /a}}, io.containerd.cri.v1.images: {registry: {config_path: /b}}}}}': "is replaced"
   'worker: {files: {kubelet.yaml: {serverTLSBootstrap: true}}}': "does not approve"
   'worker: {files: {kubelet.yaml: {cpuManagerPolicy: static}}}': "needs reservedSystemCPUs"
   'worker: {files: {kubelet.yaml: {rotateCertificates: false}}}': "does not renew"
@@ -121,7 +121,7 @@ notes:
   'pools: {gpu: {}, controller: {flags: {v: 2}}}': "pools:controller: has no nodes"
   'worker: {on_controllers: true, files: {kubelet.yaml: {systemReserved: null}}}': "leaves the formula's reservation"
 errors:
-  'worker: {runtime: {release: 2.3.7}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2}}}}}}}': "runc would lose"
+  'worker: {runtime: {release: 2.3.9}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2}}}}}}}': "runc would lose"
   'worker: {registries: {m.example: {ca: /a}, username: bob, password: open-sesame}}': "has username, password in place of a host"
   'worker: {registries: {mirrors: ["https://m.example"]}}': "has mirrors in place of a host"
   'worker: {registries: {dockerhub: "https://m.example"}}': "dockerhub: not a registry"
@@ -147,7 +147,7 @@ errors:
   'pools: {gpu: {files: {kubelet.yaml: null}}}': "pools:gpu:files:kubelet.yaml: declared nodes need this file"
   "release: 1.36.3\n  worker: {release: 1.37.2}": "worker:release: 1.37.2 is newer"
   'worker: {runtime: {release: 1.7.28}}': "runtime:release: 1.7.28 is too old"
-  'worker: {runtime: {release: 2.3.7, runc_mirror: "http://mirror.example"}}': "binaries:checksums:runc-1.5.3.amd64"
+  'worker: {runtime: {release: 2.3.9, runc_mirror: "http://mirror.example"}}': "binaries:checksums:runc-1.5.4.amd64"
   'worker: {registries: {mirror.example: {username: a, password: open-sesame}}}': "password: expected a reference"
   'worker: {registries: {mirror.example: {username: a}}}': "needs both"
   'worker: {registries: {mirror.example: {ca: {pillar: "site:password"}}}}': "ca: it is not a PEM certificate"

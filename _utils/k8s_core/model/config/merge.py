@@ -11,11 +11,14 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS
 from k8s_core.model.config.sections import TABLE, Declared, NodeSettings
 
 SECRET = {"remotes", "stringData", "data", "Environment"}  # below these, a stray key may be the end of a secret
+FORMER_RUNC = "1.5.3"  # the default of release 1.2.0
 
 
 def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, list[Error]]:
     """Return the merged configuration, and an error for each incomplete entry. Incomplete entries are left out."""
     known, place = copy.deepcopy({key: value for key, value in TABLE.completed(defaults).items() if key != "version"}), Place()
+    if is_pinned_to_former_runc(known["worker"]["runtime"]["runc_release"], pillar):
+        known["worker"]["runtime"]["runc_release"] = FORMER_RUNC
     cfg = _laid(known, {key: value for key, value in pillar.items() if key != "pools"}, TABLE, place)
     common = {key: cfg["worker"][key] for key in NodeSettings.__annotations__} | {"labels": {}, "taints": []}
     pools = pillar.get("pools", {})
@@ -23,6 +26,12 @@ def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, li
     for pool in cfg["pools"].values():  # where a null has removed what ``worker`` sets, the formula's default counts
         pool.update({key: copy.deepcopy(known["worker"][key]) for key in NodeSettings.__annotations__ if key not in pool})
     return cast(Declared, cfg), place.errors
+
+
+def is_pinned_to_former_runc(default: str, pillar: Mapping[str, Any]) -> bool:
+    """Tell whether the pillar pins the former default of runc, and not the present one, which nodes would fetch unpinned."""
+    pinned = {name.rpartition(".")[0] for name, pin in pillar.get("binaries", {}).get("checksums", {}).items() if pin}
+    return f"runc-{FORMER_RUNC}" in pinned and f"runc-{default}" not in pinned
 
 
 def _laid(default: Any, given: Any, kind: Kind, place: Place) -> Any:

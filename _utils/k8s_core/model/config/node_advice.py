@@ -6,19 +6,19 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import nodes
-from k8s_core.model.config import kubelet_advice, runtime_advice, workers
+from k8s_core.model.config import kubelet_advice, merge, runtime_advice, workers
 from k8s_core.model.config.fields import value_at
 from k8s_core.model.config.kinds import Path, unquoted
 from k8s_core.model.config.kubelet_advice import KUBELET, PROXY
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.config.sections import Shared
+from k8s_core.model.config.sections import TABLE, Shared
 
 LIKE_CONTROLLERS = re.compile(r"controll?ers?|control[_-]?planes?|masters?", re.I)
 
 
 def notes(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
     """Return each note with its key. None is an error, because the nodes may have another release or files of their own."""
-    result, members = [*_addresses(cfg), *_without_effect(cfg, pillar)], workers.declared(cfg).values()
+    result, members = [*_addresses(cfg), *_without_effect(cfg, pillar), *_kept_runc(cfg, pillar)], workers.declared(cfg).values()
     for pool in ("", *cfg["pools"]):
         own, users = workers.settings(cfg, pool), [node for node in members if node.pool == pool]
         if members and not pool and not users:  # the pools may complete what ``worker`` begins
@@ -48,6 +48,19 @@ def _without_effect(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
             yield f"{key}:files:{KUBELET}:systemReserved: null leaves the formula's reservation on controllers. Write {{}}."
         if pool != workers.CONTROLLERS and LIKE_CONTROLLERS.fullmatch(pool) and pool not in workers.used_pools(cfg):
             yield f"{key}: has no nodes. The pool of the controllers is named `{workers.CONTROLLERS}`."
+
+
+def _kept_runc(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a note if nodes stay with an older runc only because its checksum is pinned."""
+    default = TABLE.completed({})["worker"]["runtime"]["runc_release"]
+    for pool in workers.used_pools(cfg) if merge.is_pinned_to_former_runc(default, pillar) else ():
+        layers = (pillar.get("worker"), value_at(pillar, "pools", pool))
+        is_declared = any(value_at(layer, "runtime", "runc_release") for layer in layers)
+        if workers.settings(cfg, pool)["runtime"]["release"] and not is_declared:
+            yield (
+                f"{PILLAR}:worker:runtime:runc_release: is not declared, so nodes keep the pinned runc {merge.FORMER_RUNC}. "
+                f"Declare {default}, which has a security fix, and pin again."
+            )
 
 
 def _has_reservation(cfg: Shared, pool: str) -> bool:

@@ -451,7 +451,7 @@ class Runtime(TypedDict):
     #: package. A change of the minor release drains the node.
     release: Annotated[str, optional(values.release), ""]
     #: The runc release to download. It applies only if `runtime:release` is set.
-    runc_release: Annotated[str, values.release, "1.5.3"]
+    runc_release: Annotated[str, values.release, "1.5.4"]
     #: The base URL of containerd's downloads, which must serve `/vRELEASE/containerd-RELEASE-linux-ARCH.tar.gz`.
     mirror: Annotated[str, values.mirror, "https://github.com/containerd/containerd/releases/download"]
     #: The base URL of runc's downloads, which must serve `/vRELEASE/runc.ARCH`.

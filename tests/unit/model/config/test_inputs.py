@@ -88,7 +88,7 @@ def test_intended_value_gets_no_note(typed):
         ("registries", "{docker.io: m.example}"),
         ("files", "{a: b}"),
         ("containerd", "{root: /a}"),
-        ("runtime", "{release: 2.3.7}"),
+        ("runtime", "{release: 2.3.9}"),
         ("proxy", "{url: p, no_proxy: a}"),
     ],
 )
@@ -96,6 +96,13 @@ def test_null_in_a_pool_removes_what_worker_sets(key, value):
     cfg = load(f"worker: {{{key}: {value}}}\npools: {{without: {{{key}: null}}, same: {{{key}: {{}}}}}}")
     assert cfg["pools"]["without"][key] == DEFAULTS["worker"][key] != cfg["pools"]["same"][key] == cfg["worker"][key]
     assert cfg["notes"] == []
+
+
+def test_new_default_of_runc_does_not_get_around_a_pin():
+    typed = "workers: {w1: 10.8.0.201}\nworker: {runtime: {release: 2.3.9}}\nbinaries: {checksums: {runc-%s.amd64: %s}}"
+    former, present = (load(typed % (release, "a" * 64)) for release in ("1.5.3", "1.5.4"))
+    assert [cfg["worker"]["runtime"]["runc_release"] for cfg in (former, present)] == ["1.5.3", "1.5.4"]
+    assert ["keep the pinned runc 1.5.3" in note for note in former["notes"] + present["notes"]] == [True]
 
 
 def test_null_of_a_node_removes_a_label_of_its_pool():
