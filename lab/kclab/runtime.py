@@ -10,7 +10,8 @@ from . import binaries, host
 from .binaries import ARCH
 from .shell import run, say
 
-CONTAINERD, RUNC = "2.3.9", "1.5.4"
+# containerd 2.3.9, which the manual names, needs a Go module that not every module proxy serves, so it cannot always be built.
+CONTAINERD, RUNC = "2.3.7", "1.5.4"
 SITE = "https://github.com/{}/releases/download"
 CONTAINERD_MODULE, RUNC_MODULE = "github.com/containerd/containerd/v2", "github.com/opencontainers/runc"
 ARCHIVE = f"containerd-{CONTAINERD}-linux-{ARCH}.tar.gz"
