@@ -18,7 +18,7 @@ import salt.utils.yaml
 
 from k8s_core.errors import ConfigError
 from k8s_core.model import upgrade
-from k8s_core.model.config import clusters, consistency, downloads, predictions, resolve, runtime, workers
+from k8s_core.model.config import clusters, consistency, downloads, predictions, registry_advice, resolve, runtime, workers
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.notes import unaccepted
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
@@ -230,6 +230,8 @@ def _check_nodes(cfg: Config, arch: str, pillar: Mapping[str, Any], findings: Fi
                 findings.notes.append(f"{key}:pillar: these files have no such key. The master's own pillar needs it.")
             elif not str(value).startswith(ENCRYPTED):
                 findings.errors.append(f"{key}: {error}")
+        notes = registry_advice.authorities(settings, secrets)
+        findings.notes += unaccepted(cfg, (f"{workers.key(cfg, pool, *path)}: {note}" for path, note in notes))
 
 
 def _absent_keys(cfg: Config, pillar: Mapping[str, Any]) -> Iterator[str]:

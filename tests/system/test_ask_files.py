@@ -1,8 +1,11 @@
 """What the real binaries say of a broken file in a generation, asked without a node."""
 
 import os
+import shutil
 
 import pytest
+
+from k8s_core.model.causes import Cause
 
 GARBAGE = {"kubeconfig": {"kubeconfig": None, "text": "kind: Garbage\n"}}
 UNREGISTERED = 'no kind "Garbage" is registered'
@@ -24,3 +27,38 @@ def test_preflight_refuses_a_broken_file(node, rows, real_binaries, name, layer,
     os.symlink(real_binaries[name], row["binary"])
     (error,) = [error for error in node.core.problems(row)["errors"] if reason in error]
     assert f"{name} 1.37.2 refuses it" in error
+
+
+def policy(**rule):
+    return {
+        "apiserver": {"files": {"audit-policy.yaml": {"yaml": {"rules": [{"level": "None", **rule}, {"level": "Metadata"}]}}}}
+    }
+
+
+def test_api_server_is_asked_for_the_fields_of_an_audit_policy_that_it_ignores(node, rows, real_binaries):
+    def ask(*layers):
+        row = rows(*layers, binaries=False)["kube-apiserver"]
+        if not os.path.exists(row["binary"]):
+            os.makedirs(os.path.dirname(row["binary"]))
+            os.symlink(real_binaries["kube-apiserver"], row["binary"])
+        directory = node.core["node.generation.build.draft"](row)
+        findings = node.core["node.preflight.accepted.problems"](row, directory)
+        return row, directory, [(finding.cause, finding.detail) for finding in findings]
+
+    def make_live(row, directory):
+        shutil.copytree(directory, f"{row['home']}/generations/first", dirs_exist_ok=True)
+        if not os.path.islink(f"{row['home']}/live"):
+            os.symlink("generations/first", f"{row['home']}/live")
+
+    row, directory, findings = ask(policy(users=["a"]))
+    assert findings == []
+    make_live(row, directory)
+    ((cause, detail),) = ask(policy(user=["a"]))[2]
+    assert cause == Cause.REFUSED and "audit-policy.yaml: rules:user: kube-apiserver 1.37.2 has no such field" in detail
+    row, directory, findings = ask(policy(user=["a"]), {"rollout": {"ignore": ["unknown-fields"]}})
+    assert findings == []
+    make_live(row, directory)
+    assert ask(policy(user=["a"]))[2] == []  # it has a note, and holds up no other change
+    text = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\nrules: [{level: None}]\n"
+    ((cause, detail),) = ask({"apiserver": {"files": {"audit-policy.yaml": {"text": text}}}})[2]
+    assert cause == Cause.RISKY and "has rules twice" in detail

@@ -31,7 +31,7 @@ PILLAR = {
         "sandbox_image": "registry.k8s.io/pause:1",
         "registries": {
             "*": {"mirrors": [registry.BASIC], "fallback": False},
-            "docker.io": registry.TOKEN,
+            "docker.io": {"mirrors": [registry.TOKEN], "fallback": False},
             registry.BASIC: LOGIN,
             registry.TOKEN: LOGIN,
             registry.HIDDEN: LOGIN | {"mirrors": []},

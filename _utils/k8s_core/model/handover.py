@@ -227,7 +227,8 @@ def report(target: Target, machine: Machine) -> str:
     if own:
         pillar |= entry(target, **own)
     sentences = [f"Without it, {', '.join(replaced)}."] if replaced else []
-    if settings and sum(pool in ("", _pool(target, minion)) for minion in workers.declared(target.config)) > 1:
+    is_shared = settings and sum(pool in ("", _pool(target, minion)) for minion in workers.declared(target.config)) > 1
+    if is_shared:
         scope = f"all nodes of the pool {pool}" if pool else "all nodes"
         sentences.append(f"These settings would apply to {scope}. If the others differ, put them into a pool for this one.")
     if gains := ", ".join(_gains(target, machine)):
@@ -240,6 +241,11 @@ def report(target: Target, machine: Machine) -> str:
         sentences.append(f"The pillar would change {', '.join(changed)}. Use a pool to keep a value that is only for this node.")
     if uncompared:
         sentences.append(f"It would get the declared {', '.join(uncompared)}. Its own value may be secret, and was not compared.")
+    if pool == workers.CONTROLLERS and (is_shared or unlisted or changed):
+        sentences.append(
+            f'A controller in another pool loses its taint, so give that pool `taints: ["{workers.CONTROL_PLANE_TAINT}"]` and '
+            f'the label `{workers.NO_LOAD_BALANCER}: ""`.'
+        )
     sentences += _other_changes(target, machine)
     return (f"To keep its settings, merge this into the pillar:{pasted(pillar)}" if pillar else "") + " ".join(sentences)
 

@@ -1,5 +1,6 @@
 """This module parses the errors and warnings that kubelet, kube-proxy and containerd print about their configuration."""
 
+import json
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -50,6 +51,11 @@ def arguments(unit: str) -> list[str]:
     return words
 
 
+def unknown_fields(output: str) -> list[tuple[str, ...]]:
+    """Return the path of each field that a program of Kubernetes calls unknown, without the positions in lists."""
+    return [*dict.fromkeys(tuple(re.sub(r"\[\d+\]", "", field).split(".")) for field in UNKNOWN_FIELD.findall(output))]
+
+
 def of_kubernetes(file: str, declared: str, status: int, output: str, is_complete: bool) -> Iterator[Complaint]:
     """
     Yield the complaints in the output of kubelet or kube-proxy.
@@ -57,8 +63,7 @@ def of_kubernetes(file: str, declared: str, status: int, output: str, is_complet
     ``is_complete`` is false if flags were left out of the checked command. That may cause an error, so a general error then
     counts as ``unchecked``.
     """
-    for field in dict.fromkeys(UNKNOWN_FIELD.findall(output)):
-        yield complaint("unknown", file, re.sub(r"\[\d+\]", "", field).split("."))
+    yield from (complaint("unknown", file, path) for path in unknown_fields(output))
     failures = [" ".join("".join(groups).replace('\\"', '"').split()) for groups in FAILURE.findall(output)]
     if not status or (failures and STARTING.search(failures[-1])):
         return
@@ -121,9 +126,15 @@ def _culprit(declared: str, error: str) -> Sequence[str]:
     return next((path for path in toml.keys(declared) if path[-1].replace("_", "").lower() in names), ())
 
 
+def authority_paths(texts: Mapping[str, str]) -> set[str]:
+    """Return the CA files that a node's registries need, and that are no files of the generation."""
+    lines = "\n".join(text for name, text in texts.items() if name.endswith("@hosts.toml"))
+    paths = {json.loads(path) for path in re.findall(r'^"ca" = (".*")$', lines, re.M)}
+    return paths - {nodes.runtime_path(name) for name in texts}
+
+
 def has_field(texts: Mapping[str, str], file: str, path: Sequence[str]) -> bool:
     """Tell whether one of a node's files sets the field at ``path``."""
     if file == nodes.RUNTIME_CONFIG:
         return tuple(path) in toml.keys(texts.get(file, ""))
-    parent = fields.value_at(election.parsed(texts.get(file)), *path[:-1])
-    return any(isinstance(entry, Mapping) and path[-1] in entry for entry in (parent if isinstance(parent, list) else [parent]))
+    return fields.has(election.parsed(texts.get(file)), path)

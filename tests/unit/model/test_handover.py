@@ -39,6 +39,12 @@ def test_pillar_that_reaches_other_nodes_says_so(target):
     assert "pools:\n    controllers:" in handover.report(target("controller-1", on_controllers=True), running)
 
 
+def test_advice_to_use_another_pool_keeps_the_taint_of_a_controller(target):
+    running = machine({"providerID": "a"})
+    assert workers.CONTROL_PLANE_TAINT in handover.report(target("controller-1", on_controllers=True), running)
+    assert "taint" not in handover.report(target(on_controllers=True), running)
+
+
 @pytest.mark.parametrize(
     ("running", "flags", "drains"),
     [

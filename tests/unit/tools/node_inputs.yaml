@@ -8,7 +8,7 @@ silent:
   - 'worker: {batch_size: "25%", flags: [--v=2]}'
   - 'worker: {files: {kubelet.yaml: {maxPods: "200", systemReserved: {cpu: 1}, failSwapOn: "false", clusterDNS: 169.254.20.10}}}'
   - 'worker: {files: {kubelet.yaml: {containerRuntimeEndpoint: "unix:///var/run/containerd/containerd.sock"}}}'
-  - 'worker: {files: {kubelet.yaml: {address: "{address}", cgroupDriver: systemd, evictionHard: {nodefs.available: 5%}}}}'
+  - 'worker: {files: {kubelet.yaml: {address: "{address}", cgroupDriver: systemd, evictionHard: {nodefs.available: 5%}, mergeDefaultEvictionSettings: true}}}'
   - 'worker: {files: {kubelet.yaml: {shutdownGracePeriod: 1m30s, registerWithTaints: [{key: a, effect: NoExecute}]}}}'
   - 'worker: {files: {kube-proxy.yaml: {mode: ipvs, ipvs: {strictARP: true}}, extra.env: "", cloud.conf: "[Global]"}}'
   - 'worker: {files: {kube-proxy.service: null, kube-proxy.yaml: null}}'
@@ -18,7 +18,7 @@ silent:
   - 'pools: {gpu: {runtime: {release: v2.3.9}, files: {kube-proxy.service: null}, sandbox_image: "mirror.example/pause:3.10"}}'
   - 'worker: {files: {kube-proxy.yaml: {conntrack: {maxPerCore: null, min: null}, nodePortAddresses: null, oomScoreAdj: null}}}'
   - 'worker: {files: {kubelet.yaml: {cpuManagerPolicy: static, reservedSystemCPUs: 0, cpuManagerPolicyOptions: {full-pcpus-only: true}}}}'
-  - 'worker: {files: {kubelet.yaml: {address: 10.8.0.201, kubeReserved: {pid: 1000, memory: 1073741824}, evictionHard: {nodefs.available: 0}}}}'
+  - 'worker: {files: {kubelet.yaml: {address: 10.8.0.201, kubeReserved: {pid: 1000, memory: 1073741824}, evictionHard: {nodefs.available: 0}, mergeDefaultEvictionSettings: false}}}'
   - 'worker: {registries: {docker.io: {mirrors: [m.example], skip_verify: false}, localhost: {skip_verify: true}}}'
   - 'worker: {registries: {"*": {mirrors: [mirror], fallback: false}, "mirror:443": {ca: /a}, own.example: {ca: /a, mirrors: []}}}'
   - 'worker: {containerd: {plugins: {io.containerd.grpc.v1.cri: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2, options: {systemdCgroup: true}}}}}}}}'
@@ -30,7 +30,7 @@ silent:
   - "worker: {files: {kubelet.yaml: {cpuManagerPolicy: static}}}\n  pools: {gpu: {flags: {kube-reserved: cpu=1}}}"
   - "worker: {runtime: {runc_release: 1.4.0}}\n  pools: {gpu: {runtime: {release: 2.3.9}}}"
   - 'worker: {flags: {node-labels: {cuda: 12.4}, cert-dir: /var/lib/kubelet/pki/}}'
-  - 'worker: {files: {a.json: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}}'
+  - 'worker: {files: {a.json: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}, flags: {image-credential-provider-config: /etc/kubernetes/a.json}}'
 notes:
   'workers: {w1: {address: 10.8.0.201, labels: {ssd: yes}}}': "labels:ssd: YAML reads this as true or false"
   'pools: {gpu: {labels: {rack: 01}}}': "labels:rack: YAML reads this as a number"
@@ -152,7 +152,7 @@ errors:
   'worker: {registries: {mirror.example: {username: a}}}': "needs both"
   'worker: {registries: {mirror.example: {ca: {pillar: "site:password"}}}}': "ca: it is not a PEM certificate"
   'worker: {registries: {"*": {mirrors: [mirror.example], skip_verify: true}}}': "would apply to every registry"
-  'worker: {registries: {"https://mirror.example": {ca: /ca.pem}}}': "not a registry as images name it"
+  'worker: {registries: {"https://mirror.example": {ca: /ca.pem}}}': "has a scheme"
   'worker: {registries: {docker.io: "https://a:open-sesame@mirror.example"}}': "contains a login"
   'worker: {proxy: "http://a:open-sesame@proxy"}': "contains a login"
   'worker: {sandbox_image: "pause:3.10", containerd: "version = 2"}': "sandbox_image: cannot be merged"

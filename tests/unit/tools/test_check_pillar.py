@@ -21,7 +21,11 @@ from tests.support.oversized import CASES, aliases
 KEY = "kubernetes_controller"
 GOOD = f"{KEY}:\n  controllers: {{c1: 10.8.0.101}}\n  etcd: {{managed: true}}\n"
 POLICY = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n  - level: None\n    users: [jürgen]\n"
-IMPORTER = "{%% import_%s 'policy.yaml' as policy %%}\n" + GOOD + "  apiserver: {files: {p.yaml: {%s: {{ policy | json }} }}}\n"
+IMPORTER = (
+    "{%% import_%s 'policy.yaml' as policy %%}\n"
+    + GOOD
+    + "  apiserver: {settings: {audit-policy-file: '{live}/p.yaml'}, files: {p.yaml: {%s: {{ policy | json }} }}}\n"
+)
 
 
 @pytest.fixture

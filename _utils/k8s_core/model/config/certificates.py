@@ -258,7 +258,14 @@ def faults(pki: Pki, declared: Mapping[str, DeclaredCertificate]) -> list[str]:
         here, other = f"{PILLAR}:pki:certificates:{row['name']}", paths.setdefault(row["path"], row["name"])
         if other != row["name"]:
             errors.append(f"{here}: is the same file as {other}, by {PILLAR}:pki:files; each needs its own.")
-        errors += _subject(row, here, declared[row["name"]].get("extra_sans", []))
+        own = declared[row["name"]]
+        if "{id}" in own["common_name"] and len(row["common_name"]) > LONGEST_NAME:
+            errors.append(
+                f"{here}:common_name: has room for {LONGEST_NAME} characters, but needs {len(row['common_name'])} with the "
+                f'minion ID {row["minion"]}. Set this key to a name without {{id}}, such as "{{address}}", or shorten the ID.'
+            )
+        else:
+            errors += _subject(row, here, own.get("extra_sans", []))
     for name, authority in pki["authorities"].items():
         errors += _subject(authority, f"{PILLAR}:pki:authorities:{name}")
     return list(dict.fromkeys(errors))  # an entry has the same errors for each controller

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import masking, messages
-from k8s_core.model.config import compounds, consistency, election, fields, node_advice
+from k8s_core.model.config import certificates, compounds, consistency, control_files, election, fields, node_advice
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import Declared
 
@@ -21,6 +21,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
     yield from node_advice.notes(cfg, pillar)
     for key in CONTROL_PLANE:
         declared, files = pillar.get(key, {}), cfg[key]["files"]
+        yield from control_files.notes(cfg, key, declared) if certificates.runs(cfg, key) else ()
         known = consistency.generation_files(files)
         for name, row in ((name, row) for name, row in declared.get("files", {}).items() if name in files):
             place, content = f"{key}:files:{name}", row.get("yaml") or row.get("text")

@@ -1,13 +1,13 @@
-"""This module compares the configuration of kubelet, kube-proxy or containerd with the fields that the program reads."""
+"""This module compares a configuration file of Kubernetes or containerd with the fields that its program reads."""
 
 import functools
 import json
 import re
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from k8s_core.model import messages, nodes
-from k8s_core.model.config import node_fields
+from k8s_core.model.config import kind_fields, node_fields
 from k8s_core.model.config.kinds import Path, unquoted
 from k8s_core.model.config.schema import listed
 
@@ -28,12 +28,57 @@ EXPECTED = {
 }
 SOURCES = ("yaml", "text", "pillar")  # of a component's file
 SOURCE_ADVICE = "Unlike a component's file, a node's file has its content directly below its name."
+# The kinds whose programs ignore an unknown field. They refuse one in the others.
+LENIENT = (
+    *("audit.k8s.io/Policy", "/Config", "imagePolicy", "eventratelimit.admission.k8s.io/Configuration"),
+    "podtolerationrestriction.admission.k8s.io/Configuration",
+)
+# The fields that have the content of a file, where most others have its path.
+CONTENTS = {
+    "certificateAuthority": "the CA's certificate in PEM",
+    **dict.fromkeys(("certificate-authority-data", "client-certificate-data", "client-key-data"), "a PEM file in base64"),
+    **dict.fromkeys(("caData", "certData", "keyData"), "a PEM file in base64"),
+}
+
+
+class _Reader(NamedTuple):
+    """Describes how a program reads a file."""
+
+    program: str
+    fields: Any
+    is_strict: bool = False
+    ignores_case: bool = False
 
 
 @functools.cache
 def schema(file: str) -> Any:
     """Return the fields of a node's file and their types, or "any" for an unknown file."""
     return json.loads(TABLES.get(file, '"any"'))
+
+
+@functools.cache
+def _kinds() -> dict[str, Any]:
+    return dict(json.loads(kind_fields.KINDS))
+
+
+def kind_of(document: Any) -> str:
+    """Return the API group and kind of a configuration file, as GROUP/KIND; "" if its fields are not known."""
+    if not isinstance(document, Mapping):
+        return ""
+    if "imagePolicy" in document and "kind" not in document:
+        return "imagePolicy"
+    name = f"{str(document.get('apiVersion')).rpartition('/')[0]}/{document.get('kind')}"
+    return name if name in _kinds() else ""
+
+
+def of_kind(document: Any, program: str) -> Iterator[tuple[Path, str]]:
+    """Yield the problems of a file that has any name, by its apiVersion and kind."""
+    kind = kind_of(document)
+    if kind == "imagePolicy":  # such a file may configure another plugin, too
+        document = {kind: document[kind]}
+    if kind:
+        reader = _Reader(program, _kinds()[kind], is_strict=kind not in LENIENT, ignores_case=kind == "imagePolicy")
+        yield from _problems(reader, document, reader.fields, ())
 
 
 def converted(value: Any, expected: Any) -> Any:
@@ -90,11 +135,12 @@ def _scalar(value: Any, expected: str) -> Any:
 
 def problems(file: str, document: Any) -> Iterator[tuple[Path, str]]:
     """Yield each field that the program would ignore or reject. No value is shown, as it may be a secret."""
-    return _problems(file, document, schema(file), ())
+    reader = _Reader(file.partition(".")[0], schema(file), ignores_case=file == nodes.RUNTIME_CONFIG)
+    return _problems(reader, document, reader.fields, ())
 
 
-def _problems(file: str, value: Any, expected: Any, path: Path) -> Iterator[tuple[Path, str]]:
-    program = file.partition(".")[0]
+def _problems(reader: _Reader, value: Any, expected: Any, path: Path) -> Iterator[tuple[Path, str]]:
+    program = reader.program
     if value is None or expected == "any" or unquoted(value):  # a placeholder without quotes has its own note
         return
     if expected == "text" and value != "" and TEXT_DURATIONS & {*path[-2:]}:
@@ -103,25 +149,33 @@ def _problems(file: str, value: Any, expected: Any, path: Path) -> Iterator[tupl
         is_whole = expected == "integer" and isinstance(value, float) and value.is_integer()
         if not (is_whole or type(value) in TYPES[expected]) or (expected == "duration" and not DURATION.fullmatch(value)):
             yield path, f"{program} expects {EXPECTED[expected]} here, and would not start."
+        elif path[-1] in CONTENTS and re.match(r"/|\{live\}|[\w/-]*\.", value):
+            yield path, f"takes {CONTENTS[path[-1]]} itself, not a path. Write the content, or read it with Jinja's import_text."
     elif not isinstance(value, list if "[]" in expected else Mapping):
         yield path, f"{program} expects a {'list' if '[]' in expected else 'dictionary'} here, and would not start."
     elif isinstance(value, list):
-        yield from (problem for item in value for problem in _problems(file, item, expected["[]"], path))
+        yield from (problem for item in value for problem in _problems(reader, item, expected["[]"], path))
     else:
+        if reader.ignores_case:
+            expected = {name.lower(): child for name, child in expected.items()}
         for key, item in value.items():
-            name = str(key).lower() if file == nodes.RUNTIME_CONFIG else key  # containerd ignores the case
+            name = str(key).lower() if reader.ignores_case else key
             if child := expected.get(name, expected.get("*")):
-                yield from _problems(file, item, child, (*path, str(key)))
+                yield from _problems(reader, item, child, (*path, str(key)))
             else:
-                yield (*path, str(key)), unknown(file, (*path, str(key)), program)
+                yield (*path, str(key)), _unknown(reader, (*path, str(key)))
 
 
 def unknown(file: str, path: Path, program: str) -> str:
-    """Describe a field that a program does not know, with the field that may be meant."""
-    text = f"{program} has no such field, and ignores it"
-    if len(path) == 1 and path[0] in SOURCES:
+    """Describe a field that a program does not know, with the field that may be meant. ``file`` may be a kind."""
+    return _unknown(_Reader(program, schema(file) if file in TABLES else _kinds().get(file)), path)
+
+
+def _unknown(reader: _Reader, path: Path) -> str:
+    text = f"{reader.program} has no such field, and {'would not start' if reader.is_strict else 'ignores it'}"
+    if len(path) == 1 and path[0] in SOURCES and reader.program.startswith((nodes.KUBELET, nodes.PROXY)):
         return f"{text}. {SOURCE_ADVICE}"
-    known = [other for other in _paths(schema(file), ()) if not _matches(other, path)]
+    known = [other for other in _paths(reader.fields, ()) if not _matches(other, path)]
     siblings = [other[-1] for other in known if _matches(other[:-1], path[:-1])]
     if spelling := next((name for name in siblings if _letters(name) == _letters(path[-1])), ""):
         return f"{text} (nearest: {spelling})."
@@ -143,6 +197,13 @@ def _matches(pattern: Path, path: Path) -> bool:
 
 def _letters(name: str) -> str:
     return re.sub(r"[_-]", "", name).lower()
+
+
+def has(document: Any, path: Sequence[str]) -> bool:
+    """Tell whether a document sets the field at a path, in any item of the lists on the way."""
+    if isinstance(document, list) and path:
+        return any(has(item, path) for item in document)
+    return not path or (isinstance(document, Mapping) and path[0] in document and has(document[path[0]], path[1:]))
 
 
 def value_at(document: Any, *path: str) -> Any:

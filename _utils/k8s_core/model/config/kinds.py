@@ -24,6 +24,7 @@ SHOWN = 8  # how many entries of a list or dictionary an error shows
 EXPECTED = "expected {words}, found {found}"
 OUTSIDE = "{found}, expected {words}"
 IS_NOT = "{found} is not {words}"
+SWITCHED_OFF = "expected {words}, found false. To have none, write null"
 COMMA = "Between braces a comma ends a value: write a list, such as [a, b], or quote the value"
 # Released keys and choices, and what the manual calls them. The pillar may have either; the configuration has the released one.
 RENAMED = {"found": "bootstrap", "turn": "lock"}
@@ -170,6 +171,8 @@ class Scalar(Kind):
         except Invalid:
             raise
         except ValueError:
+            if self.optional and value is False:
+                raise self.mismatch(value, SWITCHED_OFF) from None
             raise self.mismatch(value, f"{EXPECTED}. Quote it" if self._needs_quotes(value) else self.says) from None
 
     def _needs_quotes(self, value: Any) -> bool:
@@ -208,6 +211,8 @@ class Many(Kind):
     def parse(self, value: Any, place: Place) -> Any:
         if value in (None, "") and not self.optional:
             raise self.mismatch(value)
+        if value is False and self.optional:
+            raise self.mismatch(value, SWITCHED_OFF)
         count = len(place.errors)
         entries = value if isinstance(value, list) else [] if value in (None, "") else [value]
         items = [self.item.read(part, place) for entry in entries for part in self._parts(entry)]

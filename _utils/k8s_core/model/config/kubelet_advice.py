@@ -1,5 +1,6 @@
 """This module warns of kubelet and kube-proxy settings that these programs cannot read, or that contradict the pillar."""
 
+import ipaddress
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -8,7 +9,7 @@ from typing import Any
 import yaml
 
 from k8s_core.model import messages, net, nodes
-from k8s_core.model.config import election, fields, flags, placeholders, values, workers
+from k8s_core.model.config import compounds, election, fields, flags, placeholders, values, work, workers
 from k8s_core.model.config.fields import value_at
 from k8s_core.model.config.kinds import Path
 from k8s_core.model.config.schema import PILLAR, listed
@@ -67,6 +68,9 @@ SIGNALS = (
     *("memory.available", "allocatableMemory.available", "pid.available"),
     *(f"{disk}fs.{what}" for disk in ("node", "image", "container") for what in ("available", "inodesFree")),
 )
+# The kubelet's default thresholds, without imagefs.inodesFree, which older releases lack, and so most lists that people copy.
+DEFAULT_SIGNALS = ("memory.available", "nodefs.available", "nodefs.inodesFree", "imagefs.available")
+DEFAULT_MAX_PODS = 110
 KEYS = {  # of the kubelet's dictionaries
     **dict.fromkeys(("systemReserved", "kubeReserved"), ("cpu", "memory", "ephemeral-storage", "pid")),
     **dict.fromkeys(("evictionHard", "evictionSoft", "evictionMinimumReclaim"), SIGNALS),
@@ -76,6 +80,8 @@ QUANTITY = re.compile(r"(\d+\.?\d*|\.\d+)([eE][+-]?\d+|[numkMGTPE]|[KMGTPE]i)?")
 MISPLACED = {
     r"^kubelet[\w-]*\.(ya?ml|json|conf(ig)?)\n|KubeletConfiguration": f"The kubelet's settings are in {KUBELET}",
     r"^kube[_-]?proxy[\w-]*\.(ya?ml|json|conf(ig)?)\n|KubeProxyConfiguration": f"kube-proxy's settings are in {PROXY}",
+    r"CredentialProviderConfig": "Name it in the kubelet's flag image-credential-provider-config",
+    r"apiVersion\W+(audit|apiserver(\.config)?)\.k8s\.io/": f"The API server's files are in {PILLAR}:apiserver:files",
     r"^(hosts\.toml|registries\.\w+)\n": "Write mirrors as `registries`",
     r"^(config|containerd[\w-]*)\.(toml|conf)\n": "containerd's configuration is the key `containerd`",
     r"\[(Service|Timer|Mount|Socket|Slice)\]|KUBELET_EXTRA_ARGS": "Only NAME.service is a unit. See also `flags` and `proxy`",
@@ -96,7 +102,9 @@ def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any], members: Sequ
             yield ("files", *path), f"is overruled by {PILLAR}:worker:flags:{flag}. Set that flag to null in this pool."
         documents = _with_value(documents, path, value)
     of_nodes = _unfit(own, documents.get(KUBELET, {}), members)
-    for path, text in (*_values(documents), *_contradictions(cfg, own, documents), *of_nodes):
+    of_values = [*_values(documents)]  # a mistyped signal would also count as a missing one
+    of_values = of_values or [*_lost_defaults(documents.get(KUBELET, {}), "eviction-hard" in arguments)]
+    for path, text in (*of_values, *_contradictions(cfg, own, documents), *of_nodes, *_crowded(cfg, documents, members)):
         places = (("flags", flag, *path[len(field) :]) for field, flag in sources.items() if path[: len(field)] == field)
         yield next(places, ("files", *path)), text
     if values.plain_path(str(arguments.get("cert-dir", CERTIFICATES))) != CERTIFICATES:
@@ -163,8 +171,15 @@ def _unread(own: NodeSettings) -> Notes:
             yield (name,), "has no effect, as the formula writes this file. Choose another name."
         elif f"/etc/kubernetes/{name}" not in everything and (advice := _right_place(name, content)):
             yield (name,), f"goes to /etc/kubernetes, where nothing reads it. {advice}."
+        elif problems := [*fields.of_kind(_typed(content), "kubelet")]:
+            yield from (((name, *path), text) for path, text in problems)
         elif name.endswith((".json", ".toml")) and isinstance(content, dict) and not {"apiVersion", "kind"} <= {*content}:
             yield (name,), "is a dictionary, so it is written as YAML, whatever its name. Write its content as a text after |."
+
+
+def _typed(content: object) -> Any:
+    """Return the document of a file that has an apiVersion. A quoted number counts as a number, as it has its own note."""
+    return compounds.with_types(election.parsed(content)) if "apiVersion" in str(content) else None
 
 
 def _right_place(name: str, content: object) -> str:
@@ -220,6 +235,44 @@ def _quantity(path: Path, value: str) -> Notes:
     elif match[2] in (None, "m") and 0 < float(match[1]) < FEWEST_BYTES and not re.search("pid|inodes|%", path[-1] + value):
         unit = "thousandths of a byte" if match[2] else "bytes"
         yield path, f"means {match[1]} {unit}. Write a unit such as Mi or Gi."
+
+
+def _lost_defaults(kubelet: Mapping[str, Any], is_flag: bool) -> Notes:
+    """Yield each setting that replaces a default of the kubelet as a whole, and so turns a protection off."""
+    thresholds, merges = kubelet.get("evictionHard"), kubelet.get("mergeDefaultEvictionSettings")
+    if isinstance(thresholds, Mapping) and (merges is None or (is_flag and merges)):
+        advice = "Add `mergeDefaultEvictionSettings: true` to keep them, or false if you mean that."
+        if is_flag:  # the kubelet merges before it reads its flags
+            advice = f"Write it as evictionHard in {KUBELET}, with `mergeDefaultEvictionSettings: true`."
+        if lost := [signal for signal in DEFAULT_SIGNALS if signal not in thresholds]:
+            yield (KUBELET, "evictionHard"), f"turns off the default thresholds of {', '.join(lost)}. {advice}"
+    enforced = kubelet.get("enforceNodeAllocatable")
+    if isinstance(enforced, list) and enforced and "pods" not in enforced and "none" not in enforced:
+        yield (KUBELET, "enforceNodeAllocatable"), "replaces the default, so pods may use what is reserved. Add `pods`."
+
+
+def node_ranges(cfg: Shared) -> dict[ipaddress.IPv4Network | ipaddress.IPv6Network, int]:
+    """Return the prefix length of a node's part of each pod range; nothing if the controller manager assigns no such parts."""
+    settings, result = cfg["controller_manager"]["settings"], {}
+    if cfg["controller_manager"]["enabled"] and flags.is_on(settings.get("allocate-node-cidrs")):
+        for network in map(ipaddress.ip_network, cfg["cluster"]["pod_cidr"].split(",")):
+            mask = str(settings.get(f"{work.MASK_FLAG}-ipv{network.version}") or settings.get(work.MASK_FLAG))
+            is_set = re.fullmatch(r"[0-9]{1,3}", mask) and 0 < int(mask) <= network.max_prefixlen
+            result[network] = int(mask) if is_set else work.NODE_MASKS[network.version]
+    return result
+
+
+def _crowded(cfg: Shared, documents: Mapping[str, Any], members: Sequence[workers.Node]) -> Notes:
+    """Yield a note if the scheduler would give a node more pods than its range has addresses."""
+    pods = value_at(documents, KUBELET, "maxPods") or (DEFAULT_MAX_PODS if members else 0)
+    for network, mask in node_ranges(cfg).items():
+        if isinstance(pods, int) and pods > (room := max((1 << (network.max_prefixlen - mask)) - 2, 0)):
+            flag = f"{work.MASK_FLAG}-ipv{network.version}" if "," in cfg["cluster"]["pod_cidr"] else work.MASK_FLAG
+            yield (
+                (KUBELET, "maxPods"),
+                f"is {pods}, but a node's range (/{mask}) has {room} addresses, so further pods would not start, unless the pod "
+                f"network assigns its own ranges. Lower it, or give new nodes more with the controller manager's {flag}.",
+            )
 
 
 def _unfit(own: NodeSettings, kubelet: Mapping[str, Any], members: Sequence[workers.Node]) -> Notes:

@@ -13,8 +13,20 @@ CONTAINERS = (Mapping, list, tuple, set)
 TOO_DEEP = f"is nested more than {MAX_DEPTH} levels deep, or a YAML alias refers to itself."
 TOO_MANY = f"has more than {MAX_VALUES:,} values, with its YAML aliases expanded."
 TOO_LONG = f"has more than {MAX_CHARACTERS >> 20} MiB of text, with its YAML aliases expanded."
+TOO_MANY_HEIRS = (
+    f"{{:,}} pools would inherit more than {MAX_VALUES:,} values or {MAX_CHARACTERS >> 20} MiB of text from `worker`. Declare "
+    "fewer pools, or move settings into the pools that need them."
+)
 NODES = {yaml.ScalarEvent, yaml.AliasEvent, yaml.MappingStartEvent, yaml.SequenceStartEvent}
 PARSER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+
+
+def check_inherited(common: object, heirs: int, key: str) -> None:
+    """Raise ConfigError if the settings that the pools inherit are beyond a limit, as each pool gets a copy of them."""
+    try:
+        check([common] * heirs, key)
+    except ConfigError:
+        raise ConfigError([f"{key}: {TOO_MANY_HEIRS.format(heirs)}"]) from None
 
 
 def check(value: object, key: str) -> None:

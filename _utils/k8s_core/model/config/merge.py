@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
 from k8s_core.model import messages
-from k8s_core.model.config import compounds, fields, kinds, placeholders
+from k8s_core.model.config import compounds, fields, kinds, limits, placeholders
 from k8s_core.model.config.kinds import Entry, Error, Kind, Path, Place, Table
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS
 from k8s_core.model.config.sections import TABLE, Declared, NodeSettings
@@ -22,9 +22,14 @@ def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, li
     cfg = _laid(known, {key: value for key, value in pillar.items() if key != "pools"}, TABLE, place)
     common = {key: cfg["worker"][key] for key in NodeSettings.__annotations__} | {"labels": {}, "taints": []}
     pools = pillar.get("pools", {})
+    limits.check_inherited(common, len(pools), f"{PILLAR}:pools")
     cfg["pools"] = _laid({name: copy.deepcopy(common) for name in pools}, pools, TABLE.child("pools"), place / "pools")
-    for pool in cfg["pools"].values():  # where a null has removed what ``worker`` sets, the formula's default counts
+    for name, pool in cfg["pools"].items():
+        # Where a null has removed what ``worker`` sets, the formula's default counts.
         pool.update({key: copy.deepcopy(known["worker"][key]) for key in NodeSettings.__annotations__ if key not in pool})
+        for host, registry in pool["registries"].items():  # an inherited ``fallback`` goes with the mirrors that it is about
+            if not registry.get("mirrors") and fields.value_at(pools, name, "registries", host, "fallback") is None:
+                registry.pop("fallback", None)
     return cast(Declared, cfg), place.errors
 
 

@@ -1,7 +1,7 @@
 """This module finds the errors in the nodes and pools that the pillar declares."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from k8s_core.model import messages, net, nodes, paths
 from k8s_core.model.config import fields, runtime, sections, values, workers
@@ -13,8 +13,8 @@ from k8s_core.model.config.workers import CONTROLLERS, Node
 KUBELET_DIRECTORIES = ("/etc/kubernetes", "/var/lib/kubelet")
 LONGEST_NAME = 64 - len("system:node:")  # the limit of a certificate's common name
 OWN_FLAGS = {
-    "hostname-override": "Set `node_name` in `workers`",
-    "node-ip": "Set `address` in `workers`",
+    "hostname-override": f"Set `node_name` in `workers`. {sections.KEEP_TAINT}",
+    "node-ip": f"Set `address` in `workers`. {sections.KEEP_TAINT}",
     "register-with-taints": "Set `taints`, or registerWithTaints in kubelet.yaml",
     **dict.fromkeys(("config", "kubeconfig", "bootstrap-kubeconfig"), "Change the content in `files`"),
 }
@@ -29,7 +29,8 @@ def errors(cfg: Shared) -> Iterator[str]:
         section = "workers" if minion in cfg["workers"] else "controllers"
         key = f"{PILLAR}:{section}:{minion}"
         if error := name_error(node.name):
-            yield f"{key}: {error} Give it another `node_name` in `workers`."
+            taken = {*names, *(other.name for other in members.values())}
+            yield f"{key}: {error} {_rename_advice(node, minion in cfg['workers'], taken)}"
         if names.setdefault(node.name, minion) != minion:
             yield f"{key}:node_name: {node.name} belongs to {names[node.name]} already."
         yield from (f"{key}: {error}" for error in _addresses(cfg, node, owners))
@@ -40,19 +41,29 @@ def errors(cfg: Shared) -> Iterator[str]:
         elif pool and pool != CONTROLLERS and pool not in cfg["pools"]:
             yield f"{key}:pool: no such pool{messages.hint(pool, cfg['pools'])}. Declare {PILLAR}:pools:{pool}, if only as {{}}."
         yield from _repeated(key, entry.get("taints", []))
-    for pool in ("", *cfg["pools"]):
-        own = workers.settings(cfg, pool)
-        for path, error in (
-            *_flags(own),
-            *runtime.errors(own),
-            *(_files(own) if members else ()),
-            *_unmerged(cfg["worker"], own),
-        ):
-            yield f"{workers.key(cfg, pool, *path)}: {error}"
+    common = _of_settings(cfg, cfg["worker"], bool(members))
+    yield from (f"{workers.key(cfg, '', *path)}: {error}" for path, error in common)
+    for pool, own in cfg["pools"].items():  # an error that ``worker`` does not have is the pool's, even at an inherited key
+        for path, error in _of_settings(cfg, own, bool(members)):
+            if (path, error) not in common:
+                yield f"{':'.join((PILLAR, 'pools', pool, *path))}: {error}"
     for pool, content in cfg["pools"].items():
         yield from _repeated(f"{PILLAR}:pools:{pool}", content["taints"])
     if any(node.is_controller for node in members.values()):
         yield from _collisions(cfg)
+
+
+def _of_settings(cfg: Shared, own: NodeSettings, has_nodes: bool) -> list[tuple[Path, str]]:
+    return [*_flags(own), *runtime.errors(own), *(_files(own) if has_nodes else ()), *_unmerged(cfg["worker"], own)]
+
+
+def _rename_advice(node: Node, is_listed: bool, taken: Collection[str]) -> str:
+    """Return how to give a Node another name. A controller gets its whole entry, because one without a pool removes its taint."""
+    if is_listed:
+        return "Give it another `node_name` in `workers`."
+    name = re.sub(r"[^a-z0-9]+", "-", node.minion.partition(".")[0].lower()).strip("-")
+    entry = workers.written_entry(node, node_name="NAME" if name_error(name) or name in taken else name)
+    return f"Give it another name with `{entry}`. Without that pool, it would lose its taint."
 
 
 def name_error(name: str) -> str:

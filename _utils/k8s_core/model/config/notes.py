@@ -7,7 +7,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import digests, messages, net
-from k8s_core.model.config import certificates, documents, election, flags, nesting, oncalendar, placeholders, recipients, remotes
+from k8s_core.model.config import (
+    certificates,
+    documents,
+    election,
+    flags,
+    nesting,
+    oncalendar,
+    placeholders,
+    recipients,
+    remotes,
+    stray_texts,
+)
 from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared, Shared
@@ -61,7 +72,9 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
     warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
     warnings += [*_backups(cfg), *remotes.notes(pillar.get("backups", {}).get("remotes", {}))]
     warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg), *nesting.notes(cfg)]
-    return unaccepted(cfg, warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar))
+    warnings += _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+    named = {*map(key_of, warnings)}  # a note that knows the key says more
+    return unaccepted(cfg, dict.fromkeys([*warnings, *(note for note in stray_texts.notes(pillar) if key_of(note) not in named)]))
 
 
 def key_of(note: str) -> str:
@@ -182,6 +195,7 @@ def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
     }
     sections = {"unit": pillar.get("unit", {})}
     sections |= {f"{key}:{part}": group.get(part) or {} for key, group in groups.items() for part in ("files", "flags")}
+    sections |= {key: {"containerd": group.get("containerd")} for key, group in groups.items()}
     sections |= {
         f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("settings", "files", "unit")
     }

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.model.config import consistency
+from k8s_core.model.config import consistency, fields
 from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.paths import holds
@@ -29,6 +29,7 @@ SYSTEMD_DIRECTORIES = {
 }
 OTHER_INSTALLERS = "/etc/kubernetes"
 PRIVILEGED_PORTS = 1024
+CONTENT = re.compile(rf"""({"|".join(fields.CONTENTS)})[\\"': ]+/""")  # a path there has its own note, and is never opened
 
 
 def errors(cfg: NodeConfig) -> Iterator[str]:
@@ -97,7 +98,7 @@ def _unreadable(component: Component) -> Iterator[str]:
     texts |= {f"files:{name}": file.get("yaml", file.get("text")) for name, file in component["files"].items()}
     own = [component["home"], *component["directories"]]
     for key, value in texts.items() if not any(map(MORE.fullmatch, service)) else ():
-        paths = re.findall(r"""(?:(?<=[\s"'=,])|(?<=unix://))/[\w./-]+""", json.dumps(value))
+        paths = re.findall(r"""(?:(?<=[\s"'=,])|(?<=unix://))/[\w./-]+""", CONTENT.sub("", json.dumps(value)))
         foreign = [(path, place) for path in paths for place in reasons if holds(place, path)]
         for path, place in [pair for pair in foreign if not any(holds(directory, pair[0]) for directory in own)][:1]:
             yield (

@@ -4,7 +4,7 @@ import base64
 import copy
 import re
 import urllib.parse
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError, suppress
@@ -14,11 +14,14 @@ from k8s_core.model.config.kinds import Path
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.sections import NodeSettings, Registry, Shared
 from k8s_core.model.formats import systemd, toml
-from k8s_core.model.pki import pem
+from k8s_core.model.pki import contents, pem
 
 CRI, IMAGES = "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images"
 RUNTIME = "io.containerd.cri.v1.runtime"
 OLDEST_RELEASE = "2.2"
+WITHOUT_CONFIGS = "2.7"  # containerd plans to remove the table ``registry.configs`` in this release
+SANDBOX_IMAGES = (("plugins", CRI, "sandbox_image"), ("plugins", IMAGES, "pinned_images", "sandbox"))
+SANDBOX_REGISTRY = "registry.k8s.io"  # of containerd's default
 ALL, DOCKER, DOCKER_HOST = "*", "docker.io", "registry-1.docker.io"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 OPEN_FILES = 1048576  # Debian's unit has no limit, which gives each container a billion on Debian 13
@@ -51,9 +54,9 @@ def texts(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) ->
         result[nodes.RUNTIME_PROXY] = _proxy(cfg, settings, secrets, server)
     result[nodes.RUNTIME_UNIT] = systemd.unit("Written by the formula kubernetes_controller.", {"Service": options})
     for host, registry in settings["registries"].items():
-        result[_file(host, "hosts.toml")] = toml.dump(_hosts(settings["registries"], host, secrets))
+        result[_file(host, "hosts.toml")] = toml.dump(_hosts(settings, host, secrets))
         if "ca" in registry and not _is_path(registry["ca"]):
-            result[_file(host, "ca.pem")] = f"{_text(registry['ca'], secrets)}\n"
+            result[_file(host, "ca.pem")] = authority_text(registry["ca"], secrets)
     return result
 
 
@@ -68,6 +71,11 @@ def _is_path(authority: object) -> bool:
 def _text(value: str | Mapping[str, str], secrets: Secrets) -> str:
     content = value if isinstance(value, str) else secrets.get(value["pillar"])
     return encoding.plain(content).strip("\n") if isinstance(content, (str, bytes)) else ""
+
+
+def authority_text(value: str | Mapping[str, str], secrets: Secrets) -> str:
+    """Return the file for a ``ca`` that is not a path. It is repaired only if containerd would miss one of its certificates."""
+    return contents.without_private_keys(f"{_text(value, secrets)}\n")
 
 
 def _image_plugin(document: Any) -> str:
@@ -104,14 +112,25 @@ def _configuration(settings: NodeSettings, secrets: Secrets) -> str:
         put(settings["sandbox_image"], *(["sandbox_image"] if plugin == CRI else ["pinned_images", "sandbox"]))
     if settings["registries"]:
         put(nodes.REGISTRIES, "registry", "config_path")
-    # containerd 1 does not send the headers of hosts.toml to a token service. Release 2 does, and deprecates this table.
-    for host, registry in settings["registries"].items() if not releases(settings) else ():
+    for host, registry in settings["registries"].items() if _has_configs(settings) else ():
         if "password" in registry:
             login = {"username": registry["username"], "password": _text(registry["password"], secrets)}
             aliases = [url.split("/")[2] for url, entry in mirror_entries(settings["registries"]).items() if entry == host]
             for name in (DOCKER_HOST if host == DOCKER else host, *aliases):  # a mirror may be spelled with or without :443
                 put(login, "registry", "configs", name, "auth")
     return toml.dump(document)
+
+
+def _has_configs(settings: NodeSettings) -> bool:
+    """Tell whether logins go into ``registry.configs``, where containerd takes them for each pull that brings no login."""
+    return minor(settings["runtime"]["release"]) < minor(WITHOUT_CONFIGS)
+
+
+def sandbox_registry(settings: NodeSettings) -> str:
+    """Return the host that the name of the pause image has."""
+    images = [settings["sandbox_image"], *(fields.value_at(settings["containerd"], *path) for path in SANDBOX_IMAGES)]
+    host, slash, _ = str(next(filter(None, images), f"{SANDBOX_REGISTRY}/")).partition("/")
+    return host if slash and re.search(r"[.:]|^localhost$", host) else DOCKER
 
 
 def entry_of(registries: Mapping[str, Registry], url: str) -> str:
@@ -126,44 +145,70 @@ def mirror_entries(registries: Mapping[str, Registry]) -> dict[str, str]:
     return {url: entry_of(registries, url) for registry in registries.values() for url in registry.get("mirrors", ())}
 
 
-def _hosts(registries: Mapping[str, Registry], host: str, secrets: Secrets) -> dict[str, Any]:
-    """Return a registry's hosts.toml. containerd tries each ``host`` in it, and then the ``server``."""
-    mirroring = mirror_entries(registries).values()
+def route(registries: Mapping[str, Registry], host: str, mirroring: Collection[str]) -> tuple[list[str], str]:
+    """
+    Return the mirrors that containerd tries for an entry's images, and the URL that it tries last; "" for each image's own host.
+
+    ``mirroring`` has the entries of the mirrors, to which the mirrors of "*" do not apply.
+    """
     source = registries[host] if "mirrors" in registries[host] or host in mirroring else registries.get(ALL, {})
-    urls = [*source.get("mirrors", ())]
+    urls = source.get("mirrors", [])
     if urls and not source.get("fallback", True):
-        server = urls.pop()
-    else:
-        server = "" if host == ALL else f"https://{DOCKER_HOST if host == DOCKER else host}"
-    document = {"server": server, **_connection(registries, server, secrets)} if server else {}
+        return urls[:-1], urls[-1]
+    return urls, "" if host == ALL else f"https://{DOCKER_HOST if host == DOCKER else host}"
+
+
+def _hosts(settings: NodeSettings, host: str, secrets: Secrets) -> dict[str, Any]:
+    """Return a registry's hosts.toml. containerd tries each ``host`` in it, and then the ``server``."""
+    registries = settings["registries"]
+    urls, server = route(registries, host, mirror_entries(registries).values())
+    document = {"server": server, **_connection(settings, host, server, secrets)} if server else {}
     # containerd 1.6 ignores a file without this table.
-    return document | {"host": {url: _connection(registries, url, secrets) for url in urls}}
+    return document | {"host": {url: _connection(settings, host, url, secrets) for url in urls}}
 
 
-def _connection(registries: Mapping[str, Registry], url: str, secrets: Secrets) -> dict[str, Any]:
-    host = entry_of(registries, url)
-    registry, options = registries.get(host, {}), dict[str, Any](capabilities=["pull", "resolve"])
+def _connection(settings: NodeSettings, origin: str, url: str, secrets: Secrets) -> dict[str, Any]:
+    """Return how containerd connects to a URL for the images of the entry ``origin``."""
+    host = entry_of(settings["registries"], url)
+    registry, options = settings["registries"].get(host, {}), dict[str, Any](capabilities=["pull", "resolve"])
     if "/v2/" in url:  # as Harbor's projects are, where containerd would append another /v2
         options["override_path"] = True
     if "ca" in registry:
         options["ca"] = registry["ca"] if _is_path(registry["ca"]) else nodes.runtime_path(_file(host, "ca.pem"))
     if registry.get("skip_verify"):
         options["skip_verify"] = True
-    if "password" in registry:  # containerd 2 pulls the sandbox image with no other login
+    if "password" in registry and (host != origin or _needs_header(settings, host)):
         login = f"{registry['username']}:{_text(registry['password'], secrets)}"
         options["header"] = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
     return options
 
 
+def _needs_header(settings: NodeSettings, host: str) -> bool:
+    """
+    Tell whether a registry must get the node's login with each request for its own images, so that a pod's login may not be used.
+
+    A mirror always gets it that way, because a pod's login is for the registry behind the mirror. containerd 2.0, which an
+    adopted runtime may be, pulls the pause image with no other login.
+    """
+    is_unknown = settings["runtime"]["adopt"] and not releases(settings)
+    return not _has_configs(settings) or (is_unknown and host == sandbox_registry(settings))
+
+
 def _proxy(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) -> str:
-    """Return the proxy's variables. CNI plugins inherit them, and must reach the API directly."""
-    proxy, cluster = settings["proxy"], cfg["cluster"]
+    """Return the file with the proxy's variables."""
+    proxy = settings["proxy"]
     url = proxy["url"]
     if proxy["username"]:
         login = ":".join(urllib.parse.quote(part, safe="") for part in (proxy["username"], _text(proxy["password"], secrets)))
         url = url.replace("://", f"://{login}@")
+    return systemd.environment_file({"HTTP_PROXY": url, "HTTPS_PROXY": url, "NO_PROXY": no_proxy(cfg, settings, server)})
+
+
+def no_proxy(cfg: Shared, settings: NodeSettings, server: str) -> str:
+    """Return containerd's NO_PROXY. CNI plugins inherit it, and must reach the API directly."""
+    cluster = cfg["cluster"]
     direct = ["localhost", str(net.host(server)), cluster["service_cidr"], cluster["pod_cidr"], ".svc", f".{cluster['domain']}"]
-    return systemd.environment_file({"HTTP_PROXY": url, "HTTPS_PROXY": url, "NO_PROXY": ",".join([*direct, *proxy["no_proxy"]])})
+    return ",".join([*direct, *settings["proxy"]["no_proxy"]])
 
 
 def _logins(settings: NodeSettings) -> dict[Path, Mapping[str, Any]]:
@@ -195,15 +240,16 @@ def reference_errors(settings: NodeSettings, secrets: Secrets) -> Iterator[tuple
 
 
 def _authority_errors(path: Path, text: str) -> Iterator[tuple[Path, str]]:
+    if masking.has_private_key(text):
+        yield path, "contains a private key. Write only the CA's certificate."
+        return
     try:
-        pem.certificates(text)
+        pem.certificates(authority_text(text, {}))
     except FormulaError as exc:
         yield path, f"{exc}."
         return
-    if masking.has_private_key(text):
-        yield path, "contains a private key. Write only the CA's certificate."
-    elif not re.search(r"^-----BEGIN CERTIFICATE----- *$", text, re.M):
-        yield path, "has lost its line breaks, or is indented. Write it as a block after |."
+    if not pem.is_file(authority_text(text, {})):
+        yield path, "has other text before its BEGIN line, so containerd would find no certificate. Write it as a block after |."
 
 
 def errors(settings: NodeSettings) -> Iterator[tuple[Path, str]]:

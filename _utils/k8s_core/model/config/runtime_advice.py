@@ -1,21 +1,20 @@
-"""This module warns of containerd and registry settings that containerd cannot read, or that have no effect."""
+"""This module warns of containerd settings that containerd cannot read, or that have no effect."""
 
 import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.model import messages, net, nodes
-from k8s_core.model.config import election, fields, node_values, runtime, workers
+from k8s_core.model import messages, nodes
+from k8s_core.model.config import election, fields, runtime, workers
 from k8s_core.model.config.fields import value_at
 from k8s_core.model.config.kinds import Path
-from k8s_core.model.config.runtime import CRI, IMAGES, RUNTIME
+from k8s_core.model.config.runtime import CRI, IMAGES, RUNTIME, SANDBOX_IMAGES
 from k8s_core.model.config.schema import PILLAR, listed
-from k8s_core.model.config.sections import NodeSettings, Registry
+from k8s_core.model.config.sections import NodeSettings
 
 Notes = Iterator[tuple[Path, str]]
 RUNC = "io.containerd.runc.v2"
-SANDBOX_IMAGES = (("plugins", CRI, "sandbox_image"), ("plugins", IMAGES, "pinned_images", "sandbox"))
 RUNC_OPTIONS = (
     *("BinaryName", "CriuImagePath", "CriuPath", "CriuWorkPath", "IoGid", "IoUid", "NoNewKeyring", "NoPivotRoot", "Root"),
     *("ShimCgroup", "SystemdCgroup", "TaskApiAddress", "TaskApiVersion"),
@@ -29,7 +28,6 @@ def notes(own: NodeSettings, pool: Mapping[str, Any]) -> Notes:
         if value_at(pool, "containerd", *path) not in (None, own["sandbox_image"]):
             entries.append((path, f"is overruled by {PILLAR}:worker:sandbox_image. Write it as this pool's `sandbox_image`."))
     yield from ((("containerd", *path), text) for path, text in entries)
-    yield from _unused(own["registries"])
 
 
 def _cgroups(own: NodeSettings) -> Notes:
@@ -112,25 +110,3 @@ def _handlers(path: Path, section: Any, has_default_type: bool) -> Notes:
                     yield (*place, "options", key), "must be true or false, without quotes, or no pod starts."
             if runtime.systemd_cgroup(value_at(runtimes, "runc")) is True and not runtime.systemd_cgroup(entry):
                 yield (*place, "options"), "lacks `SystemdCgroup: true`, so its pods would be outside of the kubelet's cgroups."
-
-
-def _unused(registries: Mapping[str, Registry]) -> Notes:
-    """Yield each entry whose CA or login does not reach the host that it seems to be for."""
-    entries = runtime.mirror_entries(registries)
-    strangers = [url for url, entry in entries.items() if not entry and url.startswith("https:")]
-    for host, registry in registries.items():
-        path, has_trust = ("registries", host), "ca" in registry or registry.get("skip_verify")
-        if host in entries.values() or not (has_trust or "password" in registry):
-            continue
-        mirrors = [url for url in registry.get("mirrors", ()) if url.startswith("https:")]
-        if mirrors and {*mirrors} <= {*strangers} and (has_trust or registry.get("fallback") is False):
-            yield path, f"its CA and login are not used for its mirrors. Write those into an entry {_key(mirrors[0])}."
-        elif twins := [url for url in strangers if net.host(url) == net.host(f"https://{host}")]:
-            yield path, f"is not used for the mirror {twins[0]}, whose port differs. That needs an entry {_key(twins[0])}."
-        elif "mirrors" not in registry and value_at(registries, runtime.ALL, "fallback") is False:
-            yield path, 'is never asked, as "*" has `fallback: false`. To pull from it directly, give it `mirrors: []`.'
-
-
-def _key(url: str) -> str:
-    host = url.split("/")[2]
-    return host if re.fullmatch(node_values.REGISTRY, host) else f"{host}:443"

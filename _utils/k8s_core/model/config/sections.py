@@ -450,7 +450,8 @@ class Runtime(TypedDict):
     #: The containerd release, 2.2 or newer, which the formula downloads together with runc. Empty: use the distribution's
     #: package. A change of the minor release drains the node.
     release: Annotated[str, optional(values.release), ""]
-    #: The runc release to download. It applies only if `runtime:release` is set.
+    #: The runc release to download. It applies only if `runtime:release` is set. If `binaries:checksums` pins only the former
+    #: default, 1.5.3, nodes keep that.
     runc_release: Annotated[str, values.release, "1.5.4"]
     #: The base URL of containerd's downloads, which must serve `/vRELEASE/containerd-RELEASE-linux-ARCH.tar.gz`.
     mirror: Annotated[str, values.mirror, "https://github.com/containerd/containerd/releases/download"]
@@ -475,7 +476,7 @@ class Registry(TypedDict, total=False):
 
 
 class Proxy(TypedDict):
-    url: Annotated[str, optional(node_values.proxy_url), ""]  #: The URL of the HTTP proxy. Empty: use no proxy.
+    url: Annotated[str, optional(node_values.proxy_url), ""]  #: The URL of the HTTP proxy. Empty or `false`: no proxy.
     #: More hosts, domains and ranges to reach without the proxy. The loopback, the API, and the cluster's ranges and domain are
     #: always reached directly.
     no_proxy: Annotated[list[str], node_values.no_proxy, []]
@@ -497,8 +498,9 @@ class NodeSettings(TypedDict):
     #: Additional command-line flags of the kubelet, written like a component's `settings`.
     flags: Annotated[dict[str, Any], Flags(), {}]
     runtime: Runtime  #: Which containerd the nodes run, and where it is downloaded from (docs/runtime.md).
-    #: The content of `/etc/containerd/config.toml`, as YAML or as TOML text, on nodes whose containerd the formula manages. A
-    #: change restarts containerd. Pods keep running, unless the setting needs a drain (docs/node-changes.md).
+    #: The content of `/etc/containerd/config.toml`, as YAML or as TOML text, on nodes whose containerd the formula manages. It
+    #: takes the placeholders of `files`. A change restarts containerd. Pods keep running, unless the setting needs a drain
+    #: (docs/node-changes.md).
     containerd: Annotated[str | dict[str, Any], compounds.content]
     sandbox_image: Annotated[str, optional(node_values.image), ""]  #: The pause image of all pods. Empty: containerd's default.
     #: Mirrors, CAs and logins of image registries, by the registry's host. The mirrors of the entry `"*"` apply to every registry
@@ -518,7 +520,8 @@ IN_FILES = {
     "kubelet": "Write its settings as files:kubelet.yaml, or as `flags`",
     **dict.fromkeys(("kube-proxy", "kube_proxy"), "Write its settings as files:kube-proxy.yaml"),
 }
-IN_POOLS = dict.fromkeys(("labels", "taints"), "Write it into an entry of `pools` or `workers`")
+KEEP_TAINT = "A controller's entry there needs `pool: controllers` to keep its taint"
+IN_POOLS = dict.fromkeys(("labels", "taints"), f"Write it into an entry of `pools` or `workers`. {KEEP_TAINT}")
 
 
 class Worker(NodeSettings):
@@ -547,7 +550,10 @@ class Worker(NodeSettings):
 
 IN_WORKER = dict.fromkeys(Worker.__annotations__, "It is the same for all pools. Write it below `worker`")
 POOL = section(
-    Pool, node_values.PoolSection, advice="A node joins a pool by `pool: NAME` in `workers`", elsewhere=IN_FILES | IN_WORKER
+    Pool,
+    node_values.PoolSection,
+    advice=f"A node joins a pool by `pool: NAME` in `workers`. {KEEP_TAINT}",
+    elsewhere=IN_FILES | IN_WORKER,
 )
 
 
@@ -555,7 +561,8 @@ class DeclaredWorker(TypedDict, total=False):
     #: The address at which API servers reach the node's kubelet. For dual stack, write a list, with the address of the other IP
     #: family second.
     address: Annotated[str, node_values.addresses]
-    pool: Annotated[str, node_values.pool]  #: The entry of `pools` that the node belongs to.
+    #: The entry of `pools` that the node belongs to. A controller keeps its taint only in the pool `controllers`.
+    pool: Annotated[str, node_values.pool]
     node_name: Annotated[str, node_values.node_name]  #: The name of the Node object. Default: the minion ID.
     #: The Node's labels, in addition to its pool's. `null` removes a label of the pool. Labels that the formula did not set are
     #: left alone.

@@ -82,7 +82,7 @@ def _is_stray(place: str) -> bool:
     """Tell whether a key in a node's file is a typo or a placeholder without quotes. The merge has a note for those."""
     key = tuple(place.split(":")[1:-1])
     is_field = fields.is_field(key)
-    return is_field is False or (not is_field and "files" in key and key[-1] in placeholders.DISTINCTIVE)
+    return is_field is False or (not is_field and bool({"files", "containerd"} & {*key}) and key[-1] in placeholders.DISTINCTIVE)
 
 
 def _is_kept_or_refused(place: str, value: str) -> bool:

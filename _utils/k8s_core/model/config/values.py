@@ -32,6 +32,8 @@ DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 LABEL_KEY = rf"({DNS_LABEL}(\.{DNS_LABEL}){{0,9}}/)?{LABEL_VALUE}"
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 TAINT = f"{LABEL_KEY}(=({LABEL_VALUE})?)?:({'|'.join(EFFECTS)})"
+# What is left in place of a host by a variable without a value, by a switch, or by a mistyped scheme.
+NO_HOSTS = {*BOOLEANS, "none", "null", "nil", "undefined", "direct", "disabled", "http", "https"}
 STRING: Json = {"type": "string"}
 ABSOLUTE: Json = {"type": "string", "pattern": "^/"}
 
@@ -205,6 +207,20 @@ def _host(value: Any) -> str:
     return word.rstrip(".")
 
 
+def host_fault(host: str) -> str:
+    """Return why a URL's host, without its brackets, can be neither a DNS name nor an IP address; "" if it can."""
+    name = host.lower().removesuffix(".")
+    if net.is_ip(name):
+        return ""
+    if name in ("http", "https"):
+        return f"has {name} as its host. Write the scheme once, as {name}://"
+    if ":" in name or re.fullmatch(r"(.*\.)?[0-9]+", name):
+        return "has a host that ends like an IP address, but is not a valid one"
+    if name in NO_HOSTS:
+        return f"has the word {name} as its host. Jinja prints None for a variable without a value"
+    return "has a host with a stray dot or hyphen" if re.search(r"^[.-]|\.[.-]|-\.|-$", name) else ""
+
+
 def url_fault(url: str) -> str | None:
     """Return why a URL is unusable for connecting or listening, or None. Placeholders must already be filled in."""
     example = "expected something like https://10.8.0.101:2379"
@@ -216,6 +232,8 @@ def url_fault(url: str) -> str | None:
         return f"{outline(url)} is not a URL{reason}, {example}"
     if port == 0 or where.scheme in ("http", "https") and not where.hostname:
         return f"{outline(url)} is not a usable URL ({'port 0' if port == 0 else 'no host'}), {example}"
+    if where.scheme in ("http", "https") and (fault := host_fault(where.hostname or "")):
+        return f"{outline(url)} {fault}"
     return None
 
 
@@ -242,6 +260,8 @@ def _mirror(value: Any) -> str:
         )
     if where.scheme not in ("http", "https", "salt") or not where.netloc or re.search(r"\s$|\0", word):
         raise ValueError
+    if where.scheme != "salt" and (fault := host_fault(where.hostname or "")):
+        raise Invalid(fault)
     return word
 
 

@@ -15,6 +15,7 @@ from k8s_core.model.config.types import Component
 
 SETTINGS = f"{PILLAR}:{{}}:settings"
 NODE_MASKS = {4: 24, 6: 64}  # the default prefix length of a node's pod range, by IP version
+MASK_FLAG = "node-cidr-mask-size"
 # The prefix of a node's IPv6 range may be this much longer than the cluster's (k8s.io/kubernetes,
 # pkg/controller/nodeipam/ipam/cidrset).
 MOST_BITS = 16
@@ -66,7 +67,7 @@ def _controllers(component: Component) -> Iterator[str]:
 
 def _node_masks(component: Component, here: str) -> Iterator[str]:
     """Check that a node's part fits into each pod range: otherwise the controller manager exits whenever it leads."""
-    settings, common = component["settings"], "node-cidr-mask-size"
+    settings, common = component["settings"], MASK_FLAG
     try:
         ranges = [ipaddress.ip_network(cidr) for cidr in str(settings.get("cluster-cidr", "")).split(",") if cidr]
         own = {flag: int(str(value)) for flag, value in settings.items() if flag.startswith(common)}

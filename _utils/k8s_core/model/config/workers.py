@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+import yaml
+
 from k8s_core.model import encoding, net, nodes
 from k8s_core.model.config import election, fields, flags, placeholders, runtime
 from k8s_core.model.config.schema import PILLAR, listed
@@ -79,6 +81,13 @@ def settings(cfg: Shared, pool: str = "") -> NodeSettings:
 def used_pools(cfg: Shared) -> list[str]:
     """Return the pools that have nodes, with "" for the nodes that are in none."""
     return [*dict.fromkeys(node.pool for node in declared(cfg).values())]
+
+
+def written_entry(node: Node, **keys: object) -> str:
+    """Return the entry in ``workers``, as one line of YAML, that sets ``keys`` for a controller and keeps its taint."""
+    entry = {"address": node.address, **keys, "pool": CONTROLLERS}
+    text = yaml.safe_dump({"workers": {node.minion: entry}}, sort_keys=False, default_flow_style=True, width=10_000)
+    return text.strip()[1:-1]
 
 
 def key(cfg: Shared, pool: str, *path: str) -> str:
@@ -187,6 +196,8 @@ def generation(cfg: Config, node: Node, release: str, secrets: runtime.Secrets) 
         "runtime": runtime.directories(cfg, own),
         "adopts_runtime": own["runtime"]["adopt"],
     }
+    own = own.copy()
+    own["containerd"] = filled(cfg, own["containerd"], node.name, node.address, server(cfg, node.minion))
     return {**result, **runtime.texts(cfg, own, secrets, url), nodes.MANIFEST: json.dumps(manifest) + "\n"}
 
 

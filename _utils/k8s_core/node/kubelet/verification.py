@@ -4,12 +4,13 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from k8s_core.errors import FormulaError, describe
 from k8s_core.model import masking, node_check, node_files, nodes
 from k8s_core.model.node_check import Complaint
 from k8s_core.model.nodes import KUBELET, PROXY
+from k8s_core.model.pki import pem
 from k8s_core.node.kubelet import containerd, layout
 from k8s_core.system import confined, files, run
 
@@ -34,11 +35,24 @@ def complaints(texts: Mapping[str, str]) -> list[Complaint]:
                 result += _ask(name, texts, scratch)
             except (FormulaError, ValueError, subprocess.SubprocessError) as exc:
                 result.append(node_check.complaint("unchecked", name, (), describe(exc)))
+    result += _authorities(texts, good)
     for entry in result:
         entry["text"] = str(masking.redact(entry["text"].replace(f"{scratch}/", ""), secrets))[:LONGEST]
         if entry["verdict"] == "unknown" and nodes.MANIFEST in good:
             entry["is_new"] = not node_check.has_field(good, entry["file"], entry["path"])
     return result
+
+
+def _authorities(texts: Mapping[str, str], good: Mapping[str, str]) -> Iterator[Complaint]:
+    """Yield each CA file that containerd cannot use. It opens one only for a pull, which then fails without a fallback."""
+    former = node_check.authority_paths(good)
+    for path in sorted(node_check.authority_paths(texts)):
+        if not pem.is_file(files.text(path)):
+            fault = (
+                "is a directory" if os.path.isdir(path) else "has no certificate in PEM" if os.path.exists(path) else "is missing"
+            )
+            text = f"{path}, a `ca` in `registries`, {fault} on this node, so each pull that needs it fails"
+            yield node_check.complaint("unchecked" if path in former else "invalid", nodes.RUNTIME_CONFIG, (), text)
 
 
 def _ask(name: str, texts: Mapping[str, str], scratch: str) -> Iterable[Complaint]:

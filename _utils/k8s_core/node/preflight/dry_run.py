@@ -1,4 +1,4 @@
-"""Start a binary with the declared flags where it can reach nothing; it exits before it opens a port."""
+"""Start a binary with the declared flags where it can reach nothing; it exits before it serves."""
 
 import json
 import os
@@ -8,11 +8,11 @@ import subprocess
 from typing import Any, TypedDict
 
 from k8s_core.errors import log_ignored
-from k8s_core.model import messages
-from k8s_core.model.config import schema
+from k8s_core.model import messages, node_check
+from k8s_core.model.config import control_files, election, fields, schema
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.node.generation import build, disk, script
-from k8s_core.system import confined, run
+from k8s_core.system import confined, files, run
 
 TRIES = 6  # a component reports one error at a time
 EVERYWHERE = re.compile(r"^(0\.0\.0\.0|127\..*|::|::1|localhost|)$")
@@ -28,6 +28,16 @@ FATAL = (
     re.compile(r"^((?:invalid value .* for flag -|flag provided but not defined: -).*)$", re.M),
     re.compile(r"^((?:panic|fatal error|runtime): .*)$", re.M),
 )
+POLICY_FLAG = "audit-policy-file"
+# The API server reads its audit policy only after it has opened its port. With these flags and those of its certificate and
+# service accounts, it opens one on its own loopback, reads the policy, and exits at the webhook's file.
+POLICY_FLAGS = {
+    "advertise-address": confined.NOWHERE,
+    "bind-address": "127.0.0.1",
+    "etcd-servers": "http://127.0.0.1:1",
+    "audit-webhook-config-file": "/nonexistent/kubeconfig",
+}
+POLICY_NEEDS = re.compile(rf"{POLICY_FLAG}|tls-(cert|private-key)-file|service-account-(issuer|key-file|signing-key-file)")
 CERTIFICATES = ".certificates"
 STREAMS = ("/dev/null", "/dev/stdout", "/dev/stderr")
 
@@ -79,12 +89,40 @@ def problems(component: Component, directory: str, settings: Settings, known: Kn
             break
         settings = rest
     warnings = [f"{pillar_key(component, _blamed(line, settings))}: {line}" for line in dict.fromkeys(warnings)]
+    if not errors and POLICY_FLAG in settings:
+        errors, ignored = _ignored_fields(component, directory, settings)
+        warnings += ignored
     unlisted = _gates(settings) - set(known["gates"]) if known["gates"] and not errors else set()
     return errors, warnings + [
         f"{pillar_key(component, 'feature-gates')}: {title(component)} does not list {name} any "
         f"more{messages.hint(name, known['gates'])}, and a later release will refuse it."
         for name in sorted(unlisted)
     ]
+
+
+def _ignored_fields(component: Component, directory: str, settings: Settings) -> tuple[list[str], list[str]]:
+    """
+    Return the errors and warnings for the fields of the audit policy that the API server ignores.
+
+    As on nodes, such a field is an error if this change adds it to a running component. One that the pillar spells out has a
+    note already, and so gets no warning.
+    """
+    own = {flag: value for flag, value in settings.items() if POLICY_NEEDS.fullmatch(flag)}
+    output = _start(component, directory, own | POLICY_FLAGS, may_bind=True) or ""
+    name = str(settings[POLICY_FLAG]).removeprefix(f"{component['home']}/live/")
+    file, live = component["files"].get(name, {}), disk.flags(component["home"])
+    key = f"{schema.PILLAR}:{component['key']}:files:{name}" if file else pillar_key(component, POLICY_FLAG)
+    before = election.parsed(files.text(str(live.get(POLICY_FLAG, ""))))
+    errors, warnings = [], []
+    for path in node_check.unknown_fields(output):
+        text = f"{key}: {':'.join(path)}: {fields.unknown(control_files.POLICY, path, title(component))}"
+        if live and not fields.has(before, path) and "unknown-fields" not in component["ignore"]:
+            errors.append(f"{text} The audit log would not be as declared. {messages.override('unknown-fields')}")
+        elif not {"yaml", "text"} & {*file}:
+            warnings.append(text)
+    for repeated in re.findall(r'key \\*"(\w+)\\*" already set|duplicate field \\*"([^"\\]+)', output):
+        warnings.append(f"{key}: has {''.join(repeated)} twice in one place, and {title(component)} reads only the last.")
+    return errors, warnings
 
 
 def _error_for(component: Component, settings: Settings, known: Known, complaint: str) -> tuple[str, Settings | None]:
@@ -113,11 +151,12 @@ def _gates(settings: Settings) -> set[str]:
     return {_gate(pair) for pair in settings.get("feature-gates", "").split(",") if pair}
 
 
-def _start(component: Component, directory: str, settings: Settings) -> str | None:
+def _start(component: Component, directory: str, settings: Settings, may_bind: bool = False) -> str | None:
     """
     Start the binary where it can reach, bind and write nothing; return its output, or None if that is not possible.
 
-    The directories that it writes to need not be there yet: each has a place in the draft, and so have pipes and devices.
+    The directories that it writes to need not be there yet: each has a place in the draft, and so have pipes and devices. With
+    ``may_bind``, it keeps its address, which can be that of the loopback that only this process has.
     """
     moved = [*_special_files(settings), *sorted(component["directories"], reverse=True)]
     places = {path: f"{directory}/.place-{number:02}" for number, path in enumerate(moved)}
@@ -128,7 +167,8 @@ def _start(component: Component, directory: str, settings: Settings) -> str | No
         else:
             os.close(os.open(place, os.O_CREAT | os.O_WRONLY, 0o600))
         os.chown(place, *account)  # the directory above it is root's, so it cannot be replaced
-    arguments = script.arguments(_without_effect(component, directory, settings, places))
+    harmless = _without_effect(component, directory, settings, places)
+    arguments = script.arguments(harmless | ({"bind-address": settings["bind-address"]} if may_bind else {}))
     try:
         output = confined.run([component["binary"], *arguments], writable=directory, account=account)["output"]
     except subprocess.SubprocessError as exc:

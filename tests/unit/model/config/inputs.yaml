@@ -8,7 +8,7 @@
 - {typed: "apiserver: {settings: {api-audiences: [{endpoint_host}]}}", error: ["Quote it"]}
 - {typed: "unit: {Service: {User: {user}}}", error: ["unit:Service:User: ", 'Quote it: "{user}"']}
 - {typed: "pki: {certificates: {apiserver: {sans: [{address}]}}}", error: ["sans: ", "Quote it"]}
-- {typed: "apiserver: {files: {x: {yaml: {host: {address}}}}}", note: ["yaml:host: ", "Quote it"]}
+- {typed: "apiserver: {settings: {a: '{live}/x'}, files: {x: {yaml: {host: {address}}}}}", note: ["yaml:host: ", "Quote it"]}
 - {typed: "apiserver: {settings: {enable-admission-plugins: NodeRestriction,AlwaysPullImages}}", error: [":AlwaysPullImages: ", "a comma ends a value"]}
 - {typed: "apiserver: {settings: {api-audiences: a,b}}", note: ["settings:b: has no value"]}
 - {typed: "apiserver: {settings: {event-ttl:2h}}", error: ["event-ttl:…", "a colon and a space"]}
@@ -225,7 +225,7 @@
   note: ["also gets omitStages, omitManagedFields"]
 - typed: "scheduler: {config: {apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, clientConnection: {}}}"
   note: ["clientConnection:kubeconfig, enableProfiling, leaderElection"]
-- typed: "apiserver: {files: {a: {yaml: {plugins: [{path: '{live}/limits.yaml'}]}}}}"
+- typed: "apiserver: {settings: {a: '{live}/a'}, files: {a: {yaml: {plugins: [{path: '{live}/limits.yaml'}]}}}}"
   note: ["files:a: names limits.yaml"]
 - typed: "apiserver: {files: {a: {text: '{kind: AdmissionConfiguration, plugins: [{path: limits.yaml}]}'}}}"
   note: ["names limits.yaml"]
