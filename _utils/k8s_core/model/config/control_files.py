@@ -97,6 +97,8 @@ def _problems(cfg: Shared, document: Any, program: str) -> Notes:
             is_selector = kind == POLICY and path[0] == "rules" and "ignores it" in text
             yield path, f"{text} Its rule may then match every request." if is_selector else text
     elif kind == POLICY:
+        if not any(cfg["apiserver"]["settings"].get(flag) for flag in ("audit-log-path", "audit-webhook-config-file")):
+            yield (), "has no effect, as neither audit-log-path nor audit-webhook-config-file is set."
         yield from _audit_rules(_entries(document, "rules"))
     elif kind == AUTHENTICATION:
         for issuer in _entries(document, "jwt"):

@@ -192,6 +192,8 @@ def _registry(value: Any) -> str:
         raise Invalid('containerd matches no patterns. Write each host, or "*" for all')
     if name != name.lower():
         raise Invalid(f"has capital letters. Write {name.lower()}")
+    if "." in name and not re.fullmatch(HOST, name):
+        raise Invalid("is not a host as images name it, which has letters, digits and hyphens between its dots")
     return name
 
 
@@ -217,7 +219,7 @@ node_name = values.matching(
 pool = values.matching("the name of a pool: letters, digits, _ and -", r"\w[\w-]{0,62}", clean=values.minion.function)
 batch_size = Scalar(COUNT.words, _batch_size, COUNT.forms | {"pattern": f"{COUNT.forms['pattern']}|^{PERCENTAGE}$"})
 secret = Scalar("a reference to a key of the master's pillar, such as {pillar: 'site:password'}", _reference, REFERENCE, HIDDEN)
-username = values.matching("a user name on one line, without a colon", r"[^:\n\r\t]+", HIDDEN, values.minion.function)
+username = values.matching("a user name on one line, without a colon", r"(?:[^:\s]| )+", HIDDEN, values.minion.function)
 authority = Scalar(
     "a certificate in PEM, a path on the nodes, or a reference such as {pillar: 'site:ca'}",
     _authority,

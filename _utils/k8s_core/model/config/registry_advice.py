@@ -62,15 +62,15 @@ def _not_for_mirrors(registries: Registries, host: str) -> str:
     mirrors = {url: registries.get(runtime.entry_of(registries, url), {}) for url in registry.get("mirrors", ())}
     secure = [url for url in mirrors if url.startswith("https:")]
     untrusted = [url for url in secure if not _has_trust(mirrors[url])]
-    is_needless = fallback is False or host == DOCKER  # for the registry itself
-    if _has_trust(registry) and untrusted and not fallback and (is_needless or untrusted == secure):
-        what = "`ca`" if "ca" in registry else "`skip_verify`"
-        text = f"its {what} is not used for its mirrors. Write it into an entry {_key(untrusted[0])}"
-    elif "password" in registry and mirrors and not fallback and not any("password" in entry for entry in mirrors.values()):
-        text = f"its login is not used for its mirrors. Write it into an entry {_key(next(iter(mirrors)))}"
-    else:
-        return ""
-    return f"{text}." if fallback is False else f"{text}. If it is for {host} itself, which gets it now, add `fallback: true`."
+    is_needless = fallback is False or host == DOCKER  # the registry itself is not asked, or has a public CA
+    itself = f" If it is for {host} itself, which gets it now, add `fallback: true`."
+    if _has_trust(registry) and untrusted and (is_needless or (untrusted == secure and not fallback)):
+        text = f"its `{'ca' if 'ca' in registry else 'skip_verify'}` is not used for its mirrors."
+        return f"{text} Write it into an entry {_key(untrusted[0])}.{'' if is_needless else itself}"
+    if "password" in registry and mirrors and not fallback and not any("password" in entry for entry in mirrors.values()):
+        text = f"its login is not used for its mirrors. Write it into an entry {_key(next(iter(mirrors)))}."
+        return text if fallback is False else text + itself
+    return ""
 
 
 def _key(url: str) -> str:

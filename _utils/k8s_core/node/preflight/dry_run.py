@@ -118,7 +118,7 @@ def _ignored_fields(component: Component, directory: str, settings: Settings) ->
         text = f"{key}: {':'.join(path)}: {fields.unknown(control_files.POLICY, path, title(component))}"
         if live and not fields.has(before, path) and "unknown-fields" not in component["ignore"]:
             errors.append(f"{text} The audit log would not be as declared. {messages.override('unknown-fields')}")
-        elif not {"yaml", "text"} & {*file}:
+        elif not fields.has(election.parsed(file.get("yaml", file.get("text"))), path):
             warnings.append(text)
     for repeated in re.findall(r'key \\*"(\w+)\\*" already set|duplicate field \\*"([^"\\]+)', output):
         warnings.append(f"{key}: has {''.join(repeated)} twice in one place, and {title(component)} reads only the last.")

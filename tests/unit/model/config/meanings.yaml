@@ -54,6 +54,7 @@ notes:
   'apiserver: {settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodSecurty, path: /a}]}}}}': "(nearest: PodSecurity)"
   'apiserver: {settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: EventRateLimit, path: /a}]}}}}': "EventRateLimit is not enabled"
   'apiserver: {settings: {admission-control-config-file: "{live}/a", enable-admission-plugins: [NodeRestriction, ImagePolicyWebhook]}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: ImagePolicyWebhook, configuration: {imagePolicy: {allowedTTL: 5}}}]}}}}': "configuration:imagePolicy:allowedTTL"
+  'apiserver: {settings: {audit-log-path: null}, files: {audit-policy.yaml: {yaml: {rules: [{level: Metadata}]}}}}': "neither audit-log-path"
   # Files of nodes
   'worker: {files: {a.yaml: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}}': "where nothing reads it"
   'worker: {files: {bootstrap.kubeconfig: {current_context: a}}}': "(nearest: current-context)"
@@ -112,6 +113,7 @@ errors:
   'worker: {registries: {docker.io: "cache..example.com"}}': "stray dot"
   'worker: {registries: {"10.8.0.300:5000": {skip_verify: true}}}': "ends like an IP address"
   'worker: {registries: {"https://harbor.example.com": {skip_verify: true}}}': "has a scheme"
+  'worker: {registries: {my_harbor.example.com: {skip_verify: true}}}': "hyphens between its dots"
   'worker: {registries: {harbor.example.com/a: {skip_verify: true}}}': "has a path"
   'worker: {registries: {"*.example.com": m.example}}': "matches no patterns"
   'worker: {registries: {m.example: {ca: /etc/ssl/certs/}}}': "is a directory"
