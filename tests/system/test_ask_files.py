@@ -50,9 +50,8 @@ def test_api_server_is_asked_for_the_fields_of_an_audit_policy_that_it_ignores(n
         if not os.path.islink(f"{row['home']}/live"):
             os.symlink("generations/first", f"{row['home']}/live")
 
-    row, directory, findings = ask(policy(users=["a"]))
-    assert findings == []
-    make_live(row, directory)
+    make_live(*ask()[:2])
+    assert ask(policy(users=["a"]))[2] == []
     ((cause, detail),) = ask(policy(user=["a"]))[2]
     assert cause == Cause.REFUSED and "audit-policy.yaml: rules:user: kube-apiserver 1.37.2 has no such field" in detail
     row, directory, findings = ask(policy(user=["a"]), {"rollout": {"ignore": ["unknown-fields"]}})

@@ -107,12 +107,14 @@ def _ignored_fields(component: Component, directory: str, settings: Settings) ->
     As on nodes, such a field is an error if this change adds it to a running component. One that the pillar spells out has a
     note already, and so gets no warning.
     """
-    own = {flag: value for flag, value in settings.items() if POLICY_NEEDS.fullmatch(flag)}
-    output = _start(component, directory, own | POLICY_FLAGS, may_bind=True) or ""
     name = str(settings[POLICY_FLAG]).removeprefix(f"{component['home']}/live/")
     file, live = component["files"].get(name, {}), disk.flags(component["home"])
+    former = files.text(str(live.get(POLICY_FLAG, "")))
+    if "yaml" in file and (not live or former == files.text(f"{directory}/{name}")):  # so there is nothing to add to the notes
+        return [], []
+    own = {flag: value for flag, value in settings.items() if POLICY_NEEDS.fullmatch(flag)}
+    output, before = _start(component, directory, own | POLICY_FLAGS, may_bind=True) or "", election.parsed(former)
     key = f"{schema.PILLAR}:{component['key']}:files:{name}" if file else pillar_key(component, POLICY_FLAG)
-    before = election.parsed(files.text(str(live.get(POLICY_FLAG, ""))))
     errors, warnings = [], []
     for path in node_check.unknown_fields(output):
         text = f"{key}: {':'.join(path)}: {fields.unknown(control_files.POLICY, path, title(component))}"
