@@ -4,7 +4,8 @@ Writes the public interface of a commit as YAML, for test_contract.py. After eac
     tests/run --python tests/support/interface.py COMMIT
 
 The source is parsed, or run in another process, so any commit can be read. Also copy the record of a rollout by that release to
-releases/VERSION.record.json. tests/system/test_bare_takeover.py then takes over a cluster of that release, too.
+releases/VERSION.record.json. tests/system/test_bare_takeover.py then takes over a cluster of that release, too: name that
+case in tests/scenarios.txt, in place of the former release's.
 """
 
 import argparse
@@ -90,7 +91,8 @@ def releases() -> dict[str, dict[str, Any]]:
 def export(commit: str, directory: Path) -> None:
     """Unpack a commit of this repository. Raises LookupError if the clone does not have it."""
     git = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT)]  # root runs the tests in a checkout of any user
-    archive = subprocess.run([*git, "archive", "--end-of-options", commit], capture_output=True, check=False)
+    # By env, so that a machine without git gets the same error.
+    archive = subprocess.run(["env", *git, "archive", "--end-of-options", commit], capture_output=True, check=False)
     if archive.returncode:
         raise LookupError(
             f"Cannot read commit {commit}: {archive.stderr.decode().strip()}. In a shallow clone, run `git fetch --unshallow`."
