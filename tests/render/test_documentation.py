@@ -137,10 +137,10 @@ def test_every_automated_check_of_the_benchmark_is_in_the_table_once():
 
 def test_the_lab_has_the_hardening_of_salt_that_the_docs_have():
     (block,) = re.findall(r"```yaml\n(# /etc/salt/master.d/hardening.conf.*?)```", (ROOT / "docs/security.md").read_text(), re.S)
-    of_lab = yaml.safe_load(master.MASTER_CONFIG) | yaml.safe_load(master.MINION_CONFIG)
-    written = yaml.safe_load(block)
-    assert len(written) == 4
-    assert {key: of_lab.get(key) for key in written} == {**written, "master_finger": "{finger}"}
+    of_master, of_minion = map(yaml.safe_load, block.split("# /etc/salt/minion.d/hardening.conf"))
+    assert (len(of_master), len(of_minion)) == (3, 3)
+    assert of_master.items() <= yaml.safe_load(master.MASTER_CONFIG).items()
+    assert (of_minion | {"master_finger": "{finger}"}).items() <= yaml.safe_load(master.MINION_CONFIG).items()
 
 
 def test_the_kube_bench_configuration_names_the_default_places(resolve):

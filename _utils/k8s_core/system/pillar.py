@@ -28,7 +28,7 @@ from k8s_core.model.request import ARGUMENTS, OVERRIDES, with_overrides
 from k8s_core.model.status import UsedPillar
 from k8s_core.system import files, rendering
 
-VERSION = "1.2.0"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
+VERSION = "1.2.1"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
 DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
 NOT_SERVED = DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
 KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)

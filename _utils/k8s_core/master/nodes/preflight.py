@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from k8s_core.model import handover, messages, node_health, nodes
-from k8s_core.model.config import election, fields, runtime
+from k8s_core.model.config import election, fields, registry_advice, runtime, sections
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.inventory import Target
@@ -25,7 +25,8 @@ def _foreign(target: Target, machine: Machine, objects: Mapping[str, NodeObject]
         if name := next((name for name, entry in objects.items() if target.node.address in entry["addresses"]), ""):
             yield f"{subject}, whose Node is {name}. Declare that name:{handover.pasted(handover.entry(target, node_name=name))}"
         else:
-            yield f"{subject}, and no Node has its name or address. Set its node_name, or drain it and remove that kubelet."
+            hint = f" {sections.KEEP_TAINT}." if target.node.is_controller else ""
+            yield f"{subject}, and no Node has its name or address. Set its node_name, or drain it and remove that kubelet.{hint}"
     elif handover.loses_balancer(target, machine):
         yield (
             f"{subject}, which reaches the API at {machine['foreign_server']}. It would depend on one controller. Declare "
@@ -61,6 +62,7 @@ def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], 
         yield (
             f"{key}: is the Node of another machine, {', '.join(entry['addresses'])}, whose kubelet still reports. Two kubelets "
             "would run its pods. Drain that machine and switch it off, or give this one another node_name."
+            + (f" {sections.KEEP_TAINT}." if target.node.is_controller else "")
         )
     if machine["untrusted"]:
         yield machine["untrusted"]
@@ -110,6 +112,9 @@ def warnings(target: Target, machine: Machine) -> Iterator[str]:
             f"with this kernel, containerd {version} may keep `kubectl exec` and exec probes from sending signals. Update it to "
             f"2.3.8 or a later patch, or to 2.4.3 or newer, and reboot the node: {GUIDE}."
         )
+    for path, text in registry_advice.authorities(target.settings, target.secrets):
+        if not isinstance(fields.value_at(target.settings, *path), str):  # the pillar's own notes cover a CA that is written out
+            yield f"{target.key(*path)}: {text}"
     paths = [("registries",), ("sandbox_image",), ("proxy", "url"), ("runtime", "release")]
     if not machine["runtime"]["managed"] and (
         keys := [target.key(*path) for path in paths if fields.value_at(target.settings, *path)]
