@@ -43,6 +43,8 @@ runner_dirs:
 fileserver_list_cache_time: 0
 # Salt's own hardening, as docs/security.md has it; the minions have the rest.
 publish_signing_algorithm: PKCS1v15-SHA224
+encryption_algorithm: OAEP-SHA224
+signing_algorithm: PKCS1v15-SHA224
 pillar_roots:
   base:
     - /srv/pillar
