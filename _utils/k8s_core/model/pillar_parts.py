@@ -1,7 +1,6 @@
 """This module selects the parts of a pillar that the formula reads, so that two copies of a pillar can be compared."""
 
 import hashlib
-import hmac
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -24,8 +23,8 @@ def fingerprints(pillar: Mapping[str, Any], share: str) -> dict[str, str]:
     """
     files = pillar.get(share)
     keys = {name: text for name, text in files.items() if str(name).endswith(".key")} if isinstance(files, Mapping) else {}
-    secret, parts = _encoded(keys), declared(pillar) | {share: None}
-    return {name: hmac.new(secret, _encoded(value), hashlib.sha256).hexdigest()[:16] for name, value in parts.items()}
+    secret, parts = hashlib.sha256(_encoded(keys)).digest(), declared(pillar) | {share: None}
+    return {name: hashlib.blake2b(_encoded(value), key=secret, digest_size=8).hexdigest() for name, value in parts.items()}
 
 
 def differing(first: Mapping[str, Any], second: Mapping[str, Any]) -> list[str]:

@@ -34,7 +34,7 @@ def test_invalid_pillar_is_reported_alone(survey, node):
     node.fake("system.pillar.load", return_value={"errors": ["kubernetes_controller:a: no such key."]})
     status = survey()
     assert status["errors"] == ["kubernetes_controller:a: no such key."]
-    assert status.keys() == {"formula", "code", "saltenv", "errors"}
+    assert status.keys() == {"formula", "code", "saltenv", "errors", "pillar"}
 
 
 def test_unrendered_pillar_is_marked(survey, node):
