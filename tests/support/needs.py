@@ -19,9 +19,10 @@ QUICK = [
 ]
 # Programs of the packages that every Debian and Ubuntu has. openssl comes with python3-venv, by way of ca-certificates.
 BASIC = """
-    [ awk base64 basename bash cat chgrp chmod chown cmp cp cut date dd df diff dirname du echo env false find flock getent grep
-    gzip head hostname id ldconfig ln ls mkdir mkfifo mktemp mv nice nproc openssl printf readlink realpath rm rmdir sed seq
-    setpriv setsid sh sha256sum sha512sum sleep sort stat sync tail tar tee test timeout touch tr true uname uniq wc xargs yes
+    [ awk base64 basename bash cat chgrp chmod choom chown cmp cp cut date dd df diff dirname du echo env false find flock
+    getent grep gzip head hostname id ionice ldconfig ln ls mkdir mkfifo mktemp mv nice nproc nsenter openssl printf prlimit
+    readlink realpath rm rmdir sed seq setpriv setsid sh sha256sum sha512sum sleep sort stat sync tail tar tee test timeout
+    touch tr true uname uniq unshare wc xargs yes
 """
 PROGRAMS = {
     "unit": ["openssl"],
