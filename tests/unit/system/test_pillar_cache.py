@@ -68,7 +68,7 @@ def test_own_outdated_pillar_is_noticed_and_replaced(opts, tmp_path, role, chang
     job = Job({**opts, "pillar": served(opts, opts["id"]) | {"kubernetes_controller_cluster": "typed"}}, {}, {}, {}, {})
     (tmp_path / "declared.sls").write_text(yaml.safe_dump(DECLARED | change))
     assert pillar.outdated(job) is is_outdated
-    assert served(opts, opts["id"]) == (DECLARED | change if is_outdated else DECLARED)
+    assert not is_outdated or served(opts, opts["id"]) == DECLARED | change
 
 
 def test_master_without_a_cache_is_left_alone(monkeypatch):

@@ -59,7 +59,7 @@ def survey(
         return {**status, "errors": rendering.faults(present, []), "unrendered": True}
     loaded = pillar.load(job, pillar=present)
     status["errors"] += loaded.get("errors", [])
-    status["pillar"] = pillar.used(job, present, loaded.get("pki", TABLE.child("pki").defaults)["pillar"])
+    status["pillar"] = pillar.used(job, present, (TABLE.completed({}) if "errors" in loaded else loaded)["pki"]["pillar"])
     if "errors" in loaded:
         return status
     config = pillar.valid(job, pillar=present)
