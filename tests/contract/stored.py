@@ -86,8 +86,9 @@ def write_node(directory: Path, cluster: Cluster) -> None:
     """Leave a good generation with the package's containerd, one that has failed, and a live one with RUNTIME on trial."""
     with mock.patch.object(layout, "HOME", str(directory)), mock.patch("os.chown"), mock.patch("os.fchown"):  # without root
         store.promote(layout.HOME, layout.keep(node_files(cluster)), "good")
+        failing = node_files(cluster.copy(directory.with_name("pki-failing")), flags={"v": 9})
         store.promote(layout.HOME, layout.keep(node_files(cluster, **RUNTIME)))
-        store.record_failure(layout.HOME, layout.keep(node_files(cluster, flags={"v": 9})), ERROR)
+        store.record_failure(layout.HOME, layout.keep(failing), ERROR)
 
 
 def main() -> None:

@@ -143,16 +143,23 @@ def home(stored, monkeypatch):
     return layout.HOME
 
 
-@pytest.mark.parametrize(("link", "worker"), [("good", {}), ("live", script.RUNTIME)])
-def test_generation_of_a_node_is_what_the_same_pillar_declares_now(cluster, home, link, worker):
+def test_generation_of_a_node_is_what_the_same_pillar_declares_now(cluster, home):
     """Any difference restarts kubelet, kube-proxy or containerd, which CHANGELOG.md would have to announce."""
-    texts = script.node_files(cluster, **worker)
-    assert layout.read(link) == texts
-    assert disk.target(home, link) == nodes.generation(nodes.fingerprints(texts, True))
+    texts = script.node_files(cluster)
+    assert layout.read("good") == texts
+    assert disk.target(home, "good") == nodes.generation(nodes.fingerprints(texts, True))
+
+
+def test_runtime_of_a_node_differs_only_in_the_files_with_a_login(cluster, home):
+    """The changelog of 1.2.1 announces that restart."""
+    live, texts = layout.read("live"), script.node_files(cluster, **script.RUNTIME)
+    differing = {name for name in {*live, *texts} if live.get(name) != texts.get(name)}
+    assert differing <= {nodes.RUNTIME_CONFIG, "docker.io@hosts.toml", "registry.example.com@hosts.toml"}
+    assert nodes.container_settings(live, True) == nodes.container_settings(texts, True)  # so it needs no drain
 
 
 def test_generation_that_has_failed_on_a_node_is_still_known(cluster, home):
-    texts = script.node_files(cluster, **script.RUNTIME, flags={"v": 9})
+    texts = script.node_files(cluster, flags={"v": 9})
     assert store.failures(home) == {nodes.generation(nodes.fingerprints(texts, True)): script.ERROR}
 
 
