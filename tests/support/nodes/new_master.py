@@ -18,8 +18,9 @@ RELEASE = f"    release: {salt_master.ETCD_RELEASE}\n"
 MIRROR = salt_master.MIRROR
 MIRRORS = f"    mirror: {MIRROR}/etcd\n  binaries:\n    mirror: {MIRROR}\n  rollout: {{ignore: [plain-mirror]}}\n"
 OFFLINE = {GIT: COPY, RELEASE: RELEASE + MIRRORS}
-# What Salt's packages leave behind, which run the master as a user of its own.
-FRESH_CONFIG = "user: salt\n"
+# What Salt's packages leave behind, which run the master as a user of its own. The lab's minions are hardened, and can log in
+# only to a master with the same algorithms.
+FRESH_CONFIG = "user: salt\nencryption_algorithm: OAEP-SHA224\nsigning_algorithm: PKCS1v15-SHA224\n"
 KEYS = "etc/salt/pki/master"
 OWNED = [f"/{KEYS}", "/var/cache/salt/master", "/var/log/salt", "/var/run/salt"]
 PKI = "/srv/kubernetes_controller/pki"
