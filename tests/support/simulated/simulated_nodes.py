@@ -321,7 +321,8 @@ class Nodes:
     # -- on a controller
 
     def listed(self, _, names=None, kubelets=None):
-        objects = {name: self._object(name) for name in names or self.cluster.machines if self.kubelet(name).marks is not None}
+        known = [name for name in names or self.cluster.machines if name in self.cluster.machines]
+        objects = {name: self._object(name) for name in known if self.kubelet(name).marks is not None}
         for name, node in objects.items() if kubelets is not None else ():
             harms = self.kubelet(name).harms
             node["probes"] = {node_health.SANDBOX: "pods cannot get a sandbox" if "no-sandbox" in harms else ""}
