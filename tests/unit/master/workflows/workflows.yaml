@@ -166,7 +166,7 @@ deploy:
   workers:
     workers: [w1, w2]
     pillar: *flag
-    steps: [*certificates, SurveyNodes, *rehearsal, *apiservers, *health, WriteKubeconfig, SurveyNodes, IssueNodeFiles, RenewWorkers]
+    steps: [*certificates, SurveyNodes, *rehearsal, *apiservers, *health, WriteKubeconfig, SurveyNodes, RenewWorkers, IssueNodeFiles]
   no kubeconfig:
     pillar: {admin: {kubeconfig: ""}}
     steps: [*certificates, KeepCertificates, Report]
