@@ -52,7 +52,7 @@ def kubelet_error(client: Client, path: str, deadline: float = math.inf) -> str:
             error = exc
         if not error.status or attempt == TRIES or time.monotonic() + attempt > deadline:
             break
-        time.sleep(attempt)
+        observations.pause(attempt)
     return f"logs cannot be read, as the API server does not reach its kubelet: {error.reason[:300]}"
 
 

@@ -14,7 +14,7 @@ from k8s_core.model.formats import systemd
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
-from k8s_core.node.kubelet import containerd, host, incumbent, kernel, layout, plugins, vitals
+from k8s_core.node.kubelet import containerd, incumbent, kernel, layout, plugins, surroundings, vitals
 from k8s_core.node.probe import installer
 from k8s_core.system import files, https, observations, pillar, processes, run
 
@@ -41,7 +41,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     own = runtime(question["socket"], question.get("adopts_runtime", False))  # a question of release 1.1 lacks that
     arch, lacking = pillar.architecture(job), needs(job, question)
     rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in nodes.RUNTIME_PROGRAMS]
-    good, facts, unprepared = layout.read("good"), host.facts(job), _unprepared(own, lacking, question["ipv6"])
+    good, facts, unprepared = layout.read("good"), surroundings.facts(job), _unprepared(own, lacking, question["ipv6"])
     manifests = [layout.manifest(texts) for texts in (live, good)]
     runtime_units = ["containerd"] if nodes.RUNTIME_CONFIG in live else []
     units = [*runtime_units, *layout.units(live)]
@@ -68,7 +68,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "handlers": containerd.handlers(),
         "default_handler": handlers.default(files.text(layout.RUNTIME_CONFIG)),
         "stacks_profiles": kernel.stacks_profiles(),
-        "package_lock": host.package_lock() if unprepared else "",
+        "package_lock": surroundings.package_lock() if unprepared else "",
         "untrusted": next(filter(None, [files.untrusted(layout.HOME), *map(binaries.untrusted, rows), lacking["error"]]), ""),
         "foreign": other,
         "foreign_settings": incumbent.settings() if other else {},

@@ -11,7 +11,7 @@ from k8s_core.model import node_health, nodes
 from k8s_core.model.job import Job
 from k8s_core.model.node_health import POD_RULES, RUNTIME
 from k8s_core.model.nodes import KUBELET, PROXY, Host, Vitals
-from k8s_core.node.kubelet import bridge, containerd, host, layout, pod_rules, proxy, registration
+from k8s_core.node.kubelet import bridge, containerd, layout, pod_rules, proxy, registration, surroundings
 from k8s_core.node.probe import installer
 from k8s_core.system import files, processes, run
 
@@ -21,7 +21,12 @@ STEADY_S = 30  # for which a unit has to run until its restarts no longer count
 
 def report(job: Job) -> Vitals:
     ranges = sorted({text for own in bridge.ranges().values() for text in own})
-    return {"boot_id": boot_id(), "checks": checks(host.facts(job)), "sandbox_image": _sandbox_image(), "pod_ranges": ranges}
+    return {
+        "boot_id": boot_id(),
+        "checks": checks(surroundings.facts(job)),
+        "sandbox_image": _sandbox_image(),
+        "pod_ranges": ranges,
+    }
 
 
 def boot_id() -> str:

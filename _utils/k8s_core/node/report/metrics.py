@@ -20,7 +20,7 @@ from k8s_core.model.pki import pem
 from k8s_core.node.backup import records, scheduled
 from k8s_core.node.cluster import nodes, probes
 from k8s_core.node.generation import difference, disk, store
-from k8s_core.node.kubelet import host, layout, vitals
+from k8s_core.node.kubelet import layout, surroundings, vitals
 from k8s_core.node.operations import leftovers
 from k8s_core.node.probe import space, vip
 from k8s_core.node.report import health
@@ -135,7 +135,7 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
     if not layout.has_kubelet_files() and not processes.of_unit(KUBELET).unit:
         return
     labels, links = {"node": layout.node_name(job.minion)}, disk.links(layout.HOME)
-    for check, error in vitals.checks(host.facts(job)).items():
+    for check, error in vitals.checks(surroundings.facts(job)).items():
         is_risk = node_health.CHECKS[check].impact is Impact.RISK
         yield Metric("node_at_risk" if is_risk else "node_healthy", {**labels, "check": check}, bool(error) is is_risk)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])

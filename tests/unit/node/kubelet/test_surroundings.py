@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.kubelet import host, kernel, layout, lifecycle, pod_rules
+from k8s_core.node.kubelet import kernel, layout, lifecycle, pod_rules, surroundings
 
 SANDBOX = "ab12" * 16
 BRIDGE = {"type": "bridge", "ipMasq": True}
@@ -30,8 +30,8 @@ def test_disk_that_takes_no_more_data_is_named_once(tmp_path, monkeypatch, field
     monkeypatch.setattr(os, "statvfs", lambda path: SimpleNamespace(**disk | fields))
     monkeypatch.setattr(layout, "RUNTIME_CONFIG", str(tmp_path / "config.toml"))
     (tmp_path / "config.toml").write_text(f'root = "{tmp_path}/.."\n')
-    assert host._unwritable(str(tmp_path)).get(str(tmp_path), "") == reason
-    assert f"{tmp_path}/.." not in host._unwritable(str(tmp_path))
+    assert surroundings._unwritable(str(tmp_path)).get(str(tmp_path), "") == reason
+    assert f"{tmp_path}/.." not in surroundings._unwritable(str(tmp_path))
 
 
 @pytest.mark.parametrize(
