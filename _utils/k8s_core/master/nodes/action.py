@@ -9,6 +9,8 @@ from k8s_core.model.inventory import Node
 from k8s_core.model.nodes import Update
 from k8s_core.model.result import Result
 
+CONTAINERS_KILLED = "all containers on the node are killed, whatever their budgets"
+
 
 @dataclass(frozen=True)
 class Task:
@@ -65,7 +67,7 @@ class Action:
 
     def without_drain(self, task: Task) -> str:
         """Return what happens to the pods of a node that needs a drain and gets none. It completes "Without a drain,"."""
-        return "all containers on the node are killed, whatever their budgets"
+        return CONTAINERS_KILLED
 
     def skip(self, run: Run, batch: Batch) -> list[Step]:
         """Return the steps that replace all others if the batch turns out to need nothing."""

@@ -8,7 +8,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Plan, Run, Step, error_of
 from k8s_core.master.nodes import gate, inventory, jobs, preflight, registration
-from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, Task, outcome
 from k8s_core.master.nodes.changes import Change, kills_containers
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import material
@@ -152,7 +152,7 @@ def without_drain(node: Node) -> str:
     target, machine = node.target, node.machine
     if target and machine and machine["files"] and not kills_containers(target, machine):
         return "the pods stay while the kubelet changes, which may restart or evict them"
-    return "all containers on the node are killed, whatever their budgets"
+    return CONTAINERS_KILLED
 
 
 def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[str, Any], **keywords: Any) -> dict[str, Update]:

@@ -244,11 +244,12 @@ def _authority_errors(path: Path, text: str) -> Iterator[tuple[Path, str]]:
         yield path, "contains a private key. Write only the CA's certificate."
         return
     try:
-        pem.certificates(authority_text(text, {}))
+        content = authority_text(text, {})
+        pem.certificates(content)
     except FormulaError as exc:
         yield path, f"{exc}."
         return
-    if not pem.is_file(authority_text(text, {})):
+    if not pem.is_file(content):
         yield path, "has other text before its BEGIN line, so containerd would find no certificate. Write it as a block after |."
 
 
