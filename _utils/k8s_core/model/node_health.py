@@ -39,6 +39,14 @@ class Impact(enum.IntEnum):
     DOWN = 5  # it cannot even terminate pods
 
 
+class Cure(enum.Enum):
+    """Says what a deploy does about a failed check."""
+
+    NONE = enum.auto()
+    UPDATE = enum.auto()  # it passes again if the node gets new files
+    DEPLOY = enum.auto()  # every deploy mends it
+
+
 class Check(NamedTuple):
     """Holds what a failure of a check means."""
 
@@ -47,6 +55,7 @@ class Check(NamedTuple):
     subject: str = ""  # for the cause's next command
     needs: tuple[str, ...] = ()  # the checks whose failure explains it
     bars_start: bool = False  # the preflight refuses to start or restart the kubelet
+    cure: Cure = Cure.NONE
 
 
 RUNNING = (KUBELET, RUNTIME, READY)
@@ -54,14 +63,14 @@ CHECKS = {  # causes come before their symptoms
     DISK: Check(Impact.UNFIT, Cause.NODE_DISK_FULL),
     RUNTIME: Check(Impact.DOWN, Cause.KUBELET, "containerd"),
     KUBELET: Check(Impact.DOWN, Cause.KUBELET, KUBELET, (RUNTIME,)),
-    ADDRESS: Check(Impact.CUT_OFF, Cause.NODE_ADDRESS),
-    FORWARDING: Check(Impact.CUT_OFF, Cause.NODE_FORWARDING),
+    ADDRESS: Check(Impact.CUT_OFF, Cause.NODE_ADDRESS, cure=Cure.UPDATE),
+    FORWARDING: Check(Impact.CUT_OFF, Cause.NODE_FORWARDING, cure=Cure.DEPLOY),
     READY: Check(Impact.CUT_OFF, Cause.NODE_NOT_READY, needs=(KUBELET, RUNTIME)),
     NETWORK: Check(Impact.CUT_OFF, Cause.NO_POD_NETWORK, needs=RUNNING),
     PROXY: Check(Impact.UNFIT, Cause.PROXY, PROXY, (KUBELET, RUNTIME)),
     PRESSURE: Check(Impact.UNFIT, Cause.NODE_PRESSURE, needs=RUNNING),
     IN_SERVICE: Check(Impact.UNFIT, Cause.NODE_OUT_OF_SERVICE, needs=RUNNING),
-    INITIALIZED: Check(Impact.UNFIT, Cause.NODE_TAINTED, needs=RUNNING),
+    INITIALIZED: Check(Impact.UNFIT, Cause.NODE_TAINTED, needs=RUNNING, cure=Cure.DEPLOY),
     SANDBOX: Check(Impact.UNFIT, Cause.SANDBOX, needs=RUNNING),
     NEW_POD: Check(Impact.UNFIT, Cause.SANDBOX, needs=(*RUNNING, SANDBOX)),
     LOGS: Check(Impact.IMPAIRED, Cause.NODE_UNREACHABLE, needs=(*RUNNING, ADDRESS)),
@@ -70,8 +79,8 @@ CHECKS = {  # causes come before their symptoms
     CGROUP: Check(Impact.RISK, Cause.NODE_SETTING, "file.read /proc/cmdline", bars_start=True),
     DECLARED_ADDRESS: Check(Impact.RISK, Cause.NODE_ADDRESS, needs=(ADDRESS,), bars_start=True),
     BOOT_SETTINGS: Check(Impact.RISK, Cause.NODE_SETTING),
-    FILES: Check(Impact.RISK, Cause.NODE_FILES),
-    PREPARED: Check(Impact.RISK, Cause.NODE_UNPREPARED, needs=(FORWARDING,)),
+    FILES: Check(Impact.RISK, Cause.NODE_FILES, cure=Cure.UPDATE),
+    PREPARED: Check(Impact.RISK, Cause.NODE_UNPREPARED, needs=(FORWARDING,), cure=Cure.DEPLOY),
 }
 
 
@@ -105,6 +114,12 @@ def unit_to_restart(name: str, error: str) -> str:
     """Return the unit whose restart cures an error of a check; "" if a restart is not known to help."""
     unit = CHECKS[name].subject
     return unit if error in (stopped(unit), NO_TABLE) else ""
+
+
+def is_mended_by_deploy(name: str, error: str, is_updated: bool) -> bool:
+    """Tell whether a deploy cures an error of a check. ``is_updated`` says whether that deploy updates the node."""
+    cure = CHECKS[name].cure
+    return cure is Cure.DEPLOY or is_updated and (cure is Cure.UPDATE or bool(unit_to_restart(name, error)))
 
 
 def of_object(node: NodeObject) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 import os
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from k8s_core.master.engine.step import Run
@@ -16,6 +16,7 @@ from k8s_core.model.node_health import CHECKS
 from k8s_core.model.status import Dns
 
 DESCRIBE = "kubectl describe node {subject}"
+ADDRESS_ADVICE = "Give the machine that address, or declare its present one."
 
 
 def overview(inventory: Inventory, servers: Collection[str]) -> dict[str, dict[str, Any]] | None:
@@ -73,7 +74,14 @@ def notes(inventory: Inventory, dns: Dns | None) -> Iterator[str]:
         yield f"No Service has the address {dns['address']}, so pods resolve no names. To install DNS, see docs/add-ons.md."
     if names := [name for name, target, machine in declared if target.runtime_version(machine).startswith("1.")]:
         yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
-    yield from by_reason((name, text) for name, target, machine in declared for text in preflight.warnings(target, machine))
+    yield from by_reason(remarks(inventory))
+
+
+def remarks(members: Iterable[Node]) -> Iterator[tuple[str, str]]:
+    """Yield the preflight's warnings about these nodes, each with the name of its node."""
+    for node in members:
+        if node.target and node.machine:
+            yield from ((node.name, text) for text in preflight.warnings(node.target, node.machine))
 
 
 def of_checks(node: Node) -> dict[str, Finding]:
@@ -104,7 +112,7 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
     if name == node_health.ADDRESS and node.target and node_health.DECLARED_ADDRESS not in node.failures:
         return finding._replace(command=f"{causes.RUN}deploy").with_advice("A rollout gives it the declared address.")
     if finding.cause is Cause.NODE_ADDRESS:
-        return finding.with_advice("Give the machine that address, or declare its present one.")
+        return finding.with_advice(ADDRESS_ADVICE)
     if name == node_health.FORWARDING and not node.target and machine["disabled"]:
         return finding._replace(command="salt {node} sysctl.persist {subject} 1", subject=machine["disabled"][0])
     if name == node_health.BOOT_SETTINGS and machine["overridden"]:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 
 from k8s_core.master.engine.step import Report, Run, Step, warning
-from k8s_core.master.nodes import findings, preflight, roll, update
+from k8s_core.master.nodes import findings, roll, update
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.model import causes, node_health
 from k8s_core.model.causes import Cause
@@ -28,12 +28,7 @@ def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> 
     """
     declared = run.nodes.of(Kind.DECLARED)
     yield from _problems(run, troubled(run, registering), changing)
-    remarks = [
-        (node.name, text)
-        for node in declared
-        if node.target and node.machine
-        for text in preflight.warnings(node.target, node.machine)
-    ]
+    remarks = [*findings.remarks(declared)]
     unknown = {node.name: "not reached." for node in declared if node.error}
     if run.test:
         unsynced = [node for node in declared if node.is_unsynced]
@@ -54,7 +49,7 @@ def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Itera
         (node, name, finding)
         for node in members
         for name, finding in findings.of_checks(node).items()
-        if not (run.test and _would_be_mended(node, name, node.name in changing))
+        if not (run.test and node_health.is_mended_by_deploy(name, node.failures[name], node.name in changing))
     ]
     problems = causes.problems(((node.id, finding) for node, _, finding in entries), run.request.cluster)
     # Installing a pod network is the operator's next step after a first rollout.
@@ -68,13 +63,6 @@ def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Itera
         yield Report(TITLE, Result("See the warning.", warnings=[*map(causes.describe, problems)], pending=pending))
 
 
-def _would_be_mended(node: Node, name: str, is_changing: bool) -> bool:
-    if name in (node_health.FORWARDING, node_health.PREPARED, node_health.INITIALIZED):
-        return True
-    is_restarted = bool(node_health.unit_to_restart(name, node.failures[name]))
-    return is_changing and (is_restarted or name in (node_health.FILES, node_health.ADDRESS))
-
-
 def verdict(run: Run) -> Iterator[Step]:
     """
     Yield the step that fails a deploy if a machine lacks its declared address, as no rollout can make that node as declared.
@@ -84,5 +72,5 @@ def verdict(run: Run) -> Iterator[Step]:
     errors = {node.name: node.failures.get(node_health.DECLARED_ADDRESS) for node in run.nodes}
     lines = by_reason({name: f"{error}." for name, error in errors.items() if error})
     if lines and run.request.workflow is Workflow.DEPLOY and not run.request.scheduled:
-        advice = "Give the machine that address, or declare its present one. This holds up nothing else."
+        advice = f"{findings.ADDRESS_ADVICE} This holds up nothing else."
         yield Report(TITLE, Result("\n".join([*lines, advice]), Outcome.FAILED, is_final=True))
