@@ -5,6 +5,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.model import messages
 from k8s_core.model.config.types import Component
 from k8s_core.node.rollout import balancer
 from k8s_core.system.loader import JOB, Outcome, state
@@ -35,6 +36,9 @@ def running(name: str, api: Component, words: dict[str, Any]) -> Outcome:
     wanted = balancer.contents(api, words)
     if not (changes := balancer.compare(api, wanted)):
         return {"comment": "HAProxy and keepalived run as declared."}
+    if paths := balancer.kept_edits(api):
+        message = f"HAProxy and keepalived are not changed: {messages.edited(paths)}"
+        return {"comment": message, "warnings": [message]}
     balancer.refuse(api, wanted, JOB.test)
     how = changes.get("process", "only its files")
     if JOB.test:

@@ -96,6 +96,17 @@ def test_a_second_run_changes_nothing(endpoint):
         assert not answer.changes, minion
 
 
+def test_renewal_keeps_an_edit_of_the_load_balancer_and_a_deploy_replaces_it(endpoint):
+    node, path = endpoint.nodes[0], f"{HOME}/live/haproxy.conf"
+    node.exec(["sed", "-i", "1i # edited", path])
+    process = endpoint.orchestrate(sls=["k8s_rollout.renew"])
+    assert process.returncode == 0
+    assert f"{HOME}/live/ was edited on the machine" in " ".join((process.stdout + process.stderr).split())
+    assert "# edited" in node.exec(["cat", path]).stdout
+    assert endpoint.orchestrate().returncode == 0
+    assert "# edited" not in node.exec(["cat", path]).stdout
+
+
 @pytest.fixture
 def check(endpoint, node, disk, rows):
     """Return a function: the result of a program's own check of the configuration that the core writes for it."""

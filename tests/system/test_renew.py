@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.nodes import new_master
+from tests.support.nodes import advice, new_master
 from tests.support.nodes.variants import UNREHEARSED, variant
 
 KEYS = ["var/lib/kubernetes/live/tls.key", "var/lib/kubernetes/live/etcd-client.key", "var/lib/kubernetes-etcd/live/server.key"]
@@ -48,6 +48,26 @@ def test_all_certificates_are_renewed_when_asked_and_the_record_has_them(cluster
         assert {name: "tls.crt" in files or "server.crt" in files for name, files in found.items()} == dict.fromkeys(PORTS, True)
     assert {"kubernetes-ca.crt", "etcd-ca.crt"} <= set(record["certificates"]["master"]["authorities"])
     assert "The certificate " not in said.stderr  # none expires soon
+
+
+def test_renewal_keeps_the_files_that_were_edited_on_a_controller(cluster):
+    node, start, unit = cluster.nodes[0], "/var/lib/kubernetes/live/start", "/etc/systemd/system/kube-scheduler.service"
+    node.exec(["sed", "-i", r"s/^  --secure-port=/  --max-requests-inflight=444 \\\n&/", start])
+    node.exec(["sed", "-i", r"s/^\[Service]/&\nNice=1/", unit])
+    node.exec(["systemctl", "daemon-reload"])
+    old = {component: cluster.serial(node, port) for component, port in PORTS.items()}
+
+    def edits():
+        return node.exec(["grep", "-l", "-e", "inflight=444", "-e", "Nice=1", start, unit], check=False).stdout.split()
+
+    assert f"{node.name}: {start}, {unit} were edited on the machine" in "".join(advice.status(cluster)["status"]["notes"])
+    for arguments in (["force=True"], []):
+        process = cluster.orchestrate(*arguments, sls=["k8s_rollout.renew"])
+        assert (process.returncode, edits()) == (0, [start, unit])
+        assert f"{start} was edited on the machine" in " ".join((process.stdout + process.stderr).split())
+    assert [component for component, port in PORTS.items() if cluster.serial(node, port) == old[component]] == []
+    assert (cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode, edits()) == (0, [])
+    assert "edited" not in "".join(advice.status(cluster)["status"]["notes"])
 
 
 def test_no_run_goes_on_from_a_cached_pillar_of_the_master(cluster):

@@ -44,6 +44,12 @@ def by_nodes(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], 
     return groups
 
 
+def edited(paths: Sequence[str]) -> str:
+    """Return the sentences about a controller's files that somebody has edited."""
+    subject = f"{', '.join(paths)} {'was' if len(paths) == 1 else 'were'} edited on the machine"
+    return f"{subject}. Renewals keep the edit, but a deploy replaces it. Move it into the pillar first."
+
+
 def make_pki(masterless: bool) -> str:
     """Return the sentence that tells the operator how to issue the declared certificates."""
     if masterless:

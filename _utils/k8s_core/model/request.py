@@ -28,6 +28,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
 OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker", "pools"}
 # Overrides travel under a key of their own, so that Salt's settings for merging pillars do not apply to them.
 OVERRIDES = "kubernetes_controller_overrides"
+KEEP_EDITS = "kubernetes_controller_keep_edits"  # in the pillar of a renewal's state runs
 STATUS_S = 12  # with the start of salt-run, the status takes at most 15 s
 RESTART_LOCK = "turn"  # in ``rollout:ignore``
 
@@ -146,6 +147,11 @@ class Request:
     nodes: tuple[str, ...] = ()  # the controllers that the operator expects to be adopted
     finish: bool = False  # finish an adoption
     remove: Sequence[str] = ()  # undeclared nodes whose removal the operator confirms
+
+    @property
+    def is_renewal(self) -> bool:
+        """Tell whether the command is there for the certificates, or runs unattended."""
+        return self.scheduled or self.workflow is Workflow.RENEW
 
     @property
     def is_preview(self) -> bool:

@@ -13,7 +13,7 @@ from k8s_core.master.report.record import part_of
 from k8s_core.master.state import cluster
 from k8s_core.model import result
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import Options
+from k8s_core.model.request import KEEP_EDITS, Options
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import pillar, synced
 
@@ -117,6 +117,8 @@ class Apply(Step):
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
         if run.cluster.nodes.keys() >= {*self.nodes}:
             values[synced.COMPARED] = True
+        if run.request.is_renewal:
+            values[KEEP_EDITS] = True
         pillar.forget(run.transport.opts, self.nodes)
         responses = run.transport.apply(self.nodes, [self.prefix + name for name in self.sls] or [FORMULA], values, run.test)
         if failed := [node for node, response in responses.items() if result.failed(response)]:

@@ -23,7 +23,7 @@ from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import status, store, summary
 from k8s_core.master.state import task_log
-from k8s_core.model import backup, causes, node_health, operation, restore, tasks
+from k8s_core.model import backup, causes, messages, node_health, operation, restore, tasks
 from k8s_core.model import nodes as node_model
 from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.backup import Copy
@@ -176,6 +176,8 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
+        edits = {node: paths for node, report in reports.items() if (paths := report.get("edited"))}
+        overview["notes"] += [f"{node}: {messages.edited(paths)}" for node, paths in edits.items()]
         overview["notes"] += node_findings.notes(run.nodes, dns)
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})

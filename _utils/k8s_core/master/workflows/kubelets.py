@@ -81,8 +81,8 @@ def check_first(run: Run) -> Iterator[Step]:
     plan = planning.rollout(config, cluster)
     is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
     is_repair = is_repair or any(status.get("stopped") for status in cluster.nodes.values())
-    is_renewal = run.request.scheduled or run.request.workflow is Workflow.RENEW
-    if is_repair or is_renewal or "nodes" in config["rollout"]["ignore"] or len(plan.converged) == len(config["controllers"]):
+    is_converged = len(plan.converged) == len(config["controllers"])
+    if is_repair or run.request.is_renewal or "nodes" in config["rollout"]["ignore"] or is_converged:
         return
 
     def judge(run: Run) -> Iterator[Step]:
@@ -212,11 +212,10 @@ class _Work(NamedTuple):
 
 def _edited(run: Run) -> dict[str, str]:
     """Return why a renewal leaves the nodes alone on which somebody has edited a file."""
-    is_renewal = run.request.scheduled or run.request.workflow is Workflow.RENEW
     return {
         node.name: f"a renewal does not replace {', '.join(node.machine['edited'])}, which was edited on the machine"
         for node in run.nodes.of(Kind.DECLARED)
-        if is_renewal and node.machine and node.machine["edited"]
+        if run.request.is_renewal and node.machine and node.machine["edited"]
     }
 
 

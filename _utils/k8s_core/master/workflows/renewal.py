@@ -11,7 +11,6 @@ from k8s_core.master.pki import links
 from k8s_core.master.workflows import kubelets, leftovers
 from k8s_core.model.bootstrap import FOUNDED
 from k8s_core.model.config import workers
-from k8s_core.model.request import Workflow
 from k8s_core.model.status import NodeStatus
 from k8s_core.system.pki import expiry
 
@@ -41,7 +40,7 @@ def _steps(run: Run) -> Iterator[Step]:
     if not _may_renew(run):
         return
     nodes = [node for node, status in run.cluster.nodes.items() if _is_expiring(status)]
-    if not (nodes or run.request.scheduled or run.request.workflow is Workflow.RENEW):
+    if not (nodes or run.request.is_renewal):
         return
     links.refuse_foreign(run.config["pki"], workers.declared(run.config))
     if nodes:

@@ -68,7 +68,13 @@ def only_renews(component: Component) -> bool:
     They are for the same names and uses. A certificate with another name is another change, and so is another CA.
     """
     live = disk.target(component["home"], "live")
-    return _without_renewable(build.contents(component)) == _without_renewable(build.as_prepared(component, live))
+    return not beyond_renewal(build.as_prepared(component, live), build.contents(component))
+
+
+def beyond_renewal(live: Files, declared: Files) -> list[str]:
+    """Return the names of the files that differ between two generations in more than a renewed certificate or its key."""
+    old, new = _without_renewable(live), _without_renewable(declared)
+    return [name for name in sorted({*old, *new}) if old.get(name) != new.get(name)]
 
 
 def only_reconnects(component: Component) -> bool:

@@ -1,4 +1,4 @@
-"""A generation with the live settings and renewed certificates, for a component whose declared generation is refused."""
+"""A generation with the live settings and renewed certificates, for a component that is refused its declared one."""
 
 import functools
 import os
@@ -6,17 +6,17 @@ import os
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
-from k8s_core.node.generation import build, difference, disk, store
+from k8s_core.node.generation import build, difference, disk, edits, store
 from k8s_core.system.pki import expiry, kubeconfig
 
 LAST_DAYS = 2
 EMBEDDED = "client-key-data: "
 
 
-def due(component: Component) -> dict[str, str]:
-    """Return the new texts of the live generation's expiring certificates and of their keys, by file."""
+def due(component: Component, within_days: float | None = expiry.URGENT_DAYS) -> dict[str, str]:
+    """Return the new texts of the live certificates that expire ``within_days`` (None: all) and of their keys, by file."""
     links, texts = disk.links(component["home"]), dict[str, str]()
-    expiring = expiry.ends(os.path.join(component["home"], "live"), expiry.URGENT_DAYS)
+    expiring = expiry.ends(os.path.join(component["home"], "live"), within_days)
     if not expiring or not links["good"]:
         return {}
     live, declared = build.as_prepared(component, links["live"]), build.available(component)
@@ -53,8 +53,10 @@ def _renews(old: str, new: str, key: str, may_lose_names: bool) -> bool:
 def prepare(component: Component, texts: dict[str, str]) -> str:
     """Write the live generation with other texts of some files, and return its name. Raises FormulaError if it failed before."""
     home = component["home"]
-    live = build.as_prepared(component, disk.links(home)["live"])
+    live_name = disk.links(home)["live"] or ""
+    live = build.as_prepared(component, live_name)
     wanted = {name: file._replace(text=texts.get(name, file.text)) for name, file in live.items()}
+    wanted |= edits.carried(component, live, live_name)
     generation = store.name_for(home, wanted, functools.partial(build.as_prepared, component))
     if reason := store.failures(home).get(disk.digest_in(generation)):
         raise FormulaError(f"the renewed certificates failed their gate before: {reason}")

@@ -14,7 +14,7 @@ from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Check, Finding
 from k8s_core.model.config import placeholders, workers
 from k8s_core.model.config.schema import API
-from k8s_core.model.config.types import Component, NodeConfig
+from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.etcd import space
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import NodeObject
@@ -23,9 +23,9 @@ from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import nodes, probes
 from k8s_core.node.etcd import hold
-from k8s_core.node.generation import adoption, disk
+from k8s_core.node.generation import adoption, disk, edits
 from k8s_core.node.operations import leftovers
-from k8s_core.node.probe import checks, rivals, triage
+from k8s_core.node.probe import checks, rivals, triage, vip
 from k8s_core.node.report import health
 from k8s_core.node.rollout import decision
 from k8s_core.system import backups, observations, outages, pillar, processes, rendering
@@ -70,6 +70,7 @@ def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
     for path, name in rivals.manifests(components).items():
         report["drift"][name] = ", ".join(filter(None, [report["drift"].get(name), f"manifest {path}"]))
     findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
+    findings += checks.attempt("the edited files", lambda: _name_edits(report, components))
     with suppress(CommandExecutionError, OSError):  # the checks report it
         report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
     if "etcd" in components and (member := _member(components["etcd"])):
@@ -111,6 +112,12 @@ def _result(future: concurrent.futures.Future[T] | None, deadline: float | None)
 def _list_backups(report: Diagnosis, directory: str) -> None:
     listing = backups.scan(directory)
     report["backups"], report["notes"] = listing["sizes"], listing["notes"]
+
+
+def _name_edits(report: Diagnosis, components: Components) -> None:
+    paths = [path for component in components.values() for path in edits.of_component(component)]
+    paths += edits.of_endpoint(vip.home(components[API]), vip.UNITS) if API in components else []
+    report["edited"] = paths
 
 
 def _state(name: str, check: Check, member: EtcdStatus | None) -> str:

@@ -24,7 +24,7 @@ from k8s_core.model.causes import Cause, Check, failed
 from k8s_core.model.config.types import Component
 from k8s_core.model.formats import keepalived
 from k8s_core.node.etcd import restart_lock
-from k8s_core.node.generation import difference, disk, service, store
+from k8s_core.node.generation import difference, disk, edits, service, store
 from k8s_core.node.generation.disk import Files
 from k8s_core.node.probe import vip
 from k8s_core.system import files, observations, pillar, processes, run
@@ -76,6 +76,12 @@ def compare(api: Component, declared: Files) -> dict[str, Any]:
     if plans := _plans(home, declared):
         changes["process"] = ", ".join(f"{verb} {program}" for program, verb in plans.items())
     return changes
+
+
+def kept_edits(api: Component) -> list[str]:
+    """Return the edited paths that this run has to leave alone. A renewal replaces them only if a program is down."""
+    is_kept = edits.are_kept(api["job"]) and all(processes.of_unit(unit).pid for unit in vip.UNITS)
+    return edits.of_endpoint(vip.home(api), vip.UNITS) if is_kept else []
 
 
 def refuse(api: Component, declared: Files, test: bool) -> None:

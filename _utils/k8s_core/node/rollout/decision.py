@@ -9,7 +9,7 @@ from k8s_core.model import change
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.cluster import identity, revision
 from k8s_core.node.etcd import quota
-from k8s_core.node.generation import adoption, difference, disk, owners, service, store
+from k8s_core.node.generation import adoption, difference, disk, edits, owners, renewal, service, store
 from k8s_core.node.probe import connections, foreign, gate
 from k8s_core.system import processes
 from k8s_core.system.pki import expiry
@@ -54,16 +54,28 @@ def needs_manual_promotion(component: Component, plan: change.Plan, changes: cha
     links = disk.links(component["home"])
     if component["mode"] == "automatic" or not links["live"] or "generation" not in changes:
         return False
-    if component["mode"] == "renewals" and (difference.only_renews(component) or _replaces_expiring(component, changes)):
+    if component["mode"] == "renewals" and (difference.only_renews(component) or _replaced_expiring(component, changes)):
         return False
     released = {name.partition(".")[0] for name in links.values() if name}
     return not plan.interrupted or changes["generation"]["new"].partition(".")[0] not in released
 
 
-def _replaces_expiring(component: Component, changes: change.Changes) -> bool:
-    """Tell whether the declared generation replaces a certificate that has expired or expires soon."""
+def kept_edits(component: Component, changes: change.Changes) -> list[str]:
+    """
+    Return the paths of the edited files that this run has to leave alone.
+
+    A renewal replaces them only if the component is down, or if nothing else keeps one of its certificates from expiring.
+    """
+    if not edits.are_kept(component["job"]) or not (paths := edits.of_component(component)):
+        return []
+    is_expiring = _replaced_expiring(component, changes) - renewal.due(component, within_days=None).keys()
+    return paths if processes.of_unit(component["name"]).pid and not is_expiring else []
+
+
+def _replaced_expiring(component: Component, changes: change.Changes) -> set[str]:
+    """Return the files with certificates that have expired or expire soon, and that the declared generation replaces."""
     expiring = expiry.ends(os.path.join(component["home"], "live"), LAST_DAYS, short_lived=True)
-    return bool({*expiring} & {*changes.get("files", {})})
+    return {*expiring} & {*changes.get("files", {})}
 
 
 def failed_before(component: Component, generation: str) -> str:

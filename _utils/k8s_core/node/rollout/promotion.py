@@ -29,6 +29,7 @@ from k8s_core.node.probe import connections, foreign, gate, redundancy, vip
 from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision, predecessor
 from k8s_core.system import observations, pillar, processes
+from k8s_core.system.pki import expiry
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
 
@@ -100,11 +101,11 @@ def restart(component: Component) -> str:
     return check.message
 
 
-def renew(component: Component, test: bool) -> list[str]:
-    """Replace the expiring certificates of the live generation, and nothing else. Returns their files. Raises FormulaError."""
+def renew(component: Component, test: bool, within_days: float | None = expiry.URGENT_DAYS) -> list[str]:
+    """Replace the live certificates that expire ``within_days``, and nothing else. Returns their files. Raises FormulaError."""
     if component["mode"] == "manual" or restore.refusal(hold.last_note({component["name"]: component})):
         return []
-    renewed = renewal.due(component)
+    renewed = renewal.due(component, within_days)
     if renewed and (error := foreign.process(component)):
         raise FormulaError(error)
     if renewed and not test:
@@ -185,6 +186,8 @@ def _run(component: Component, ownership: Changes, test: bool) -> Outcome:
     changes = {**changes, "process": str(plan)}
     before = disk.links(component["home"])["live"]
     try:
+        if paths := decision.kept_edits(component, changes):
+            return _renew_edited(component, paths, test)
         _refuse(component, plan, changes, test)
         if test and decision.needs_manual_promotion(component, plan, changes):
             return _await_manual_promotion(component, plan, changes, test=True)
@@ -194,6 +197,15 @@ def _run(component: Component, ownership: Changes, test: bool) -> Outcome:
     except (CommandExecutionError, OSError) as exc:
         moved = disk.links(component["home"])["live"] != before
         return {"result": False, "changes": changes if moved else {}, "comment": f"{name}: {describe(exc)}"}
+
+
+def _renew_edited(component: Component, paths: list[str], test: bool) -> Outcome:
+    """Give a component with edited files its renewed certificates, and leave its other changes to a deploy."""
+    message = f"{component['name']} gets only its certificates: {messages.edited(paths)}"
+    if not (renewed := dict.fromkeys(renew(component, test, within_days=None), "renewed")):
+        return {"comment": message, "warnings": [message]}
+    changes = {"files": renewed, "process": str(change.for_changes(component, {"files": renewed}))}
+    return {"result": None if test else True, "changes": changes, "comment": message, "warnings": [message]}
 
 
 def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:

@@ -1,0 +1,134 @@
+"""A renewal keeps the files that somebody has edited on a controller, and still brings the certificates."""
+
+from pathlib import Path
+
+import pytest
+
+from k8s_core.model.request import KEEP_EDITS
+from tests.support.component import Component, issue_for_scheduler
+
+FLAG = "  --v=9 \\\n"
+
+
+@pytest.fixture
+def scheduler(node, rows, apply, authorities, tmp_path, monkeypatch):
+    """A scheduler that runs as declared, with certificates for 100 days, and with its unit in a directory of the test."""
+    api = rows()["kube-apiserver"]
+    node.core["node.generation.store.promote"](api["home"], node.core["node.generation.store.prepare"](api))
+    component = Component(node, rows, apply, "scheduler")
+    node.fake("node.rehearsal.steps.beside_live")
+    component.unit = tmp_path / "units/kube-scheduler.service"
+    component.unit.parent.mkdir()
+    monkeypatch.setitem(node.core.names("node.generation.service"), "UNITS", str(component.unit.parent))
+
+    def install_unit(row):
+        component.unit.write_text(component.systemd.live_unit)
+        component.systemd.enabled = True
+
+    node.fake("node.generation.service.install_unit", install_unit)
+    node.fake("node.generation.service.unit_differs", lambda row: read(component.unit) != component.systemd.live_unit)
+    issue_for_scheduler(component, authorities, 100)
+    assert component.run().result is True
+    component.systemd.log.clear()
+    return component
+
+
+def read(path):
+    return path.read_text() if path.exists() else ""
+
+
+def edit(scheduler, file):
+    """Edit a file as an operator would, and return its path and its new text."""
+    path = scheduler.unit if file == "unit" else scheduler.home / "live" / file
+    text = path.read_text()
+    path.write_text(text.replace("  --", f"{FLAG}  --", 1) if file == "start" else f"{text}# edited\n")
+    assert path.read_text() != text
+    return path, path.read_text()
+
+
+def renewal(scheduler, is_renewal=True):
+    scheduler.minion.opts["pillar"][KEEP_EDITS] = is_renewal
+
+
+def edited(scheduler):
+    return [*map(Path, scheduler.minion.core["node.generation.edits.of_component"](scheduler.row))]
+
+
+def certificate(scheduler):
+    return (scheduler.home / "live/tls.crt").read_text()
+
+
+def declared_certificate(scheduler):
+    return scheduler.minion.opts["pillar"]["kubernetes_controller_pki"]["scheduler-server.crt"]
+
+
+@pytest.mark.parametrize("file", ["start", "unit", "kubeconfig"])
+def test_renewal_keeps_an_edit_and_names_it(scheduler, testmode, file):
+    path, text = edit(scheduler, file)
+    renewal(scheduler)
+    ret = scheduler.try_(testmode)
+    assert (ret.result, ret.changes, scheduler.systemd.log) == (True, {}, [])
+    assert f"{path} was edited on the machine" in ret.warnings[0]
+    assert (path.read_text(), edited(scheduler)) == (text, [path])
+
+
+@pytest.mark.parametrize("file", ["start", "unit"])
+def test_edit_outlasts_two_renewals_of_the_certificates_until_a_deploy(scheduler, authorities, file):
+    path, text = edit(scheduler, file)
+    renewal(scheduler)
+    for days in (200, 300):
+        issue_for_scheduler(scheduler, authorities, days)
+        assert scheduler.try_(True).result is None
+        assert scheduler.try_(False).result is True
+        assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler))
+        assert len(edited(scheduler)) == 1
+    renewal(scheduler, False)
+    assert scheduler.try_(False).result is True
+    assert path.read_text() != text
+    assert edited(scheduler) == []
+
+
+def test_edit_outlasts_the_renewal_after_a_refusal(scheduler, authorities):
+    issue_for_scheduler(scheduler, authorities, 10)
+    scheduler.run()
+    path, text = edit(scheduler, "unit")
+    issue_for_scheduler(scheduler, authorities, 365)
+    assert scheduler.minion.state("k8s_component.renewed", "renewal", components={scheduler.name: scheduler.row}).changes
+    renewal(scheduler)
+    assert scheduler.run().changes == {}
+    assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler))
+
+
+def test_renewal_applies_a_change_of_the_pillar_to_a_component_without_edits(scheduler):
+    renewal(scheduler)
+    ret = scheduler.try_(False, scheduler.declare({"settings": {"v": 4}}))
+    assert (ret.changes["process"], ret.warnings) == ("restart (flag v)", [])
+
+
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("garbage")], ids=["deleted", "garbage"])
+@pytest.mark.parametrize("file", ["tls.crt", "tls.key"])
+def test_renewal_repairs_damage(scheduler, file, damage):
+    path = scheduler.home / "live" / file
+    text = path.read_text()
+    damage(path)
+    renewal(scheduler)
+    assert scheduler.try_(False).result is True
+    assert path.read_text() == text
+
+
+def test_renewal_replaces_the_edit_of_a_component_that_is_down(scheduler):
+    path, text = edit(scheduler, "start")
+    scheduler.systemd.pid = 0
+    renewal(scheduler)
+    assert scheduler.try_(False).result is True
+    assert path.read_text() != text
+
+
+@pytest.mark.parametrize(("days", "is_replaced"), [(30, False), (3, True)])
+def test_renewal_replaces_a_certificate_of_the_operator_only_in_its_last_week(scheduler, authorities, days, is_replaced):
+    pair = authorities["kubernetes"].issue("mine", ["serverAuth"], ["kube-scheduler"], days=(-300, days))
+    (scheduler.home / "live/tls.crt").write_text(pair.crt)
+    (scheduler.home / "live/tls.key").write_text(pair.key)
+    renewal(scheduler)
+    assert scheduler.try_(False).result is True
+    assert certificate(scheduler) == (declared_certificate(scheduler) if is_replaced else pair.crt)

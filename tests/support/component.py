@@ -1,0 +1,128 @@
+"""A component whose generations are real. Only systemd, and the gate that asks the process, are fakes."""
+
+import time
+from pathlib import Path
+from unittest import mock
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model.causes import Check, failed
+from k8s_core.system.processes import Process
+
+STATE = "k8s_component.running"
+
+
+class Systemd:
+    """One unit, as systemd would have it. A process is good when it started from what is live."""
+
+    def __init__(self, minion, row):
+        self.row, self.unit, self.pid, self.started, self.enabled, self.stranger = row, None, 0, None, False, None
+        self.sick, self.refuses, self.log, self.steps, self.exposed = None, None, [], [], False
+        self.other_binary = self.other_account = False
+        for name in ("of_unit", "of_another_account", "restart"):
+            minion.fake(f"system.processes.{name}", getattr(self, name))
+        for name in ("unit_differs", "unit_exposed", "replaced", "install_unit"):
+            minion.fake(f"node.generation.service.{name}", getattr(self, name))
+        minion.fake("node.probe.foreign.process", self.foreign)
+        self.wait = minion.fake("node.probe.gate.wait", self.gate)
+        minion.fake("node.probe.gate.probe", self.gate)
+        minion.fake("node.clients.readiness.serves", return_value=False)
+        self.tell = minion.fake("node.clients.progress.tell", lambda job, name, step, said, **facts: self.steps.append(step))
+        self.rehearsal = minion.fake("node.rehearsal.steps.alone", return_value={})
+        self.published = minion.fake("node.preflight.published.publish", return_value=True)
+        self.snapshot = minion.fake("node.etcd.snapshot.keep", return_value="/a/snapshot.db")
+
+    @property
+    def live_unit(self):
+        return (Path(self.row["home"]) / "live/unit").read_text()
+
+    def of_unit(self, name):
+        state = "active" if self.pid else "inactive"
+        binary = self.row["binary"] if self.pid else None
+        return Process(state, self.pid, self.started, binary=binary, enabled=self.enabled)
+
+    def restart(self, name):
+        self.log.append("restart")
+        self.pid, self.started = self.pid + 1, time.monotonic()
+        self.other_binary = self.other_account = False
+        return True
+
+    def install_unit(self, row):
+        if self.refuses and self.unit_differs(row):
+            raise CommandExecutionError(self.refuses)
+        self.unit, self.enabled, self.exposed = self.live_unit, True, False
+        return True
+
+    def unit_differs(self, row):
+        return self.unit != self.live_unit
+
+    def unit_exposed(self, row):
+        return self.exposed
+
+    def replaced(self, row, pid):
+        return bool(pid) and self.other_binary
+
+    def of_another_account(self, process):
+        return bool(process.pid) and self.other_account
+
+    def foreign(self, row):
+        return None if row["adopt"] or (Path(row["home"]) / "live").is_symlink() else self.stranger
+
+    def gate(self, row, since=None, timeout_s=None, consecutive=None, thorough=None, tell=None):
+        if self.sick or not self.pid:
+            return failed(self.sick or "no process")._replace(seconds=90.0, downtime_s=9.0)
+        if since and self.started < since:
+            return failed("the old process is still running")._replace(seconds=90.0)
+        return Check("fine", seconds=0.1)
+
+
+class Component:
+    def __init__(self, minion, rows, apply, key):
+        self.minion, self.rows, self.apply, self.key = minion, rows, apply, key
+        self.name = {"apiserver": "kube-apiserver", "scheduler": "kube-scheduler"}[key]
+        self.row = rows()[self.name]
+        self.home = Path(self.row["home"])
+        self.systemd = Systemd(minion, self.row)
+
+    def declare(self, *layers):
+        """The row for other words below this component's key of the pillar."""
+        return self.rows(*({self.key: layer} for layer in layers))[self.name]
+
+    def run(self, row=None):
+        """Apply for real, whatever the mode of the test."""
+        return self.minion.state(STATE, self.name, component=row or self.row)
+
+    def try_(self, testmode, row=None, again=True):
+        """Apply in the mode of the test. Of what a rollout would leave out, no run may have anything to tell."""
+        rests = self.minion.core["node.rollout.decision._is_converged"](row or self.row)
+        ret = self.apply(testmode, self.minion, STATE, self.name, component=row or self.row, again=again)
+        assert not rests or (ret.result, ret.changes) == (True, {})
+        return ret
+
+    def gets_turn(self, confirmations=None):
+        """Let it have the lock, as all neighbours are ready. The lock is lost after so many ``confirmations``."""
+        self.minion.fake("node.probe.redundancy.wait")
+        names = self.minion.core.names("node.etcd.restart_lock")
+        holder = mock.create_autospec(names["Holder"], instance=True)
+        if confirmations is not None:
+            holder.confirm.side_effect = [None] * confirmations + [names["LockLost"]("the restart lock was lost")]
+        return self.minion.fake("node.etcd.restart_lock.acquire", return_value=holder)
+
+    def links(self):
+        return self.minion.core["node.generation.disk.links"](str(self.home))
+
+    def digest(self, row=None):
+        return self.minion.core["node.generation.build.digest"](row or self.row)
+
+    def promote(self, row=None, link="live"):
+        """Do what a run does that is killed after its promotion."""
+        name = self.minion.core["node.generation.store.prepare"](row or self.row)
+        self.minion.core["node.generation.store.promote"](str(self.home), name, link=link)
+        return name
+
+
+def issue_for_scheduler(scheduler, authorities, days, sans=("kube-scheduler",)):
+    for file, name in {"scheduler-server": "kube-scheduler", "scheduler": "system:kube-scheduler"}.items():
+        options = {"usage": ["serverAuth"], "sans": sans} if "server" in file else {}
+        pair = authorities["kubernetes"].issue(name, days=(-1, days), **options)
+        scheduler.minion.opts["pillar"]["kubernetes_controller_pki"].update({f"{file}.crt": pair.crt, f"{file}.key": pair.key})
