@@ -26,7 +26,15 @@ The master has files for this worker:
 {% for host, port in ((present, new) if present and new and present != new else ()) %}
 {% do answers.append(salt["network.connect"](host.strip("[]"), port)) %}
 {% endfor %}
-{% if answers and answers[0].result and not answers[1].result %}
+{# Another machine with this minion ID gets the same files, and would run the pods of the same Node. #}
+{% set address = none if present else files.get("kubelet.service", "") | regex_search("--node-ip=([0-9a-f.:]+)") %}
+{% if address and address[0] not in salt["network.ip_addrs6" if ":" in address[0] else "network.ip_addrs"]() %}
+
+This machine has the address of the worker:
+{{ refused("The files of " ~ opts.id ~ " are for a machine with the address " ~ address[0] ~ ", which this one lacks. "
+            ~ "Nothing was touched. If this machine replaces that one, drain that one and switch it off. Then run on the "
+            ~ "master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
+{% elif answers and answers[0].result and not answers[1].result %}
 
 The API servers answer where the new files lead:
 {{ refused("The new files point to " ~ new | join(":") ~ ", but nothing responds there (" ~ answers[1].comment ~ "). "

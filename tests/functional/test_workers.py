@@ -129,10 +129,23 @@ def test_without_a_ca_that_signs_there_is_one_sentence(master, config, layer, sa
     assert says in ret.comment
 
 
-def test_a_worker_that_is_a_minion_gets_the_files_of_its_pillar(new_minion, made):
+def worker_at(address, new_minion, made, **options):
+    """Return a minion with the files of worker-1 in its pillar."""
     share = made / "hosts/worker-1/kubernetes_worker"
     pillar = {"kubernetes_worker": {path.name: path.read_text() for path in share.iterdir()}}
-    chunks, errors = new_minion(pillar=pillar, name="worker-1", synced=False).low("kubernetes_controller.worker")
+    worker = new_minion(pillar=pillar, name="worker-1", **options)
+    worker.fake("network.ip_addrs", return_value=[address])
+    return worker
+
+
+def test_second_machine_with_the_id_of_a_worker_starts_no_kubelet(new_minion, made):
+    (refusal,), errors = worker_at("10.8.0.222", new_minion, made, synced=False).low("kubernetes_controller.worker")
+    assert errors == []
+    assert refusal["comment"].startswith("The files of worker-1 are for a machine with the address 10.8.0.201, which this one")
+
+
+def test_a_worker_that_is_a_minion_gets_the_files_of_its_pillar(new_minion, made):
+    chunks, errors = worker_at(WORKER["address"], new_minion, made, synced=False).low("kubernetes_controller.worker")
     assert errors == []
     files = {chunk["name"]: chunk["contents_pillar"] for chunk in chunks if chunk["fun"] == "managed"}
     assert sorted(name.rpartition("/")[2] for name in files) == FILES
@@ -152,10 +165,7 @@ def test_a_worker_that_is_a_minion_gets_the_files_of_its_pillar(new_minion, made
     ],
 )
 def test_a_worker_that_is_served_is_not_led_to_where_nobody_answers(new_minion, made, present, answering, stays):
-    pillar = {
-        "kubernetes_worker": {path.name: path.read_text() for path in (made / "hosts/worker-1/kubernetes_worker").iterdir()}
-    }
-    worker = new_minion(pillar=pillar, name="worker-1")
+    worker = worker_at(WORKER["address"], new_minion, made)
     worker.fake("file.file_exists", return_value=bool(present))
     worker.fake("file.read", return_value=f"clusters:\n- cluster:\n    server: {present}\n  name: kubernetes\n")
     worker.fake("network.connect", lambda host, port, **kw: {"result": host in answering, "comment": "Unable to connect"})
