@@ -8,7 +8,6 @@ master verify it. ``outdated`` finds it on a machine that compiles its own pilla
 import contextlib
 import json
 import os
-import types
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
 
@@ -32,6 +31,7 @@ VERSION = "1.2.1"  # of the formula, by tools/stamp-version. Modules with anothe
 DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
 NOT_SERVED = DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
 KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
+OWN_BANK = (3008, 7)  # from this Salt on, the bank "pillar" has what targeting reads, and not the compiled pillars
 ENVIRONMENT = "k8s_environment"
 SLS_SALTENV = "k8s_sls_saltenv"
 OUTDATED = (
@@ -226,11 +226,14 @@ def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
     nodes
         Minion ids (list); the master's own id is one, too.
 
-    What the master hands out is part of the pillar: from such a cache nobody would get it before an hour has passed.
+    What the master hands out is part of the pillar: from such a cache nobody would get it before an hour has passed. If Salt
+    moves its cache again, the survey notices the outdated pillars (see ``used``).
     """
     if not opts.get("pillar_cache"):
         return False
-    cache, bank = salt.cache.factory(opts, driver=opts.get("pillar.cache_driver")), _bank()
+    # Salt's runner pillar.clear_pillar_cache needs each minion's pillarenv, and loads all modules again for each minion.
+    cache = salt.cache.factory(opts, driver=opts.get("pillar.cache_driver"))
+    bank = "pillar_compile" if tuple(salt.version.__version_info__[:2]) >= OWN_BANK else "pillar"
     for key in cache.list(bank):
         if key in nodes or key.rpartition(":")[0] in nodes:  # MINION or MINION:PILLARENV
             cache.flush(bank, key)
@@ -350,22 +353,3 @@ def _steering(pillar: Mapping[str, Any]) -> dict[str, Any]:
     """Return all of a pillar that can decide what a run of the formula does."""
     own = {key: value for key, value in pillar.items() if str(key).startswith(PILLAR) or key in ARGUMENTS}
     return pillar_parts.declared(pillar) | own
-
-
-def _bank() -> str:
-    """
-    Return the bank of the master's cache that has the compiled pillars, by watching which one Salt itself would empty.
-
-    Its name differs within Salt 3008, and where it is not ``pillar``, that bank has what targeting by pillar reads. Salt's runner
-    ``pillar.clear_pillar_cache`` is no way out: it needs each minion's pillarenv, and loads all modules again for each minion.
-    """
-    banks: list[str] = []
-    watcher = types.SimpleNamespace(flush=lambda bank, *_, **__: banks.append(bank))
-    try:
-        salt.pillar.PillarCache.clear_pillar(types.SimpleNamespace(cache=watcher, pillar_key=""))
-        return banks[0]
-    except (AttributeError, TypeError, IndexError) as exc:
-        raise FormulaError(
-            f"pillar_cache is True, and this formula cannot empty the pillar cache of Salt {salt.version.__version__}. Set "
-            "`pillar_cache: False` on the master and restart it, or update the formula."
-        ) from exc

@@ -9,7 +9,6 @@ import salt.config
 import salt.pillar
 import yaml
 
-from k8s_core.errors import FormulaError
 from k8s_core.model.job import Job
 from k8s_core.system import loader, pillar
 
@@ -45,12 +44,6 @@ def test_targeting_by_pillar_keeps_its_data(opts):
     is_shared = served(opts, "controller-1") == {"role": "controller"}  # earlier releases of Salt have one bank for both
     pillar.forget(opts, ["controller-1"])
     assert is_shared or cache.fetch("pillar", "controller-1") == {"role": "controller"}
-
-
-def test_cache_of_an_unknown_kind_is_an_error(opts, monkeypatch):
-    monkeypatch.delattr("salt.pillar.PillarCache.clear_pillar")
-    with pytest.raises(FormulaError, match="cannot empty the pillar cache of Salt .* `pillar_cache: False`"):
-        pillar.forget(opts, ["controller-1"])
 
 
 @pytest.mark.parametrize(
