@@ -1,18 +1,20 @@
 """This module selects the parts of a pillar that the formula reads, so that two copies of a pillar can be compared."""
 
 import hashlib
+import itertools
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from k8s_core.model.config.fields import value_at
 from k8s_core.model.config.schema import PILLAR
 
 
 def declared(pillar: Mapping[str, Any]) -> dict[str, Any]:
-    """Return each section of the formula's key, and each top-level key that a ``pillar:`` in it refers to, by its name."""
+    """Return each section of the formula's key, and each value that a ``pillar:`` in it refers to, by its key."""
     own = pillar.get(PILLAR)
     sections = {f"{PILLAR}:{name}": value for name, value in own.items()} if isinstance(own, Mapping) else {PILLAR: own}
-    return sections | {name: pillar.get(name) for name in _references(own)}
+    return sections | {":".join(path): value_at(pillar, *path) for path in _references(own)}
 
 
 def fingerprints(pillar: Mapping[str, Any], share: str) -> dict[str, str]:
@@ -32,10 +34,11 @@ def differing(first: Mapping[str, Any], second: Mapping[str, Any]) -> list[str]:
     return [name for name in {**first, **second} if first.get(name) != second.get(name)]
 
 
-def _references(value: object) -> Iterator[str]:
+def _references(value: object) -> Iterator[list[str]]:
+    """Yield the path of each reference, up to its first placeholder."""
     if isinstance(value, Mapping):
         if isinstance(key := value.get("pillar"), str):
-            yield key.strip().partition(":")[0]
+            yield [*itertools.takewhile(lambda part: "{" not in part, key.strip().split(":"))] or [key]
         value = list(value.values())
     for entry in value if isinstance(value, (list, tuple)) else ():
         yield from _references(entry)

@@ -20,7 +20,7 @@ from tests.support.oversized import CASES, aliases
 
 KEY = "kubernetes_controller"
 GOOD = f"{KEY}:\n  controllers: {{c1: 10.8.0.101}}\n  etcd: {{managed: true}}\n"
-POLICY = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n  - level: None\n    users: [jürgen]\n"
+POLICY = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n  - level: Metadata\n    users: [jürgen]\n"
 IMPORTER = (
     "{%% import_%s 'policy.yaml' as policy %%}\n"
     + GOOD

@@ -10,6 +10,7 @@ from typing import Any
 
 from k8s_core.master.engine.step import Run
 from k8s_core.model import messages, pillar_parts
+from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.status import NodeStatus, UsedPillar
 from k8s_core.system.rendering import Unrendered
 
@@ -21,6 +22,7 @@ OUTDATED = (
 )
 UNVERIFIED = "This run cannot verify that the pillar there is the one that is declared now: {reason}"
 EXTRA_DATA = "with pass_to_ext_pillars, the master alone compiles other values for {names}."
+REFERENCED = "salt-run compiles other values for {names} than the salt-master, whose service may have other variables."
 
 
 def verify(run: Run, statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]:
@@ -44,11 +46,18 @@ def verify(run: Run, statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]
         else:
             if names and used[node]["has_extra_data"]:
                 note = EXTRA_DATA.format(names=messages.some(names, MAX_NAMES))
+            elif names and not run.transport.opts.get("pillar_cache") and not _has_own(names, used[node]):
+                note = REFERENCED.format(names=messages.some(names, MAX_NAMES))
             elif names:
                 errors[node] = [OUTDATED.format(names=messages.some(names, MAX_NAMES))]
         if note:
             statuses[node]["notes"] = [*statuses[node]["notes"], UNVERIFIED.format(reason=note)]
     return errors
+
+
+def _has_own(names: list[str], used: UsedPillar) -> bool:
+    """Tell whether one of these parts is the formula's own, and not a value of the site that it refers to."""
+    return any(name.partition(":")[0] in (PILLAR, used["share"]) for name in names)
 
 
 def _matches(run: Run, node: str, used: UsedPillar) -> bool:

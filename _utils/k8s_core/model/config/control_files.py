@@ -24,6 +24,7 @@ FLAGS = {  # the flag of the API server that names a file of each kind
     "apiserver.k8s.io/EgressSelectorConfiguration": "egress-selector-config-file",
 }
 NAMING = (FLAGS[ADMISSION], "authorization-config")  # the flags whose files name other configuration files
+SECOND_DOCUMENT = re.compile(r"^\w.*^---\s*^[ \t]*[\w-]", re.M | re.S)
 CONFIGURATION_NAME = re.compile(r".*(\.(ya?ml|json|conf|csv)|kubeconfig)")
 # The admission plugins that take a configuration, and whether Kubernetes enables them by itself.
 PLUGINS = {
@@ -32,6 +33,11 @@ PLUGINS = {
     **dict.fromkeys(("MutatingAdmissionPolicy", "ValidatingAdmissionPolicy"), True),
 }
 SELECTORS = ("users", "userGroups", "verbs", "resources", "namespaces", "nonResourceURLs")  # of an audit rule
+VERBS = (  # of resources, and the HTTP methods for other paths
+    *("get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "proxy", "connect"),
+    *("head", "options", "post", "put"),
+)
+SHORT_GROUPS = ("apps", "autoscaling", "batch", "extensions", "policy")  # the API groups without a dot
 AUDITED = (*compounds.CORE_RESOURCES, "bindings", "componentstatuses", "*")  # the resources of the core API group
 
 
@@ -45,6 +51,8 @@ def notes(cfg: Shared, key: ComponentKey, declared: Mapping[str, Any]) -> Iterat
         if name not in read and (text := _unread(cfg, key, name, document, read)):
             yield f"{PILLAR}:{key}:files:{name}: {text}"
             continue
+        if SECOND_DOCUMENT.search(files[name].get("text") or "") and re.search(r"^kind: *Policy\b", files[name]["text"], re.M):
+            yield f"{PILLAR}:{key}:files:{name}:text: {program} reads only the first YAML document. Remove the line `---`."
         place = f"{PILLAR}:{key}:files:{name}:{'yaml' if 'yaml' in files[name] else 'text'}"
         yield from (f"{':'.join((place, *path))}: {text}" for path, text in _problems(cfg, document, program))
     if declared.get("config"):
@@ -99,7 +107,8 @@ def _problems(cfg: Shared, document: Any, program: str) -> Notes:
     elif kind == POLICY:
         if not any(cfg["apiserver"]["settings"].get(flag) for flag in ("audit-log-path", "audit-webhook-config-file")):
             yield (), "has no effect, as neither audit-log-path nor audit-webhook-config-file is set."
-        yield from _audit_rules(_entries(document, "rules"))
+        rules = _entries(document, "rules")
+        yield from [*_audit_rules(rules)] or _silence(rules)
     elif kind == AUTHENTICATION:
         for issuer in _entries(document, "jwt"):
             text = str(fields.value_at(issuer, "issuer", "certificateAuthority") or "")
@@ -124,21 +133,46 @@ def _audit_rules(rules: list[Mapping[str, Any]]) -> Notes:
             return
         if empty := [name for name in SELECTORS if name in rule and not rule[name]]:
             yield ("rules", empty[0]), f"is empty in rule {number}, which then matches all of them. Name some, or remove the key."
-        for verb in (verb for verb in map(str, rule.get("verbs") or ()) if not re.fullmatch(r"[a-z]+", verb)):
-            yield ("rules", "verbs"), f"no request has the verb {verb!r}. Write each in lower case, or no `verbs` for all."
-        for group in (group for group in _entries(rule, "resources") if group.get("group") in (None, "", "core", "v1")):
-            names = [str(name).partition("/")[0] for name in group.get("resources") or ()]
-            if group.get("group"):
-                yield (
-                    ("rules", "resources", "group"),
-                    f'no request has the API group {group["group"]}. Write "" for the core group.',
-                )
-            elif name := next((name for name in names if name not in AUDITED), ""):
-                yield (
-                    ("rules", "resources"),
-                    f"the core API group has no resource {name}{messages.hint(name.lower(), AUDITED)}, so rule {number} does not "
-                    "match it. Write its plural in lower case, with its `group`.",
-                )
+        for verb in (verb for verb in map(str, rule.get("verbs") or ()) if verb not in VERBS):
+            advice = "Write such verbs as get, list, create and delete in lower case, or no `verbs` for all."
+            yield ("rules", "verbs"), f"no request has the verb {verb!r}. {advice}"
+        for key in (
+            key for key in ("users", "userGroups", "namespaces") if any("*" in str(name) for name in rule.get(key) or ())
+        ):
+            yield (
+                ("rules", key),
+                f"takes no wildcard, so rule {number} does not match by it. Write each name, or no `{key}` for all.",
+            )
+        yield from (note for group in _entries(rule, "resources") for note in _audited_group(number, rule, group))
+
+
+def _audited_group(number: int, rule: Mapping[str, Any], entry: Mapping[str, Any]) -> Notes:
+    """Yield a note if an entry of a rule's ``resources`` matches no request, or more than it seems to."""
+    group, names = str(entry.get("group") or ""), [str(name).partition("/")[0] for name in entry.get("resources") or ()]
+    unknown = [name for name in names if (name != name.lower() if group else name not in AUDITED)]
+    if group in ("core", "v1"):
+        yield ("rules", "resources", "group"), f'no request has the API group {group}. Write "" for the core group.'
+    elif group and "/" in group or group not in ("", "*", *SHORT_GROUPS) and "." not in group:
+        yield ("rules", "resources", "group"), f"no request has the API group {group}. Write its full name, without a version."
+    elif unknown:
+        subject, hint = (
+            (f"the API group {group}", "") if group else ("the core API group", messages.hint(unknown[0].lower(), AUDITED))
+        )
+        yield (
+            ("rules", "resources"),
+            f"{subject} has no resource {unknown[0]}{hint}, so rule {number} does not match it. Write its plural in lower case, "
+            "with its `group`.",
+        )
+    elif "resources" in entry and not names and rule.get("level") == "None":
+        yield ("rules", "resources", "resources"), f"is empty in rule {number}, which then hides the whole API group."
+
+
+def _silence(rules: list[Mapping[str, Any]]) -> Notes:
+    if rules and all(rule.get("level") == "None" for rule in rules):
+        yield (
+            ("rules",),
+            "replaces the default rules, and each has the level None, so nothing is audited. End it with another level.",
+        )
 
 
 def _plugins(cfg: Shared, plugins: list[Mapping[str, Any]]) -> Notes:

@@ -151,6 +151,8 @@ def _problems(reader: _Reader, value: Any, expected: Any, path: Path) -> Iterato
             yield path, f"{program} expects {EXPECTED[expected]} here, and would not start."
         elif path[-1] in CONTENTS and re.match(r"/|\{live\}|[\w/-]*\.", value):
             yield path, f"takes {CONTENTS[path[-1]]} itself, not a path. Write the content, or read it with Jinja's import_text."
+        elif path[-1] == "certificateAuthority" and re.fullmatch(r"[A-Za-z0-9+/=\s]+", value):
+            yield path, f"takes {CONTENTS[path[-1]]} as it is, not in base64."
     elif not isinstance(value, list if "[]" in expected else Mapping):
         yield path, f"{program} expects a {'list' if '[]' in expected else 'dictionary'} here, and would not start."
     elif isinstance(value, list):

@@ -102,8 +102,7 @@ def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any], members: Sequ
             yield ("files", *path), f"is overruled by {PILLAR}:worker:flags:{flag}. Set that flag to null in this pool."
         documents = _with_value(documents, path, value)
     of_nodes = _unfit(own, documents.get(KUBELET, {}), members)
-    of_values = [*_values(documents)]  # a mistyped signal would also count as a missing one
-    of_values = of_values or [*_lost_defaults(documents.get(KUBELET, {}), "eviction-hard" in arguments)]
+    of_values = [*_values(documents), *_lost_defaults(documents.get(KUBELET, {}), "eviction-hard" in arguments)]
     for path, text in (*of_values, *_contradictions(cfg, own, documents), *of_nodes, *_crowded(cfg, documents, members)):
         places = (("flags", flag, *path[len(field) :]) for field, flag in sources.items() if path[: len(field)] == field)
         yield next(places, ("files", *path)), text
@@ -240,7 +239,8 @@ def _quantity(path: Path, value: str) -> Notes:
 def _lost_defaults(kubelet: Mapping[str, Any], is_flag: bool) -> Notes:
     """Yield each setting that replaces a default of the kubelet as a whole, and so turns a protection off."""
     thresholds, merges = kubelet.get("evictionHard"), kubelet.get("mergeDefaultEvictionSettings")
-    if isinstance(thresholds, Mapping) and (merges is None or (is_flag and merges)):
+    # A mistyped signal has its own note, and would also count as a missing one.
+    if isinstance(thresholds, Mapping) and {*thresholds} <= {*SIGNALS} and (merges is None or (is_flag and merges)):
         advice = "Add `mergeDefaultEvictionSettings: true` to keep them, or false if you mean that."
         if is_flag:  # the kubelet merges before it reads its flags
             advice = f"Write it as evictionHard in {KUBELET}, with `mergeDefaultEvictionSettings: true`."

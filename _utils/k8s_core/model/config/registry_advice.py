@@ -44,6 +44,8 @@ def _unused(registries: Registries) -> Notes:
     strangers, mirroring = [url for url, entry in entries.items() if not entry and url.startswith("https:")], {*entries.values()}
     for host, registry in registries.items():
         path = ("registries", host)
+        if host.startswith(f"{DOCKER}:"):
+            yield path, f"is not used, as images name Docker Hub without a port. Write {DOCKER}."
         if "ca" in registry and registry.get("skip_verify"):
             yield (*path, "ca"), "has no effect, as `skip_verify` accepts any certificate. Set that to false."
         if host in mirroring or not (_has_trust(registry) or "password" in registry):
@@ -82,13 +84,21 @@ def _fallbacks(registries: Registries, pool: Mapping[str, Any]) -> Notes:
     """Yield a note if "*" forbids the fallback, but an entry has it by default, or because a pool has inherited that entry."""
     if value_at(registries, ALL, "fallback") is not False:
         return
-    is_pools_rule, hosts = value_at(pool, "registries", ALL) is not None, []
+    is_pools_rule, hosts = value_at(pool, "registries", ALL, "fallback") is False, []
     for host, registry in registries.items():
-        is_inherited = is_pools_rule and not {"mirrors", "fallback"} & {*(value_at(pool, "registries", host) or ())}
+        written = value_at(pool, "registries", host) or {}
+        is_inherited = is_pools_rule and "fallback" not in written and written.get("mirrors") != []
         is_unsaid = bool(registry.get("mirrors")) and "fallback" not in registry
         is_own_mirror = any(runtime.entry_of(registries, url) == host for url in registry.get("mirrors", ()))
+        strangers = [url for url in registry.get("mirrors", ()) if url not in registries[ALL]["mirrors"]]
         if "mirrors" in registry and registry.get("fallback", True) and (is_unsaid or is_inherited) and not is_own_mirror:
             hosts.append(host)
+        elif is_inherited and strangers and "mirrors" not in written:
+            yield (
+                ("registries", ALL, "fallback"),
+                f'"*" does not apply to the entry {host} that this pool inherits, so nodes still pull from {strangers[0]}. In '
+                "this pool, set that entry to null, or write its `mirrors`.",
+            )
     if hosts:
         advice = "`fallback: false` beside its mirrors, or `fallback: true` if you mean that"
         yield (

@@ -117,8 +117,14 @@ def _configuration(settings: NodeSettings, secrets: Secrets) -> str:
             login = {"username": registry["username"], "password": _text(registry["password"], secrets)}
             aliases = [url.split("/")[2] for url, entry in mirror_entries(settings["registries"]).items() if entry == host]
             for name in (DOCKER_HOST if host == DOCKER else host, *aliases):  # a mirror may be spelled with or without :443
-                put(login, "registry", "configs", name, "auth")
+                if _is_table_name(name):
+                    put(login, "registry", "configs", name, "auth")
     return toml.dump(document)
+
+
+def _is_table_name(host: str) -> bool:
+    """Tell whether a host can be in the name of a table. With an IPv6 address there, containerd 1 reads no part of its file."""
+    return "]" not in host
 
 
 def _has_configs(settings: NodeSettings) -> bool:
@@ -191,7 +197,7 @@ def _needs_header(settings: NodeSettings, host: str) -> bool:
     adopted runtime may be, pulls the pause image with no other login.
     """
     is_unknown = settings["runtime"]["adopt"] and not releases(settings)
-    return not _has_configs(settings) or (is_unknown and host == sandbox_registry(settings))
+    return not (_has_configs(settings) and _is_table_name(host)) or (is_unknown and host == sandbox_registry(settings))
 
 
 def _proxy(cfg: Shared, settings: NodeSettings, secrets: Secrets, server: str) -> str:

@@ -49,11 +49,12 @@ def test_present_pillar_takes_no_further_job(gather, minions):
     [
         ("1.37.2", "1.37.3", "kubernetes_controller:release"),
         ("  release: 1.37.2\n", "", "kubernetes_controller:release"),
-        ("hunter2", "hunter3", "site"),
+        ("hunter2", "hunter3", "site:token"),
         ("private", "renewed", SHARE),
     ],
 )
-def test_outdated_part_is_named(gather, old, new, name):
+def test_outdated_part_is_named(gather, master_opts, old, new, name):
+    master_opts["pillar_cache"] = True
     (error,) = gather(changed(old, new)).errors
     assert error.startswith(f"{NODE}: got another pillar from Salt than is declared now (different: {name}).")
 
@@ -71,6 +72,16 @@ def test_pillar_may_depend_on_grains_that_the_master_does_not_keep(gather):
 
 def test_value_that_is_new_each_time_is_no_error(gather):
     assert gather(changed("hunter2", "x{{ range(10 ** 15) | random }}")).errors == []
+
+
+def test_only_the_value_that_is_referred_to_is_compared(gather, master_opts):
+    master_opts["pillar_cache"] = True
+    assert gather(changed("token: hunter2", "token: hunter2\n  time: 1")).errors == []
+
+
+def test_secret_that_only_the_masters_service_knows_stops_no_master_without_a_cache(gather):
+    cluster = gather(changed("hunter2", "''"))
+    assert cluster.errors == [] and "other values for site:token" in cluster.nodes[NODE]["notes"][0]
 
 
 def test_minion_that_passes_own_data_to_the_pillar_gets_a_note(gather):
@@ -94,4 +105,4 @@ def test_fingerprints_survive_salts_transport():
 
 def test_password_cannot_be_guessed_without_the_controllers_keys():
     guess = pillar_parts.fingerprints({**PILLAR, SHARE: {}}, SHARE)
-    assert guess["site"] != pillar_parts.fingerprints(PILLAR, SHARE)["site"]
+    assert guess["site:token"] != pillar_parts.fingerprints(PILLAR, SHARE)["site:token"]

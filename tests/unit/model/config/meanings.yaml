@@ -2,7 +2,7 @@
 # Unless a case has `workers`, it gets the worker w1, which is in the pool `p` if the case has one.
 silent:
   - 'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, users: [a], verbs: [get]}, {level: Metadata}]}}}}'
-  - 'apiserver: {files: {audit-policy.yaml: {yaml: {metadata: {name: a}, rules: [{level: None, resources: [{resources: [pods/log]}]}]}}}}'
+  - 'apiserver: {files: {audit-policy.yaml: {yaml: {metadata: {name: a}, rules: [{level: None, resources: [{resources: [pods/log]}]}, {level: Metadata}]}}}}'
   - 'apiserver: {settings: {audit-policy-file: "{live}/a.yaml"}, files: {a.yaml: {pillar: "site:a"}}}'
   - 'apiserver: {settings: {admission-control-config-file: "{live}/a.yaml"}, files: {a.yaml: {pillar: "site:a"}, b.yaml: {yaml: {a: b}}}}'
   - 'apiserver: {settings: {admission-control-config-file: "{live}/a.yaml", enable-admission-plugins: [NodeRestriction, PodNodeSelector]}, files: {a.yaml: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodNodeSelector, path: b.yaml}]}}, b.yaml: {yaml: {podNodeSelectorPluginConfig: {a: b}}}}}'
@@ -31,7 +31,25 @@ silent:
   - '{worker: {on_controllers: true}, workers: {c1: 10.8.0.101}}'
   - '{worker: {on_controllers: true}, workers: {c1: {address: 10.8.0.101, node_name: a, taints: []}}}'
   - 'pools: {p: {labels: [a=b, {c: d}]}}'
+  - 'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: Request, resources: [{group: apps}, {group: rbac.authorization.k8s.io, resources: [roles, "*/status"]}]}, {level: Metadata}]}}}}'
+  - '{worker: {registries: {"*": {mirrors: [m.example], fallback: false}, docker.io: {mirrors: []}}}, pools: {p: {registries: {"*": {mirrors: [n.example]}}}}}'
+  - 'apiserver: {unit: {Service: {Environment: {HTTPS_PROXY: "http://u:1@squid:3128", ORIGINS: "https://.*[.]example[.]com"}}}}'
 notes:
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, resources: [{group: apps/v1}]}, {level: Metadata}]}}}}': "API group apps/v1. Write its full name"
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, resources: [{group: rbac}]}, {level: Metadata}]}}}}': "API group rbac. Write its full name"
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, resources: [{group: apps, resources: [Deployment]}]}, {level: Metadata}]}}}}': "apps has no resource Deployment"
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, resources: [{group: "", resources: []}]}, {level: Metadata}]}}}}': "hides the whole API group"
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, namespaces: ["prod-*"]}, {level: Metadata}]}}}}': "rules:namespaces: takes no wildcard"
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, verbs: [read]}, {level: Metadata}]}}}}': "no request has the verb"
+  'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, resources: [{resources: [secrets]}]}]}}}}': "so nothing is audited"
+  'apiserver: {files: {audit-policy.yaml: {text: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: None, users: [a]}]\n---\nrules: [{level: Metadata}]"}}}': "only the first YAML document"
+  'apiserver: {unit: {Service: {Environment: {HTTPS_PROXY: "http://10.8.0.300:3128"}}}}': "HTTPS_PROXY: has a host that ends like an IP address"
+  'apiserver: {unit: {Service: {Environment: {HTTPS_PROXY: "http://wpad.example/proxy.pac"}}}}': "auto-configuration file"
+  'apiserver: {unit: {Service: {Environment: {ENDPOINT: "https//s3.example"}}}}': "without the colon"
+  'worker: {sandbox_image: "r.example/pause:None"}': "has the word None"
+  'worker: {registries: {"docker.io:443": m.example}}': "images name Docker Hub without a port"
+  '{worker: {registries: {docker.io: {mirrors: [m.example], fallback: true}}}, pools: {p: {registries: {"*": {mirrors: [n.example], fallback: false}, docker.io: {mirrors: [n.example]}}}}}': "nodes still fall back to docker.io itself"
+  '{worker: {registries: {docker.io: {mirrors: [m.example], fallback: false}}}, pools: {p: {registries: {"*": {mirrors: [n.example], fallback: false}}}}}': "nodes still pull from https://m.example"
   # Files of the control plane
   'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, user: [a]}, {level: Metadata}]}}}}': "yaml:rules:user: kube-apiserver has no such field, and ignores it (nearest: users)"
   'apiserver: {files: {audit-policy.yaml: {yaml: {rules: [{level: None, resources: [{resource: [pods]}]}]}}}}': "rules:resources:resource: kube-apiserver has no such"

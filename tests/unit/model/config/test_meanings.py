@@ -189,3 +189,20 @@ def test_what_pools_inherit_counts_for_the_size_limit():
 )
 def test_no_proxy_is_read_as_go_reads_it(entry, url, is_bypassed):
     assert proxies.is_bypassed(url, [entry]) is is_bypassed
+
+
+def test_login_for_an_ipv6_address_is_in_no_name_of_a_table():
+    texts = files({"worker": {"registries": {"[fd00::5]:5000": LOGIN}}})
+    assert "fd00" not in texts[nodes.RUNTIME_CONFIG] and "Authorization" in texts["[fd00::5]:5000@hosts.toml"]
+
+
+def test_another_note_does_not_hide_the_lost_thresholds():
+    settings = {"evictionHard": {"memory.available": "200Mi"}, "cpuManagerPolicy": "Static"}
+    assert "turns off the default thresholds" in "".join(notes({"worker": {"files": {"kubelet.yaml": settings}}}))
+
+
+def test_issuers_ca_in_base64_is_named():
+    issuer = {"url": "https://a.example", "audiences": ["a"], "certificateAuthority": "LS0tLS1CRUdJTg=="}
+    document = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration", "jwt": [{"issuer": issuer}]}
+    section = {"settings": {"authentication-config": "{live}/a.yaml"}, "files": {"a.yaml": {"yaml": document}}}
+    assert "not in base64" in "".join(notes({"apiserver": section}))
