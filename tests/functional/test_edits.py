@@ -132,3 +132,22 @@ def test_renewal_replaces_a_certificate_of_the_operator_only_in_its_last_week(sc
     renewal(scheduler)
     assert scheduler.try_(False).result is True
     assert certificate(scheduler) == (declared_certificate(scheduler) if is_replaced else pair.crt)
+
+
+def test_renewal_keeps_a_certificate_of_another_ca_for_the_same_names(scheduler, authorities):
+    pair = authorities["etcd"].issue("kube-scheduler", ["serverAuth"], ["kube-scheduler"], days=(-1, 700))
+    (scheduler.home / "live/tls.crt").write_text(pair.crt)
+    (scheduler.home / "live/tls.key").write_text(pair.key)
+    renewal(scheduler)
+    assert scheduler.try_(False).result is True
+    assert (certificate(scheduler), edited(scheduler)) == (pair.crt, [scheduler.home / "live/tls.crt"])
+
+
+def test_edited_component_gets_a_certificate_from_which_the_pillar_has_removed_a_name(scheduler, authorities):
+    issue_for_scheduler(scheduler, authorities, 20, ("kube-scheduler", "old.example"))
+    scheduler.run()
+    path, text = edit(scheduler, "start")
+    issue_for_scheduler(scheduler, authorities, 365)
+    renewal(scheduler)
+    assert scheduler.try_(False).result is True
+    assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler))

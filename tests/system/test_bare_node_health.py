@@ -180,10 +180,17 @@ def test_runtime_that_was_added_on_the_machine_outlasts_renewal_and_deploy(clust
         assert shell(cluster, "worker-1", "cksum /etc/kubernetes/kubelet.crt") != serial
         assert "would lose the runtime gpu, which default/train-" in run(cluster, "deploy", status=1)
         shell(cluster, "worker-1", f"grep -q runtimes.gpu {CONFIG}")
+        gpu = {"runtime_type": "io.containerd.runc.v2", "options": {"SystemdCgroup": True}}
+        plugins = {"io.containerd.grpc.v1.cri": {"containerd": {"runtimes": {"gpu": gpu}}}}
+        cluster.pillar({"worker": {"containerd": {"plugins": plugins}, "sandbox_image": "lab.local/busybox:typo"}})
+        assert "It was rolled back" in run(cluster, "deploy", status=1)
+        shell(cluster, "worker-1", f"grep -q runtimes.gpu {CONFIG} && diff -B {CONFIG} {CONFIG}.edited")
     finally:
+        cluster.pillar()
         cluster.kubectl("delete", "deployment/train", "runtimeclass/gpu", "--cascade=foreground")
+    shell(cluster, "worker-1", f"echo '# again' >>{CONFIG}")
     assert f"keeps a copy as {CONFIG}.edited" in run(cluster, "deploy")
-    shell(cluster, "worker-1", f"grep -q runtimes.gpu {CONFIG}.edited")
+    shell(cluster, "worker-1", f"grep -q again {CONFIG}.edited && ! grep runtimes.gpu {CONFIG}")
     assert problems(cluster) == set()
 
 

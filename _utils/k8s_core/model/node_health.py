@@ -122,6 +122,11 @@ def is_mended_by_deploy(name: str, error: str, is_updated: bool) -> bool:
     return cure is Cure.DEPLOY or is_updated and (cure is Cure.UPDATE or bool(unit_to_restart(name, error)))
 
 
+def impact_after_deploy(results: Results) -> Impact:
+    """Return the gravest impact of the failed checks that not every deploy mends."""
+    return impact({name: error for name, error in failures(results).items() if CHECKS[name].cure is not Cure.DEPLOY})
+
+
 def of_object(node: NodeObject) -> dict[str, str]:
     """Return the results of the checks that need only the Node object."""
     is_out_of_service = any(nodes.taint_object(taint)["key"] == OUT_OF_SERVICE for taint in node["taints"])

@@ -148,7 +148,7 @@ class Nodes:
         own = self.kubelet(name)
         if own.server and minor(own.release) != minor(json.loads(texts[nodes.MANIFEST])["release"]):
             self._require_drained(name, "changed its minor release")
-        if own.live and nodes.container_settings(own.live, True) != nodes.container_settings(texts, True):
+        if own.live and nodes.container_settings(own.live | own.edits, True) != nodes.container_settings(texts, True):
             self._require_drained(name, "changed how it runs containers")
         own.live, own.edits, own.server = texts, {}, nodes.server_of(texts["bootstrap.kubeconfig"])
         own.release = json.loads(texts[nodes.MANIFEST])["release"]
@@ -218,7 +218,7 @@ class Nodes:
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
-            "container_settings": nodes.container_settings(own.live, True),
+            "container_settings": nodes.container_settings(own.live | own.edits, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "has_plugin_update": len({own.packaged_plugins, own.plugins, own.good_plugins}) > 1,
             "unprepared": ["kernel settings"] if own.facts.get("disabled") else [] if own.prepared else ["containerd"],
@@ -266,6 +266,8 @@ class Nodes:
         if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.nodes):
             self.cluster.violations.append(f"{name} is newer than an API server")
         own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}
+        if name in ready and own.live == own.good:
+            own.live = own.good = own.live | own.edits
         error = self._activate(name, {file: share[file] for file in expected[name] if file not in nodes.CREDENTIALS})
         if own.fails or error or name not in trials:
             return self.conclude(name, {name: "kubelet keeps exiting" if own.fails else error})

@@ -84,4 +84,6 @@ def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
         return [f"{unit} does not run as installed" for unit in units]
     if machine["unfinished"]:
         return ["an earlier change has not passed its gate"]
+    if machine["edited"] or machine["deleted"]:  # its stored generation is outdated, and the programs may not have read the edit
+        return ["an edit that the pillar has now"]
     return ["its Node is missing"] if is_listed and not node.api else []  # a kubelet registers only when it starts

@@ -16,8 +16,9 @@ TITLE = "Check that all nodes were reached"
 
 
 def troubled(run: Run, excluded: Collection[str]) -> list[Node]:
-    """Return the declared nodes that have responded and fail a check."""
-    return [node for node in run.nodes.of(Kind.DECLARED) if node.machine and node.failures and node.name not in excluded]
+    """Return the declared nodes that fail a check, although their minion has responded or their kubelet reports."""
+    members = [node for node in run.nodes.of(Kind.DECLARED) if node.machine or node.reports]
+    return [node for node in members if node.failures and node.name not in excluded]
 
 
 def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> Iterator[Step]:

@@ -115,6 +115,13 @@ class RenewNodes(Step):
         return {name: f"since its renewal, {error.rstrip('.')}." for name, error in errors.items() if error}
 
 
+def _may_run(run: Run, node: Node) -> bool:
+    """Tell whether a kubelet runs with a certificate from the master, or nothing shows that it does not."""
+    if node.notes["server"]:
+        return node.reports or bool(run.nodes.listing_error)
+    return bool(node.target) and node.reports and (not node.machine or node.machine["installed"])  # the notes may be lost
+
+
 def verdict(run: Run) -> Iterator[Step]:
     """
     Yield the step that names the nodes whose kubelets run, and still lack their current certificate.
@@ -124,7 +131,7 @@ def verdict(run: Run) -> Iterator[Step]:
     left = {
         node.name: run.unrenewed.get(node.name) or node.error or "it has not confirmed its certificate."
         for node in run.nodes
-        if node.has_files and node.notes["server"] and node.reports and not node.is_broken
+        if node.has_files and _may_run(run, node) and not node.is_broken
         if (node.machine or node.kind is not Kind.MANUAL) and _is_outdated(run, node)
     }
     if run.test or not left:

@@ -14,9 +14,10 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
-from k8s_core.master.nodes import drain, gate, jobs
+from k8s_core.master.nodes import drain, gate, inventory, jobs
 from k8s_core.master.nodes.action import Action, Batch, Task, outcome
 from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.model import node_health
 from k8s_core.model.config import workers
 from k8s_core.model.config.workers import CONTROL_PLANE_TAINT
 from k8s_core.model.inventory import Kind, Node
@@ -127,6 +128,9 @@ class Roll:
 
     def _is_recovering(self, node: Node) -> bool:
         """Tell whether this run is expected to return a node to service, so that the node can take drained pods."""
+        is_mended = self.action.name == inventory.UPDATE and node.target and not node.works and node.cordon != "operator"
+        if is_mended and node.machine and node_health.impact_after_deploy(node.failures) < node_health.Impact.UNFIT:
+            return True
         return not node.error and (self.action.name in node.trials or (node.works and node.cordon == "formula"))
 
     @functools.cached_property

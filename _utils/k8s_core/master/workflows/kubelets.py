@@ -315,7 +315,9 @@ def _deploy(run: Run) -> Iterator[Step]:
     if not run.test:
         # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
         managed = {*shares.managed(run.config["pki"])} if work.errors else ()
-        yield update.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
+        # A postponed node has passed no preflight, so its certificate must not get an address that may be mistyped.
+        members = [node for node in work.machines if node.name not in work.postponed]
+        yield update.IssueNodeFiles(members=[node for node in members if not work.errors or node.id in managed])
     yield Plan("Reconnect the nodes", functools.partial(_connect, work))
 
 

@@ -38,7 +38,7 @@ def of_component(component: Component) -> list[str]:
     if _is_edited(live, name):
         with suppress(CommandExecutionError):  # the preflight reports what keeps the declared generation from being built
             declared = build.contents(component)
-            names = difference.beyond_renewal(live, declared)
+            names = sorted({*difference.beyond_renewal(live, declared), *_of_other_issuers(live, declared)})
             if any(_is_damaged(file, live, declared) for file in names):
                 return []
             paths += [f"{component['home']}/live/{file}" for file in names if file != MARK and file in live]
@@ -80,6 +80,13 @@ def _edited_copy(home: str, file: str, unit: str) -> list[str]:
     """Return the path of systemd's copy of a live file, if it differs; otherwise nothing."""
     text = files.text(path := f"{service.UNITS}/{unit}.service")
     return [path] if text and _settled(home) and text != files.text(f"{home}/live/{file}") else []
+
+
+def _of_other_issuers(live: disk.Files, declared: disk.Files) -> list[str]:
+    """Return the names of the live certificates that another CA has issued than the declared ones."""
+    pairs = {name: (live[name].text, file.text) for name, file in declared.items() if name in live and pem.is_file(file.text)}
+    leaves = {name: texts for name, texts in pairs.items() if all(map(pem.purpose, texts))}
+    return [name for name, (old, new) in leaves.items() if pem.certificates(old)[0].issuer != pem.certificates(new)[0].issuer]
 
 
 def _is_damaged(file: str, live: disk.Files, declared: disk.Files) -> bool:

@@ -1,4 +1,4 @@
-"""A generation with the live settings and renewed certificates, for a component that is refused its declared one."""
+"""A generation with the live settings and renewed certificates, for a component that does not get its declared one."""
 
 import functools
 import os
@@ -13,14 +13,19 @@ LAST_DAYS = 2
 EMBEDDED = "client-key-data: "
 
 
-def due(component: Component, within_days: float | None = expiry.URGENT_DAYS) -> dict[str, str]:
-    """Return the new texts of the live certificates that expire ``within_days`` (None: all) and of their keys, by file."""
+def due(component: Component, is_refused: bool = True) -> dict[str, str]:
+    """
+    Return the new texts of the live generation's certificates and of their keys, by file.
+
+    If the declared generation ``is_refused``, only expiring certificates count. Otherwise it has passed the preflight.
+    """
     links, texts = disk.links(component["home"]), dict[str, str]()
-    expiring = expiry.ends(os.path.join(component["home"], "live"), within_days)
+    expiring = expiry.ends(os.path.join(component["home"], "live"), expiry.URGENT_DAYS if is_refused else None)
     if not expiring or not links["good"]:
         return {}
     live, declared = build.as_prepared(component, links["live"]), build.available(component)
-    renews = functools.partial(_renews, may_lose_names=is_last_chance(component))
+    is_wanted = not is_refused and component["mode"] == "automatic"
+    renews = functools.partial(_renews, may_lose_names=is_wanted or is_last_chance(component))
     for name in sorted(expiring.keys() & declared.keys()):
         old, new = live[name].text, declared[name].text
         with suppress(FormulaError):  # the preflight reports a file that cannot be read

@@ -61,9 +61,10 @@ def update(
         _flatten_unit()
     present = layout.in_place(name for name in texts if not nodes.is_runtime_file(name))
     if not layout.read("live") and layout.units(present):  # a worker that was set up by hand
-        name = layout.keep(present)
-        store.promote(HOME, name, "good")
-        store.promote(HOME, name)
+        _accept(present)
+    elif was_ready and (edits := _edits_in_use()):  # pods may depend on them, so a rollback must bring them back
+        layout.save_edits()
+        _accept(layout.read("live") | edits)
     name = layout.keep(texts)
     layout.put_credentials(share)
     socket, good = layout.manifest(texts)["socket"], layout.read("good")
@@ -75,6 +76,28 @@ def update(
     if error or not on_trial:
         result = conclude(job, error, was_ready, timeout_s, keep)
     return result | {"seconds": time.monotonic() - began}
+
+
+def _accept(texts: Mapping[str, str]) -> None:
+    """Make the files with which the node runs its good generation."""
+    name = layout.keep(texts)
+    store.promote(HOME, name, "good")
+    store.promote(HOME, name)
+
+
+def _edits_in_use() -> dict[str, str]:
+    """Return the edited files of the good generation with which their programs have started. A later edit may not even parse."""
+    live, paths = layout.read("live"), layout.tampered()[0]
+    if live != layout.read("good"):
+        return {}
+    edits = {name: text for name, text in layout.in_place(live).items() if layout.place(name) in paths and name != nodes.MANIFEST}
+    return {name: text for name, text in edits.items() if _has_started_with(name)}
+
+
+def _has_started_with(name: str) -> bool:
+    unit = containerd.UNIT if nodes.is_runtime_file(name) else PROXY if name.startswith(PROXY) else KUBELET
+    started = processes.of_unit(unit).started
+    return started is not None and time.time() - os.stat(layout.place(name)).st_mtime > time.monotonic() - started
 
 
 def _of_runtime(texts: Mapping[str, str]) -> dict[str, str]:

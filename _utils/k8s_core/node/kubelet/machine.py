@@ -47,7 +47,8 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     units = [*runtime_units, *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
     directories = dict.fromkeys((KUBELET, PROXY), manifests[0].get("directory")) | containerd.downloaded(live)
-    running = processes.of_unit(containerd.UNIT).binary if nodes.RUNTIME_UNIT in live else None
+    binary = processes.of_unit(containerd.UNIT).binary if nodes.RUNTIME_UNIT in live else None
+    running = {nodes.RUNTIME_UNIT: binary} if binary else {}
     other = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     server, texts = nodes.server_of(files.text(layout.KUBECONFIG)) or layout.server(), layout.in_place(live)
@@ -63,7 +64,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "server": server,
         "is_server_gone": bool(server and question["server"] not in ("", server) and _server_error(server)),
         "problems": node_health.failures(vitals.checks(facts)) if installed else {},
-        "container_settings": nodes.container_settings(live | ({nodes.RUNTIME_UNIT: running} if running else {}), True),
+        "container_settings": nodes.container_settings(live | texts | running, True),
         "good_container_settings": nodes.container_settings(good or live, True),
         "handlers": containerd.handlers(),
         "default_handler": handlers.default(files.text(layout.RUNTIME_CONFIG)),

@@ -68,7 +68,7 @@ def kept_edits(component: Component, changes: change.Changes) -> list[str]:
     """
     if not edits.are_kept(component["job"]) or not (paths := edits.of_component(component)):
         return []
-    is_expiring = _replaced_expiring(component, changes) - renewal.due(component, within_days=None).keys()
+    is_expiring = _replaced_expiring(component, changes) - renewal.due(component, is_refused=False).keys()
     return paths if processes.of_unit(component["name"]).pid and not is_expiring else []
 
 

@@ -29,7 +29,6 @@ from k8s_core.node.probe import connections, foreign, gate, redundancy, vip
 from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision, predecessor
 from k8s_core.system import observations, pillar, processes
-from k8s_core.system.pki import expiry
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
 
@@ -101,11 +100,11 @@ def restart(component: Component) -> str:
     return check.message
 
 
-def renew(component: Component, test: bool, within_days: float | None = expiry.URGENT_DAYS) -> list[str]:
-    """Replace the live certificates that expire ``within_days``, and nothing else. Returns their files. Raises FormulaError."""
+def renew(component: Component, test: bool, is_refused: bool = True) -> list[str]:
+    """Replace the live certificates that are ``renewal.due``, and nothing else. Returns their files. Raises FormulaError."""
     if component["mode"] == "manual" or restore.refusal(hold.last_note({component["name"]: component})):
         return []
-    renewed = renewal.due(component, within_days)
+    renewed = renewal.due(component, is_refused)
     if renewed and (error := foreign.process(component)):
         raise FormulaError(error)
     if renewed and not test:
@@ -202,7 +201,7 @@ def _run(component: Component, ownership: Changes, test: bool) -> Outcome:
 def _renew_edited(component: Component, paths: list[str], test: bool) -> Outcome:
     """Give a component with edited files its renewed certificates, and leave its other changes to a deploy."""
     message = f"{component['name']} gets only its certificates: {messages.edited(paths)}"
-    if not (renewed := dict.fromkeys(renew(component, test, within_days=None), "renewed")):
+    if not (renewed := dict.fromkeys(renew(component, test, is_refused=False), "renewed")):
         return {"comment": message, "warnings": [message]}
     changes = {"files": renewed, "process": str(change.for_changes(component, {"files": renewed}))}
     return {"result": None if test else True, "changes": changes, "comment": message, "warnings": [message]}

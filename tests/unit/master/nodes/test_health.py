@@ -204,3 +204,15 @@ def test_unfit_node_is_not_the_first_to_get_a_change(cluster):
     damage(cluster, FAULTS["pressure"], ["w1"])
     configure(cluster, maxPods=200)
     assert batches(cluster.run("deploy"))[0] == ["w2"]
+
+
+def test_deploy_with_a_drain_mends_the_forwarding_of_the_spare_nodes_first(cluster):
+    damage(cluster, FAULTS["no forwarding"], WORKERS[1:])
+    cluster.declare(worker={"runtime": {"release": "2.3.9"}})
+    assert (cluster.run("deploy").errors, problems(cluster)) == ([], [])
+
+
+def test_plan_names_what_the_api_knows_of_a_node_whose_minion_is_silent(cluster):
+    damage(cluster, FAULTS["pressure"], ["w2"])
+    cluster.machines["w2"].responds = False
+    assert "DiskPressure" in cluster.run("deploy", test=True).text

@@ -1,6 +1,7 @@
 """Certificates come first, and no node holds them up."""
 
 import re
+import shutil
 from unittest import mock
 
 import pytest
@@ -133,3 +134,18 @@ def test_refused_change_of_the_nodes_holds_up_no_certificate_of_the_former_insta
     simulated_leftovers.leave(cluster, "c1", days=5)
     before = cluster.snapshot()["c1"].leftovers
     assert (cluster.run("renew", scheduled=True).outcome, cluster.machines["c1"].leftovers != before) == (Outcome.FAILED, True)
+
+
+def test_renewal_that_cannot_list_the_nodes_fails_for_one_that_it_has_left_out(cluster):
+    cluster.declare(rollout={"mode": "manual"})
+    cluster.responses["k8s_node.listed"] = "ERROR: the API server returned 500"
+    cluster.machines["w2"].kubelet.facts = {"test": True}
+    trace = cluster.run("renew", scheduled=True, force=True)
+    assert (trace.outcome, unrenewed(trace)) == (Outcome.FAILED, ["w2"])
+
+
+def test_renewal_fails_for_a_silent_node_although_the_masters_records_are_lost(cluster):
+    cluster.machines["w2"].responds = False
+    shutil.rmtree(cluster.state)
+    trace = cluster.run("renew", scheduled=True, force=True)
+    assert (trace.outcome, unrenewed(trace)) == (Outcome.FAILED, ["w2"])

@@ -186,3 +186,22 @@ def test_deploy_drops_no_runtime_that_a_pod_uses(cluster, edited):
     cri["containerd"]["runtimes"]["gpu"] = None
     cluster.declare(worker={"containerd": {"plugins": {"io.containerd.grpc.v1.cri": cri}}})
     assert (cluster.run("renew", scheduled=True).outcome, of_kubelets(cluster, "restarts")[WORKERS[0]]) == (Outcome.FAILED, 2)
+
+
+def test_edit_that_the_pillar_has_got_is_no_problem_after_one_deploy(cluster):
+    configure(cluster, maxPods=200)
+    text = cluster.run("deploy", test=True).runs[0].nodes["w2"].target.texts["kubelet.yaml"]
+    cluster.machines["w2"].kubelet.edits = {"kubelet.yaml": text}
+    assert (cluster.run("deploy").errors, problems(cluster)) == ([], [])
+
+
+def test_deploy_drains_before_it_replaces_an_edit_of_how_containers_run(cluster):
+    kubelet = cluster.machines["w2"].kubelet
+    kubelet.edits = {nodes.RUNTIME_CONFIG: f'root = "/data/containerd"\n{kubelet.live[nodes.RUNTIME_CONFIG]}'}
+    assert (cluster.run("deploy").errors, kubelet.edits, cluster.violations) == ([], {}, [])
+
+
+def test_postponed_node_gets_no_certificate_for_a_mistyped_address(cluster, edited):
+    cluster.declare(workers={"w2": "10.8.9.9"})
+    credentials = edited.credentials
+    assert (cluster.run("renew", scheduled=True).errors, edited.credentials) == ([], credentials)

@@ -4,11 +4,13 @@ import base64
 import json
 import os
 import subprocess
+import time
 from types import SimpleNamespace
 
 import pytest
 
 from k8s_core.node.kubelet import kernel, layout, lifecycle, pod_rules, surroundings
+from k8s_core.system.processes import Process
 
 SANDBOX = "ab12" * 16
 BRIDGE = {"type": "bridge", "ipMasq": True}
@@ -73,6 +75,15 @@ def test_edited_and_deleted_files_are_told_from_an_interrupted_change(home):
     assert layout.tampered() == ([f"{home}/edited.yaml"], [f"{home}/deleted.yaml"])
     (home / "activating").touch()
     assert layout.tampered() == ([], [])
+
+
+@pytest.mark.parametrize(("started_s_ago", "names"), [(10, ["edited.yaml"]), (1000, []), (None, [])])
+def test_rollback_brings_back_only_the_edits_with_which_a_program_has_started(home, monkeypatch, started_s_ago, names):
+    (home / "node/good").symlink_to("live")
+    os.utime(home / "edited.yaml", (time.time() - 100,) * 2)
+    process = Process(started=started_s_ago and time.monotonic() - started_s_ago)
+    monkeypatch.setattr(lifecycle.processes, "of_unit", lambda unit: process)
+    assert [*lifecycle._edits_in_use()] == names
 
 
 def test_change_whose_programs_were_not_restarted_is_not_kept(home):
