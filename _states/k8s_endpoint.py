@@ -38,7 +38,7 @@ def running(name: str, api: Component, words: dict[str, Any]) -> Outcome:
         return {"comment": "HAProxy and keepalived run as declared."}
     if paths := balancer.kept_edits(api):
         message = f"HAProxy and keepalived are not changed: {messages.edited(paths)}"
-        return {"comment": message, "warnings": [message]}
+        return {"comment": message, "warnings": [message], "edited": paths}
     balancer.refuse(api, wanted, JOB.test)
     how = changes.get("process", "only its files")
     if JOB.test:

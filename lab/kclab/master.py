@@ -86,6 +86,7 @@ KUBELET_SETTINGS = {
     "failCgroupV1": False,
     "failSwapOn": False,
     "evictionHard": {"memory.available": "100Mi"},
+    "mergeDefaultEvictionSettings": False,
     "imageGCHighThresholdPercent": 100,
 }
 PILLAR = f"""\

@@ -61,7 +61,7 @@ def test_renewal_keeps_the_files_that_were_edited_on_a_controller(cluster):
         return node.exec(["grep", "-l", "-e", "inflight=444", "-e", "Nice=1", start, unit], check=False).stdout.split()
 
     assert f"{node.name}: {start}, {unit} were edited on the machine" in "".join(advice.status(cluster)["status"]["notes"])
-    for arguments in (["force=True"], []):
+    for arguments in ([], ["force=True"]):
         process = cluster.orchestrate(*arguments, sls=["k8s_rollout.renew"])
         assert (process.returncode, edits()) == (0, [start, unit])
         assert f"{start} was edited on the machine" in " ".join((process.stdout + process.stderr).split())

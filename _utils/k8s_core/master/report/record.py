@@ -122,6 +122,8 @@ class Recorder:
                 continue
             for warning in state.get("warnings") or () if tag.module == "k8s_rehearsal" else ():
                 _add(self.record["warnings"], str(warning))
+            if state.get("edited"):
+                _add(self.record["warnings"], f"{node}: {message['said']}")
             if "workloads" in state:
                 with suppress(KeyError, TypeError):
                     self.record["workloads"] = impact.merge(self.record.get("workloads", state["workloads"]), state["workloads"])

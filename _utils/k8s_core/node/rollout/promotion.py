@@ -60,6 +60,7 @@ class Outcome(TypedDict, total=False):
     comment: str
     warnings: list[str]
     unknown: bool  # a test run lacks what a real one creates first
+    edited: list[str]  # the paths that a renewal has left alone
 
 
 class Lock(NamedTuple):
@@ -201,10 +202,11 @@ def _run(component: Component, ownership: Changes, test: bool) -> Outcome:
 def _renew_edited(component: Component, paths: list[str], test: bool) -> Outcome:
     """Give a component with edited files its renewed certificates, and leave its other changes to a deploy."""
     message = f"{component['name']} gets only its certificates: {messages.edited(paths)}"
+    outcome: Outcome = {"comment": message, "warnings": [message], "edited": paths}
     if not (renewed := dict.fromkeys(renew(component, test, is_refused=False), "renewed")):
-        return {"comment": message, "warnings": [message]}
+        return outcome
     changes = {"files": renewed, "process": str(change.for_changes(component, {"files": renewed}))}
-    return {"result": None if test else True, "changes": changes, "comment": message, "warnings": [message]}
+    return {**outcome, "result": None if test else True, "changes": changes}
 
 
 def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
