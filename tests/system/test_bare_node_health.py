@@ -182,7 +182,8 @@ def test_runtime_that_was_added_on_the_machine_outlasts_renewal_and_deploy(clust
         shell(cluster, "worker-1", f"grep -q runtimes.gpu {CONFIG}")
         gpu = {"runtime_type": "io.containerd.runc.v2", "options": {"SystemdCgroup": True}}
         plugins = {"io.containerd.grpc.v1.cri": {"containerd": {"runtimes": {"gpu": gpu}}}}
-        cluster.pillar({"worker": {"containerd": {"plugins": plugins}, "sandbox_image": "lab.local/busybox:typo"}})
+        pool = {"containerd": {"plugins": plugins}, "sandbox_image": "lab.local/busybox:typo"}
+        cluster.pillar({"workers": {"worker-1": {"address": "10.8.0.201", "pool": "gpu"}}, "pools": {"gpu": pool}})
         assert "It was rolled back" in run(cluster, "deploy", status=1)
         shell(cluster, "worker-1", f"grep -q runtimes.gpu {CONFIG} && diff -B {CONFIG} {CONFIG}.edited")
     finally:
