@@ -5,14 +5,14 @@ from collections.abc import Mapping
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.generation import adoption, binaries
+from k8s_core.machine.operations import leftovers as leftover_files
+from k8s_core.machine.operations import takeover
+from k8s_core.machine.probe import dependents
 from k8s_core.model.adoption.inspection import Leftover
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import KeyType
-from k8s_core.node.clients import apiserver
-from k8s_core.node.generation import adoption, binaries
-from k8s_core.node.operations import leftovers as leftover_files
-from k8s_core.node.operations import takeover
-from k8s_core.node.probe import dependents
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 

@@ -12,7 +12,7 @@ k8s_core.renew(__file__)
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import archive
 from k8s_core.master.state import cluster
-from k8s_core.model import arguments
+from k8s_core.model.runs import arguments
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki import fingerprints
 

@@ -3,8 +3,8 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.compat import functions
-from k8s_core.node.preflight import accepted, dry_run
+from k8s_core.machine.compat import functions
+from k8s_core.machine.preflight import accepted, dry_run
 
 
 def options(binary: str) -> dry_run.Known:

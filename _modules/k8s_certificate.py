@@ -6,8 +6,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.compat import functions
 from k8s_core.model.pki import pem
-from k8s_core.node.compat import functions
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 from k8s_core.system.pki import expiry as certificates

@@ -5,10 +5,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.clients import progress
-from k8s_core.node.compat import functions
-from k8s_core.node.etcd import hold
-from k8s_core.node.rollout import promotion, together
+from k8s_core.machine.clients import progress
+from k8s_core.machine.compat import functions
+from k8s_core.machine.etcd import hold
+from k8s_core.machine.rollout import promotion, together
 from k8s_core.system import pillar, processes
 from k8s_core.system.loader import JOB
 

@@ -6,10 +6,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config import election
+from k8s_core.machine.probe import vip
 from k8s_core.model.config import resolve as resolver
-from k8s_core.model.config.types import Config, NodeConfig
-from k8s_core.node.probe import vip
+from k8s_core.model.config.derive import election
+from k8s_core.model.config.types import Config, ControllerConfig
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, __opts__
 
@@ -71,7 +71,7 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
 # Aliases that keep callers of release 0.1.0 working.
 
 
-def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> Config | NodeConfig:
+def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> Config | ControllerConfig:
     """
     Deprecated. Return the configuration that ``pillar`` (below kubernetes_controller) over ``defaults`` (defaults.yaml) gives
     ``node`` (id, arch, interfaces; default: the cluster).

@@ -1,4 +1,4 @@
-"""This module has the functions that the master calls on a controller. ``k8s_core.model.status`` describes the results."""
+"""This module has the functions that the master calls on a controller. ``model.controllers.status`` has their results."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -7,15 +7,15 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
+from k8s_core.machine.cluster import pods as running
+from k8s_core.machine.generation import disk
+from k8s_core.machine.preflight import early
+from k8s_core.machine.preflight import trust as trusted
+from k8s_core.machine.report import inspection
+from k8s_core.machine.report import status as diagnosis
+from k8s_core.machine.rollout import decision
 from k8s_core.model.config import schema
-from k8s_core.model.status import Diagnosis, Health, NodeStatus, TrustReport
-from k8s_core.node.cluster import pods as running
-from k8s_core.node.generation import disk
-from k8s_core.node.preflight import early
-from k8s_core.node.preflight import trust as trusted
-from k8s_core.node.report import inspection
-from k8s_core.node.report import status as diagnosis
-from k8s_core.node.rollout import decision
+from k8s_core.model.controllers.status import ControllerStatus, Diagnosis, Health, TrustReport
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, __salt__
 
@@ -33,7 +33,7 @@ def survey(
     test: bool = True,
     wait: bool = False,
     pending: bool = False,
-) -> NodeStatus:
+) -> ControllerStatus:
     """
     Internal. Validate this controller's current pillar, and return what runs here and what a rollout would have to do.
 
@@ -71,7 +71,7 @@ def call(
         return __salt__[function](*args, **kwargs)
 
 
-def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> NodeStatus:
+def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> ControllerStatus:
     """Deprecated. Alias of ``survey``."""
     return survey(known, lost)
 

@@ -5,7 +5,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.cluster import csr
+from k8s_core.machine.cluster import csr
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 
@@ -16,5 +16,5 @@ def waiting() -> list[Any]:
 
 
 def answer(name: str, certificate: str, refusal: str) -> None:
-    """Internal. Store the certificate of a request, or why it gets none; see ``k8s_core.node.cluster.csr.answer``."""
+    """Internal. Store the certificate of a request, or why it gets none; see ``k8s_core.machine.cluster.csr.answer``."""
     csr.answer(pillar.api_server(JOB), name, certificate, refusal)

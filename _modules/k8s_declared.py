@@ -5,9 +5,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import messages
+from k8s_core.machine.compat import functions
 from k8s_core.model.config.sections import Declared
-from k8s_core.node.compat import functions
+from k8s_core.model.util import messages
 
 
 def over(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> tuple[Declared, list[str]]:

@@ -6,10 +6,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.cluster import encrypted
+from k8s_core.machine.compat import functions
 from k8s_core.model.config.types import Component, Config
-from k8s_core.model.encryption import configuration
-from k8s_core.node.cluster import encrypted
-from k8s_core.node.compat import functions
+from k8s_core.model.keys import configuration
 from k8s_core.system.loader import JOB, __salt__
 
 

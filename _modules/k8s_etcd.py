@@ -5,8 +5,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.operations import quarantine as objects
-from k8s_core.node.report import health
+from k8s_core.machine.operations import quarantine as objects
+from k8s_core.machine.report import health
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, __context__
 

@@ -3,7 +3,7 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.compat import functions
+from k8s_core.machine.compat import functions
 from k8s_core.system.loader import JOB
 
 

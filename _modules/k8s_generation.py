@@ -5,8 +5,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.compat import functions
-from k8s_core.node.generation import disk, store
+from k8s_core.machine.compat import functions
+from k8s_core.machine.generation import disk, store
 
 
 def links(home: str) -> dict[disk.Link, str | None]:

@@ -6,8 +6,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError
-from k8s_core.node.report import health
-from k8s_core.node.report import metrics as as_metrics
+from k8s_core.machine.report import health
+from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.system import files, https, pillar
 from k8s_core.system.loader import JOB, __context__, __opts__
 

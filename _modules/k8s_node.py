@@ -1,6 +1,6 @@
 """
 This module has the functions that the master calls on nodes, and those that it calls on a controller to read or change Node
-objects. ``k8s_core.model.nodes`` describes the results.
+objects. ``k8s_core.model.nodes.node_reports`` describes the results.
 """
 
 import contextlib
@@ -10,24 +10,29 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
-from k8s_core.model import node_files
+from k8s_core.machine.cluster import canary, nodes, probes, volumes, workloads
+from k8s_core.machine.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
+from k8s_core.machine.operations import reboot as boot
+from k8s_core.machine.report import metrics as as_metrics
+from k8s_core.machine.report import support
+from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.config.types import Component, Download
-from k8s_core.model.displacement import Limits
-from k8s_core.model.drain import Blocker
-from k8s_core.model.node_check import Complaint
-from k8s_core.model.node_gate import Observation, Workload
-from k8s_core.model.nodes import Machine, Marks, NodeObject, Question, Update, Vitals
-from k8s_core.node.cluster import canary, nodes, probes, volumes, workloads
-from k8s_core.node.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
-from k8s_core.node.operations import reboot as boot
-from k8s_core.node.report import metrics as as_metrics
-from k8s_core.node.report import support
+from k8s_core.model.nodes import node_files
+from k8s_core.model.nodes.displacement import Limits
+from k8s_core.model.nodes.drain import Blocker
+from k8s_core.model.nodes.node_check import Complaint
+from k8s_core.model.nodes.node_gate import Observation, WorkloadReadiness
+from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest, Update, Vitals
 from k8s_core.system import files, pillar, synced
 from k8s_core.system.loader import JOB
 
 
 def survey(
-    code: dict[str, str], question: Question, servers: dict[str, str], downloads: dict[str, list[Download]], wait: bool = True
+    code: dict[str, str],
+    question: SurveyRequest,
+    servers: dict[str, str],
+    downloads: dict[str, list[Download]],
+    wait: bool = True,
 ) -> Machine | str:
     """
     Internal. Return the state of this node, or a message if its modules differ from the digests in ``code``.
@@ -46,7 +51,7 @@ def manages_runtime(socket: str) -> bool:
     return machine.installs_runtime(socket)
 
 
-def needs(question: Question) -> machine.Needs:
+def needs(question: SurveyRequest) -> machine.Needs:
     """Internal. Return what the SLS ``runtime`` has to install or configure on this node."""
     return machine.needs(JOB, question)
 
@@ -206,7 +211,7 @@ def mark(marks: dict[str, tuple[Marks, Marks]], obstacles: dict[str, str] | None
 
 
 def observe(names: list[str], images: dict[str, str], owners: dict[str, list[str]], timeout_s: float) -> dict[str, Observation]:
-    """Internal. On a controller: check what works on these nodes. ``k8s_core.node.cluster.canary`` has the details."""
+    """Internal. On a controller: check what works on these nodes. ``k8s_core.machine.cluster.canary`` has the details."""
     return canary.observe(_api(), names, images, owners, timeout_s)
 
 
@@ -230,7 +235,7 @@ def stranded_claims(names: list[str]) -> dict[str, list[str]]:
     return volumes.stranded(_api(), names)
 
 
-def readiness(owners: list[str]) -> dict[str, Workload]:
+def readiness(owners: list[str]) -> dict[str, WorkloadReadiness]:
     """Internal. On a controller: return how ready these workloads are."""
     return workloads.readiness(_api(), owners)
 
@@ -256,7 +261,7 @@ def delete_stale_pods(name: str, ranges: list[str]) -> dict[str, list[str]]:
 
 
 def evict(names: list[str], force: bool, uids: list[str] | None = None) -> dict[str, list[Blocker]]:
-    """Internal. On a controller: cordon and drain nodes. ``k8s_core.node.cluster.nodes`` has the details."""
+    """Internal. On a controller: cordon and drain nodes. ``k8s_core.machine.cluster.nodes`` has the details."""
     return nodes.evict(_api(), names, force, uids)
 
 

@@ -3,7 +3,7 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.encryption import configuration
+from k8s_core.model.keys import configuration
 
 
 def covers(pattern: str, resource: str) -> bool:

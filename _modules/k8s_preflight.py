@@ -3,8 +3,8 @@
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.preflight import published
 from k8s_core.model.config.types import Components
-from k8s_core.node.preflight import published
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 

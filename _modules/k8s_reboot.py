@@ -5,11 +5,11 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.cluster import admission
+from k8s_core.machine.operations import reboot
+from k8s_core.machine.report import health
 from k8s_core.model.config.schema import API
-from k8s_core.model.status import BootStatus
-from k8s_core.node.cluster import admission
-from k8s_core.node.operations import reboot
-from k8s_core.node.report import health
+from k8s_core.model.controllers.status import BootStatus
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 

@@ -3,7 +3,7 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.operations import repair
+from k8s_core.machine.operations import repair
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 

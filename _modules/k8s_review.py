@@ -3,8 +3,8 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import arguments
-from k8s_core.node.cluster import review
+from k8s_core.machine.cluster import review
+from k8s_core.model.runs import arguments
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 

@@ -24,7 +24,9 @@ def status(directory: str) -> dict[str, str]:
     return rotation.status(directory)
 
 
-def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> rotation.Plan:
+def plan(
+    pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True
+) -> rotation.RotationPlan:
     """Deprecated. Return the remaining stages of a rotation; see ``k8s_core.master.pki.rotation.plan``."""
     return rotation.plan(pki, authority, until, overlap)
 
@@ -32,6 +34,6 @@ def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None =
 # Aliases that keep callers of release 0.1.0 working.
 
 
-def said(name: str, step: rotation.Step) -> str:
+def said(name: str, step: rotation.RotationStage) -> str:
     """Deprecated. Describe ``step`` (trust, sign, drop or end) of the rotation of ``name``, a CA or service-account."""
     return rotation.describe(name, step)

@@ -3,7 +3,7 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import salt_settings
+from k8s_core.model.config import salt_settings
 from k8s_core.system.loader import __opts__, __salt__
 
 

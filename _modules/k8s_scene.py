@@ -3,8 +3,8 @@
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.compat import stage
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.compat import stage
 
 
 def apiserver(api: Component, resources: list[str]) -> stage.Failure:

@@ -6,7 +6,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import messages, skew
+from k8s_core.model.checks import skew
+from k8s_core.model.util import messages
 
 
 def version_refusals(

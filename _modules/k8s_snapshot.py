@@ -3,9 +3,9 @@
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.compat import functions
+from k8s_core.machine.etcd import snapshot
 from k8s_core.model.config.types import Component
-from k8s_core.node.compat import functions
-from k8s_core.node.etcd import snapshot
 from k8s_core.system.loader import JOB
 
 

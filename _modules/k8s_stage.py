@@ -9,9 +9,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.compat import functions, stage
+from k8s_core.machine.rehearsal import sandbox
 from k8s_core.model.config.types import Component
-from k8s_core.node.compat import functions, stage
-from k8s_core.node.rehearsal import sandbox
 from k8s_core.system.loader import JOB, __salt__
 
 

@@ -5,7 +5,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.report import support
+from k8s_core.machine.report import support
 from k8s_core.system.loader import JOB
 
 

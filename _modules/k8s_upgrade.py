@@ -1,19 +1,19 @@
 """
-This module runs a controller's steps before and after a change of Kubernetes' minor release. ``k8s_core.model.upgrade`` describes
+This module runs a controller's steps before and after a change of Kubernetes' minor release. ``model.checks.upgrade`` describes
 the results.
 """
 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.upgrade import Migration, Usage
-from k8s_core.node.cluster import migration
-from k8s_core.node.cluster import usage as clients
+from k8s_core.machine.cluster import migration
+from k8s_core.machine.cluster import usage as clients
+from k8s_core.model.checks.upgrade import ApiUsage, Migration
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 
 
-def usage() -> Usage:
+def usage() -> ApiUsage:
     """Internal. Return the deprecated APIs that clients requested from the local API server, and the kubelets' releases."""
     pillar.refresh(JOB)
     return clients.collect(pillar.api_server(JOB))

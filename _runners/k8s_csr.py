@@ -18,7 +18,7 @@ from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import signer
 from k8s_core.master.report import terminal
-from k8s_core.model.arguments import KnownName, Switch
+from k8s_core.model.runs.arguments import KnownName, Switch
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__
 

@@ -20,10 +20,11 @@ from k8s_core.master.commands import pins
 from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
-from k8s_core.model.arguments import KnownName, Switch, output_file
-from k8s_core.model.config import schema, values
+from k8s_core.model.config import schema
+from k8s_core.model.config.grammar import values
 from k8s_core.model.config.types import Config
-from k8s_core.model.record import Record
+from k8s_core.model.runs.arguments import KnownName, Switch, output_file
+from k8s_core.model.runs.record import Record
 from k8s_core.system import files
 from k8s_core.system.loader import JOB, __context__, __opts__
 

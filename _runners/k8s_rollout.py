@@ -22,8 +22,11 @@ from k8s_core.master.pki import admin
 from k8s_core.master.report import page, rehearsal, store, summary
 from k8s_core.master.report import plan as planned
 from k8s_core.master.workflows import adopt as adoption
-from k8s_core.model import arguments, extraction, messages, request
-from k8s_core.model.arguments import (
+from k8s_core.model.backups import extraction
+from k8s_core.model.backups.resources import Selection
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.runs import arguments, request
+from k8s_core.model.runs.arguments import (
     Address,
     ExactName,
     ExactNames,
@@ -43,10 +46,10 @@ from k8s_core.model.arguments import (
     Until,
     Url,
 )
-from k8s_core.model.config import clusters
-from k8s_core.model.operation import Kind
-from k8s_core.model.record import Record
-from k8s_core.model.request import Request, Selection, User, Worker, Workflow
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.request import Request, User, WorkerArguments, Workflow
+from k8s_core.model.util import messages
 from k8s_core.system import files, rendering
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki.kubeconfig import EMERGENCY
@@ -442,7 +445,7 @@ def worker(name: ExactName, address: Address, server: Url = "", **common: Any) -
         joins = record["result"] == "ok" and not record["test"]
         return "\n\n".join([*record["warnings"], record["summary"]]) if joins else summary.summary(record)
 
-    prepared = _prepare(Workflow.WORKER, worker=Worker(name, address, server), **common)
+    prepared = _prepare(Workflow.WORKER, worker=WorkerArguments(name, address, server), **common)
     return RUNNER.answer(execution.run(*prepared, answer=guide))
 
 
@@ -800,7 +803,7 @@ def adopt(
 
 
 @RUNNER.command()
-def abandon(operation: Annotated[str | None, _one_of(*Kind)] = None, confirm: Switch = False, **common: Any) -> Record:
+def abandon(operation: Annotated[str | None, _one_of(*OperationKind)] = None, confirm: Switch = False, **common: Any) -> Record:
     """
     Abandon an unfinished operation, such as an interrupted restore. docs/operations.md lists the effect for each operation.
 

@@ -13,7 +13,7 @@ from k8s_core.master.commands.standalone import Standalone
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine.step import Plan
 from k8s_core.master.workflows import restore
-from k8s_core.model.config import clusters
+from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.system.loader import __context__, __opts__, __pillar__
 

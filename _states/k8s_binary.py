@@ -6,8 +6,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import suppress
+from k8s_core.machine.generation import binaries
 from k8s_core.model.config.types import Download, Releases
-from k8s_core.node.generation import binaries
 from k8s_core.system import mirror
 from k8s_core.system.loader import JOB, Outcome, state
 

@@ -3,7 +3,7 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.kubelet import plugins
+from k8s_core.machine.kubelet import plugins
 from k8s_core.system.loader import JOB, Outcome, state
 
 

@@ -1,4 +1,4 @@
-"""These states run the control plane's components from generations. The steps are in ``k8s_core.node.rollout.promotion``."""
+"""These states run the control plane's components from generations. The steps are in ``k8s_core.machine.rollout.promotion``."""
 
 from salt.exceptions import CommandExecutionError
 
@@ -6,11 +6,11 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import describe
+from k8s_core.machine.generation import difference
+from k8s_core.machine.operations import departure, takeover
+from k8s_core.machine.rollout import promotion, together
 from k8s_core.model.config.schema import ORDER
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.generation import difference
-from k8s_core.node.operations import departure, takeover
-from k8s_core.node.rollout import promotion, together
 from k8s_core.system.loader import JOB, Outcome, state
 
 

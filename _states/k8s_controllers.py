@@ -11,7 +11,7 @@ from k8s_core.master.controllers import steps as nodes
 from k8s_core.master.controllers.certificates import AwaitCertificates
 from k8s_core.master.controllers.rotation import RejectMinion
 from k8s_core.master.minions.transport import QUEUE
-from k8s_core.model.result import Result
+from k8s_core.model.runs.result import Result
 from k8s_core.system.loader import __context__, __opts__, __states__
 
 STANDALONE = Standalone(__opts__, __context__)
@@ -74,7 +74,7 @@ def compared(name: str, controllers: list[str]) -> dict[str, Any]:
         Minion IDs (list). If a controller did not report, all of its components count as due.
     """
     with STANDALONE.run({}) as run:
-        due = {node: ", ".join(status["due"]) or "nothing" for node, status in run.cluster.nodes.items()}
+        due = {node: ", ".join(status["due"]) or "nothing" for node, status in run.cluster.controllers.items()}
     return Result("; ".join(f"{node}: {due.get(node, 'not known')}" for node in controllers)).as_state(name)
 
 
@@ -90,7 +90,7 @@ def rolled(name: str, node: str, sls: list[str], pillar: dict[str, Any]) -> dict
         As for ``salt.state``.
     """
     with STANDALONE.run({}) as run:
-        if not run.test and not plan.needs(run.cluster.nodes.get(node), sls):
+        if not run.test and not plan.needs(run.cluster.controllers.get(node), sls):
             return Result("nothing to change, so it was left out").as_state(name)
     options = {"sls": sls, "pillar": pillar, "queue": QUEUE, "test": run.test}
     return dict(__states__["salt.state"](name, [node], tgt_type="list", expect_minions=True, **options))

@@ -3,8 +3,8 @@
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.cluster import encrypted
 from k8s_core.model.config.types import Component
-from k8s_core.node.cluster import encrypted
 from k8s_core.system.loader import JOB, Outcome, state
 
 

@@ -1,13 +1,13 @@
-"""This state runs HAProxy and keepalived for the shared address. The steps are in ``k8s_core.node.rollout.balancer``."""
+"""This state runs HAProxy and keepalived for the shared address. The steps are in ``k8s_core.machine.rollout.balancer``."""
 
 from typing import Any
 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import messages
+from k8s_core.machine.rollout import balancer
 from k8s_core.model.config.types import Component
-from k8s_core.node.rollout import balancer
+from k8s_core.model.util import messages
 from k8s_core.system.loader import JOB, Outcome, state
 
 

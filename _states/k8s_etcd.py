@@ -3,12 +3,12 @@
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.backup import program
+from k8s_core.machine.clients import progress
+from k8s_core.machine.etcd import quota
+from k8s_core.machine.operations import defragmentation, departure
 from k8s_core.model.config.types import Component
 from k8s_core.model.formats import rclone
-from k8s_core.node.backup import program
-from k8s_core.node.clients import progress
-from k8s_core.node.etcd import quota
-from k8s_core.node.operations import defragmentation, departure
 from k8s_core.system import pillar, processes
 from k8s_core.system.loader import JOB, Outcome, state
 

@@ -5,10 +5,10 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.probe import consensus
+from k8s_core.machine.report import health
 from k8s_core.model.config.sections import Endpoint
 from k8s_core.model.config.types import Components
-from k8s_core.node.probe import consensus
-from k8s_core.node.report import health
 from k8s_core.system.loader import JOB, Outcome, state
 from k8s_core.system.pki import expiry
 

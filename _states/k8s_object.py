@@ -8,11 +8,11 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import suppress
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.cluster import cluster_info as discovery
+from k8s_core.machine.cluster import objects
+from k8s_core.machine.generation import difference
 from k8s_core.model.config.types import Instance
-from k8s_core.node.clients import apiserver
-from k8s_core.node.cluster import cluster_info as discovery
-from k8s_core.node.cluster import objects
-from k8s_core.node.generation import difference
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, Outcome, state
 

@@ -5,16 +5,16 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.machine.generation import keys
 from k8s_core.master.commands.standalone import Standalone
 from k8s_core.master.controllers import certificates, rotation
 from k8s_core.master.nodes import manual as worker_steps
 from k8s_core.master.nodes import unreached
-from k8s_core.master.pki.rotation import Step as Stage
-from k8s_core.model.bootstrap import Mark
+from k8s_core.master.pki.rotation import RotationStage
 from k8s_core.model.config.types import Config, Pki
-from k8s_core.model.request import Worker
-from k8s_core.model.result import Result
-from k8s_core.node.generation import keys
+from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.runs.request import WorkerArguments
+from k8s_core.model.runs.result import Result
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, __context__, __opts__
 
@@ -65,7 +65,7 @@ def managed(
     with STANDALONE.run({"pki": pki}) as run:
         run.undo.clear()
         if masterless:
-            run.cluster.nodes = {__opts__["id"]: {"keys": keys.in_use(pillar.components(JOB))}}
+            run.cluster.controllers = {__opts__["id"]: {"keys": keys.in_use(pillar.components(JOB))}}
         return step.attempt(run).as_state(name)
 
 
@@ -83,7 +83,7 @@ def taken_back(name: str) -> dict[str, Any]:
         )
 
 
-def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[str, Any]:
+def rotated(name: str, pki: Pki, authorities: list[str], step: RotationStage) -> dict[str, Any]:
     """
     Ensure that the rotation of CAs, or of the service-account key, has reached at least the stage ``step``.
 
@@ -178,7 +178,7 @@ def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, 
     server
         URL at which it finds the API servers (default: the one that the operator's kubeconfig has).
     """
-    return STANDALONE.state(name, worker_steps.PrepareWorker(name, Worker(name, address, server)), cfg)
+    return STANDALONE.state(name, worker_steps.PrepareWorker(name, WorkerArguments(name, address, server)), cfg)
 
 
 def withdrawn(name: str, pki: Pki) -> dict[str, Any]:

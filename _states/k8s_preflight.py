@@ -6,11 +6,11 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.causes import Cause
+from k8s_core.machine.etcd import hold
+from k8s_core.machine.generation import build
+from k8s_core.machine.preflight import address, directories, suite
 from k8s_core.model.config.types import Components
-from k8s_core.node.etcd import hold
-from k8s_core.node.generation import build
-from k8s_core.node.preflight import address, directories, suite
+from k8s_core.model.controllers.causes import Cause
 from k8s_core.system.loader import JOB, Outcome, state
 
 
@@ -26,7 +26,7 @@ def passed(name: str, components: Components, notes: Sequence[str] = (), shared:
     notes
         Further messages for the operator (default: none).
     shared
-        The arguments of ``k8s_core.node.preflight.address.refusals`` (default: there is no shared address to check).
+        The arguments of ``k8s_core.machine.preflight.address.refusals`` (default: there is no shared address to check).
 
     Nothing may run in a component's place that this formula did not start, unless the operator says to adopt it. Every
     certificate, key and file must be there and fit its use, each binary must accept its flags, feature gates and plugins,

@@ -6,11 +6,11 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import NotYetAvailable
+from k8s_core.machine.rehearsal import sandbox, stamps, steps
+from k8s_core.machine.rehearsal.exercises import ExerciseFailed
+from k8s_core.machine.rehearsal.verdict import Harmful
+from k8s_core.machine.rollout import decision
 from k8s_core.model.config.types import Components
-from k8s_core.node.rehearsal import sandbox, stamps, steps
-from k8s_core.node.rehearsal.exercises import Failed
-from k8s_core.node.rehearsal.verdict import Harmful
-from k8s_core.node.rollout import decision
 from k8s_core.system.loader import JOB, Outcome, state
 
 
@@ -53,7 +53,7 @@ def passed(name: str, components: Components, preview: bool = False) -> Outcome:
     except (CommandExecutionError, OSError) as exc:
         if JOB.test and isinstance(exc, NotYetAvailable):
             return {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
-        changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, Failed) else ""
+        changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, ExerciseFailed) else ""
         return {"result": False, "comment": f"The rehearsal failed: {steps.explain(exc)}{changed}"}
     details = {key: value for key, value in rehearsal.items() if key in ("warnings", "workloads") and value}
     return {"comment": f"{rehearsal['said']}, in {rehearsal['seconds']} s.", **details}

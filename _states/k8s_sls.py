@@ -7,8 +7,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import request, result
-from k8s_core.model.result import Tag
+from k8s_core.model.runs import request, result
+from k8s_core.model.runs.result import Tag
 from k8s_core.system import files, mounts
 from k8s_core.system.loader import JOB, Outcome, __opts__, __pillar__, __salt__, state
 

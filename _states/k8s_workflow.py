@@ -12,10 +12,10 @@ from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.master.backup import catalog
 from k8s_core.master.commands import execution, runner
 from k8s_core.master.minions.declaration import Declaration
-from k8s_core.model import arguments, request
-from k8s_core.model.config import clusters
+from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.runs import arguments, request
+from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.system import pillar
 from k8s_core.system.loader import __opts__, __pillar__
 

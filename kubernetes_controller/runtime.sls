@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# What a kubelet needs of its machine. A rollout applies this to the nodes on which node/kubelet/machine.py misses some of it. #}
+{# What a kubelet needs of its machine. A rollout applies this to the nodes on which machine/kubelet/machine.py misses some of it. #}
 {% from "kubernetes_controller/macros.jinja" import refused with context %}
 {% set manifest = pillar.get("kubernetes_worker", {}).get("node.json") %}
 {% set needs = salt["k8s_node.needs"](manifest | load_json) if manifest and "k8s_node.needs" in salt else {} %}

@@ -309,7 +309,7 @@ for flag in $known; do echo "      $flag string   What it does."; done
 @pytest.fixture
 def disk(tmp_path, monkeypatch):
     """The part of a pillar that puts everything of a node below tmp_path, owned by a group that every Debian has."""
-    monkeypatch.setitem(Core.names("node.probe.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
+    monkeypatch.setitem(Core.names("machine.probe.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
     owner = {"user": "daemon", "group": "daemon"}
     return {
         "conf_dir": str(tmp_path / "lib/kubernetes"),

@@ -17,13 +17,17 @@ import salt.utils.data
 import salt.utils.yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model import upgrade
-from k8s_core.model.config import clusters, consistency, downloads, predictions, registry_advice, resolve, runtime, workers
-from k8s_core.model.config.clusters import CLUSTERS
-from k8s_core.model.config.notes import unaccepted
+from k8s_core.model.checks import upgrade
+from k8s_core.model.config import resolve
+from k8s_core.model.config.advice import registry_advice
+from k8s_core.model.config.advice.notes import unaccepted
+from k8s_core.model.config.derive import downloads, runtime, workers
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.config.parse.clusters import CLUSTERS
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Config
+from k8s_core.model.config.validate import consistency, predictions
 from k8s_core.system import mirror, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 

@@ -286,7 +286,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
 
 def remarks(task: str, when: str) -> Iterator[str]:
     """Yield what is valid in the schedule of a task, but seldom intended."""
-    oncalendar = importlib.import_module("k8s_core.model.config.oncalendar")
+    oncalendar = importlib.import_module("k8s_core.model.config.grammar.oncalendar")
     yield from oncalendar.remarks(when)
     if task == "renewal":
         lifetime = yaml.safe_load((formula_root() / DEFAULTS).read_bytes())["pki"]["certificates"]["admin"]["days_valid"]

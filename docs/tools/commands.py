@@ -8,7 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/commands.md"
-REQUEST = ROOT / "_utils/k8s_core/model/request.py"
+REQUEST = ROOT / "_utils/k8s_core/model/runs/request.py"
 # The execution functions meant for operators. The others serve the formula's states, or are aliases.
 FUNCTIONS = (
     "k8s_health.status",

@@ -1,5 +1,5 @@
 """
-Write model/config/node_fields.py and kind_fields.py from the Go types of Kubernetes and containerd. Needs Go.
+Write model/config/parse/node_fields.py and kind_fields.py from the Go types of Kubernetes and containerd. Needs Go.
 
 Run it when the formula supports another minor release. The result has the fields of all releases below.
 """
@@ -15,7 +15,7 @@ from typing import Any
 
 KUBERNETES = ("v0.35.4", "v0.36.3", "v0.37.2")
 CONTAINERD_1, CONTAINERD_2 = "github.com/containerd/containerd@v1.7.32", "github.com/containerd/containerd/v2@v2.3.9"
-TARGET = Path(__file__).parents[2] / "_utils/k8s_core/model/config"
+TARGET = Path(__file__).parents[2] / "_utils/k8s_core/model/config/parse"
 SCALARS = {
     "bool": "boolean",
     r"string|\[\]byte": "text",

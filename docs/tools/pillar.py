@@ -19,9 +19,10 @@ import yaml
 
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "_utils"))
-from k8s_core.model.config import compounds, kinds, sections  # noqa: E402
-from k8s_core.model.config.flags import Flags  # noqa: E402
-from k8s_core.model.config.kinds import Json, Kind, Many, Section, Table  # noqa: E402
+from k8s_core.model.config import sections  # noqa: E402
+from k8s_core.model.config.grammar import compounds, kinds  # noqa: E402
+from k8s_core.model.config.grammar.flags import Flags  # noqa: E402
+from k8s_core.model.config.grammar.kinds import Json, Many, Section, Table, ValueKind  # noqa: E402
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR  # noqa: E402
 
 DEFAULTS = sections.TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
@@ -31,7 +32,7 @@ LINK = "[defaults.yaml](../kubernetes_controller/defaults.yaml)"
 ENTRIES = {  # by heading: the kind, the type, and the introduction
     "An entry of `files`": (
         sections.FILE,
-        sections.File,
+        sections.DeclaredFile,
         "Each entry of a component's `files` describes one file, and has exactly one of the keys that are marked as a source.",
     ),
     "The `kubeconfig` of such an entry": (
@@ -41,7 +42,7 @@ ENTRIES = {  # by heading: the kind, the type, and the introduction
     ),
     "An entry of `pairs`": (
         sections.PAIR,
-        sections.Pair,
+        sections.DeclaredPair,
         "Each entry of a component's `pairs` is named after a certificate in its `files`, and says what the preflight checks.",
     ),
     "An entry of `pki:certificates`": (
@@ -55,7 +56,7 @@ ENTRIES = {  # by heading: the kind, the type, and the introduction
         "Each entry is named after a minion ID. You can write just the address instead of a dictionary.",
     ),
     "An entry of `pools`": (
-        kinds.Entry(sections.POOL.keys),
+        kinds.TableEntry(sections.POOL.keys),
         sections.Pool,
         "Each entry is named after its pool. All keys except `labels` and `taints` are merged over those of [worker](#worker).",
     ),
@@ -115,7 +116,7 @@ def comment(field: ast.stmt | ast.expr) -> str:
     return " ".join(line.partition("#: ")[2] for line in (*reversed(above), lines[field.lineno - 1])).strip()
 
 
-def documented(kind: Kind, hint: Any) -> Kind:
+def documented(kind: ValueKind, hint: Any) -> ValueKind:
     """Return a copy of ``kind`` in which each nested key has its description. ``hint`` is the type of the kind's values."""
     item = (get_args(hint) or [Any])[-1]  # of a list or dictionary
     if isinstance(kind, Many):
@@ -134,9 +135,9 @@ def documented(kind: Kind, hint: Any) -> Kind:
     return dataclasses.replace(kind, keys=keys)
 
 
-def position(hint: Any, key: str, kind: Kind) -> int:
+def position(hint: Any, key: str, kind: ValueKind) -> int:
     """Return a key's sort position in the reference. Without sorting, a TypedDict would list its inherited keys first."""
-    if hint in (sections.Worker, sections.Pool):
+    if hint in (sections.WorkerSettings, sections.Pool):
         return key in sections.NodeSettings.__annotations__
     if hint is sections.Rollout:
         return isinstance(kind, Section)
@@ -146,7 +147,7 @@ def position(hint: Any, key: str, kind: Kind) -> int:
 TABLE = cast(Section, documented(sections.TABLE, sections.Declared))
 
 
-def with_defaults(kind: Kind, default: Any) -> Json:
+def with_defaults(kind: ValueKind, default: Any) -> Json:
     """
     Return the JSON Schema of a kind with its defaults. Default flags and options become properties, for editors to complete.
     """
@@ -173,7 +174,7 @@ def json_schema() -> str:
     return json.dumps(schema, indent=1, ensure_ascii=False) + "\n"
 
 
-def rows(keys: Mapping[str, Kind], defaults: Mapping[str, Any], prefix: str = "") -> Iterator[Row]:
+def rows(keys: Mapping[str, ValueKind], defaults: Mapping[str, Any], prefix: str = "") -> Iterator[Row]:
     """Yield a table row for each key, followed by the rows of its nested keys."""
     for key, kind in keys.items():
         name = prefix + kinds.RENAMED.get(key, key)
@@ -238,7 +239,7 @@ def section(title: str, text: str, lines: Iterator[str], column: str = "Default"
     return re.sub(r"\bdocs/([\w-]+\.md)", r"[\1](\1)", markdown)
 
 
-def entry_lines(entry: kinds.Entry) -> Iterator[str]:
+def entry_lines(entry: kinds.TableEntry) -> Iterator[str]:
     """Yield a table line for each key of an entry, with the expected value instead of a default."""
     for key, kind in entry.keys.items():
         expected = "a dictionary" if isinstance(kind, Section) else kind.words
@@ -261,7 +262,7 @@ def reference() -> str:
         text = f"{kind.doc} More keys are listed under [Components](#components)." if is_component else kind.doc
         parts.append(section(key, text, merged(own)))
     for title, (kind_of_entry, hint, text) in ENTRIES.items():
-        entry = cast(kinds.Entry, documented(kind_of_entry, hint))
+        entry = cast(kinds.TableEntry, documented(kind_of_entry, hint))
         parts.append(section(title, text, entry_lines(entry), "Value"))
     return "\n".join(parts)
 

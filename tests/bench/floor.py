@@ -30,12 +30,12 @@ from kclab.lab import Lab
 from kclab.node import ENVIRONMENT
 from kclab.shell import LabError
 
-from k8s_core.model import bootstrap
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.generation import build, owners, script
 from k8s_core.model.config import components, resolve
-from k8s_core.model.job import Job
+from k8s_core.model.etcd import bootstrap
 from k8s_core.model.pki import pem
-from k8s_core.node.clients import apiserver
-from k8s_core.node.generation import build, owners, script
+from k8s_core.model.util.job import Job
 from k8s_core.system import checksums
 from k8s_core.system.pki import kubeconfig
 from tests.support import ROOT

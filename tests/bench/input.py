@@ -12,7 +12,8 @@ import check_pillar
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model.config import notes, resolve
+from k8s_core.model.config import resolve
+from k8s_core.model.config.advice import notes
 from tests.support import oversized
 
 KEY = "kubernetes_controller"

@@ -22,7 +22,7 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
 from k8s_core.master.workflows import deploy
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.runs.request import Request, Workflow
 from tests.support.simulated import simulation
 
 

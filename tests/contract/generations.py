@@ -42,6 +42,7 @@ def material(reference):
 
 def main():
     model, node = ("k8s_core.model", "k8s_core.node") if importlib.util.find_spec("k8s_core.model") else ("k8s_core",) * 2
+    node = "k8s_core.machine" if importlib.util.find_spec("k8s_core.machine") else node  # after 1.2.1
     resolve = importlib.import_module(f"{model}.config.resolve").resolve
     build = importlib.import_module(f"{node}.generation.build")
     build._checksum, build._pillar = lambda row: "0" * 64, lambda *arguments: material(arguments[-1])

@@ -14,10 +14,16 @@ from typing import Any
 from unittest import mock
 
 from k8s_core.master.state.task_log import TaskLog
-from k8s_core.model.request import Request, Workflow
-from k8s_core.node.generation import store
-from k8s_core.node.kubelet import layout
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
+
+try:
+    from k8s_core.machine.generation import store
+    from k8s_core.machine.kubelet import layout
+    from k8s_core.model.runs.request import Request, Workflow
+except ModuleNotFoundError:  # until 1.2.1
+    from k8s_core.model.request import Request, Workflow
+    from k8s_core.node.generation import store
+    from k8s_core.node.kubelet import layout
 
 WORKERS = ["w1", "w2", "w3"]
 PASSWORD = {"username": "nodes", "password": {"pillar": "site:password"}}

@@ -13,7 +13,7 @@ import yaml
 from cryptography.hazmat.primitives import hashes
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.node.generation import disk
+from k8s_core.machine.generation import disk
 
 BINARY, SHA256 = "/opt/kubernetes/1.37.2/bin/kube-scheduler", "ab" * 32
 START = f"#!/bin/sh\n# kube-scheduler 1.37.2 sha256:{SHA256}\nexec {BINARY} \\\n  --v={{}}\n"
@@ -140,7 +140,7 @@ def test_generation(call, tmp_path):
 
 
 def test_sweep_drafts(call, tmp_path, monkeypatch):
-    monkeypatch.setattr("k8s_core.node.generation.build.DRAFT", str(tmp_path / "draft"))
+    monkeypatch.setattr("k8s_core.machine.generation.build.DRAFT", str(tmp_path / "draft"))
     with subprocess.Popen(["true"]) as ended:
         pass
     orphan, in_use = (tmp_path / f"draft-{pid}-abc" for pid in (ended.pid, os.getpid()))
@@ -201,8 +201,8 @@ def test_failed_stage_restore_keeps_the_snapshot(node, call, tmp_path, monkeypat
         raise CommandExecutionError("no space left")
 
     (tmp_path / "sandbox").mkdir()
-    monkeypatch.setattr("k8s_core.node.rehearsal.scratch.WHERE", str(tmp_path / "sandbox"))
-    node.fake("node.rehearsal.sandbox.restore", consume)
+    monkeypatch.setattr("k8s_core.machine.rehearsal.scratch.WHERE", str(tmp_path / "sandbox"))
+    node.fake("machine.rehearsal.sandbox.restore", consume)
     backup = tmp_path / "backup.db"
     backup.write_bytes(b"data")
     with pytest.raises(CommandExecutionError):

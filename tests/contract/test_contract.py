@@ -16,7 +16,7 @@ from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary
 from k8s_core.master.report.record import Recorder
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.result import Outcome, Result
 from tests.support import interface
 
 ROOT, RELEASES = interface.ROOT, interface.releases()

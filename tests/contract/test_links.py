@@ -11,7 +11,7 @@ from tests.support import ROOT, interface
 RELEASES = interface.releases()
 LINK = re.compile(r"docs/[\w-]+\.md(?:#[\w-]+)?")
 RUNBOOK_SECTION = re.compile(r"""(docs/runbook[\w-]*\.md), ["']([^"'\n]+)["']""")
-PRINT_CAUSES = "from k8s_core.model.causes import Cause, Finding; print(*(Finding(c).problem('c1')['runbook'] for c in Cause))"
+PRINT_CAUSES = "from {} import Cause, Finding; print(*(Finding(c).problem('c1')['runbook'] for c in Cause))"
 
 
 def anchor(heading):
@@ -22,8 +22,9 @@ def printed_links(root):
     """Return the pages, anchors and runbook sections that the messages, alerts and causes of a formula name."""
     paths = [path for pattern in (*interface.SOURCES, "monitoring/*", "tools/*") for path in root.glob(pattern)]
     text = "\n".join(path.read_text() for path in paths if path.is_file())
-    if (root / interface.CORE / "model/causes.py").exists():
-        text += subprocess.check_output([sys.executable, "-c", PRINT_CAUSES], cwd=root / "_utils", text=True)
+    for path in (root / interface.CORE).glob("model/**/causes.py"):
+        script = PRINT_CAUSES.format(".".join(path.relative_to(root / "_utils").with_suffix("").parts))
+        text += subprocess.check_output([sys.executable, "-c", script], cwd=root / "_utils", text=True)
     return {*LINK.findall(text), *(f"{page}#{anchor(heading)}" for page, heading in RUNBOOK_SECTION.findall(text))}
 
 

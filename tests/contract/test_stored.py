@@ -14,11 +14,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.machine.generation import disk, store
+from k8s_core.machine.kubelet import containerd, layout
 from k8s_core.master.state import node_notes
-from k8s_core.model import nodes, tasks
-from k8s_core.model.result import Outcome
-from k8s_core.node.generation import disk, store
-from k8s_core.node.kubelet import containerd, layout
+from k8s_core.model.config import node_schema
+from k8s_core.model.controllers import tasks
+from k8s_core.model.nodes import node_reports
+from k8s_core.model.runs.result import Outcome
 from tests.support import interface
 
 SCRIPT = Path(__file__).with_name("stored.py")
@@ -147,25 +149,25 @@ def test_generation_of_a_node_is_what_the_same_pillar_declares_now(cluster, home
     """Any difference restarts kubelet, kube-proxy or containerd, which CHANGELOG.md would have to announce."""
     texts = script.node_files(cluster)
     assert layout.read("good") == texts
-    assert disk.target(home, "good") == nodes.generation(nodes.fingerprints(texts, True))
+    assert disk.target(home, "good") == node_reports.generation(node_reports.fingerprints(texts, True))
 
 
 def test_runtime_of_a_node_differs_only_in_the_files_with_a_login(cluster, home):
     """The changelog of 1.2.1 announces that restart."""
     live, texts = layout.read("live"), script.node_files(cluster, **script.RUNTIME)
     differing = {name for name in {*live, *texts} if live.get(name) != texts.get(name)}
-    assert differing <= {nodes.RUNTIME_CONFIG, "docker.io@hosts.toml", "registry.example.com@hosts.toml"}
-    assert nodes.container_settings(live, True) == nodes.container_settings(texts, True)  # so it needs no drain
+    assert differing <= {node_schema.RUNTIME_CONFIG, "docker.io@hosts.toml", "registry.example.com@hosts.toml"}
+    assert node_reports.container_settings(live, True) == node_reports.container_settings(texts, True)  # so it needs no drain
 
 
 def test_generation_that_has_failed_on_a_node_is_still_known(cluster, home):
     texts = script.node_files(cluster, flags={"v": 9})
-    assert store.failures(home) == {nodes.generation(nodes.fingerprints(texts, True)): script.ERROR}
+    assert store.failures(home) == {node_reports.generation(node_reports.fingerprints(texts, True)): script.ERROR}
 
 
 def test_files_of_the_runtime_keep_their_places_programs_and_secrets(home):
     live, good = layout.read("live"), layout.read("good")
-    assert sorted(layout.place(name) for name in live if nodes.is_runtime_file(name)) == [
+    assert sorted(layout.place(name) for name in live if node_schema.is_runtime_file(name)) == [
         "/etc/containerd/certs.d/docker.io/hosts.toml",
         "/etc/containerd/certs.d/registry.example.com/hosts.toml",
         "/etc/containerd/config.toml",
@@ -175,5 +177,5 @@ def test_files_of_the_runtime_keep_their_places_programs_and_secrets(home):
     assert containerd.program(live) == "/opt/kubernetes-node/containerd/2.3.7/bin/containerd"
     assert containerd.downloaded(live)["runc"] == "/opt/kubernetes-node/runc/1.5.3/bin" and not containerd.downloaded(good)
     # The way back to the good generation needs a drain.
-    assert {*nodes.container_settings(live, True)} - {*nodes.container_settings(good, True)} == {"containerd=2.3"}
+    assert {*node_reports.container_settings(live, True)} - {*node_reports.container_settings(good, True)} == {"containerd=2.3"}
     assert "open-sesame" not in layout.redact("proxy login nodes:open-sesame")

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.model.request import KEEP_EDITS
+from k8s_core.model.runs.request import KEEP_EDITS
 from tests.support.component import Component, issue_for_scheduler
 
 FLAG = "  --v=9 \\\n"
@@ -14,19 +14,19 @@ FLAG = "  --v=9 \\\n"
 def scheduler(node, rows, apply, authorities, tmp_path, monkeypatch):
     """A scheduler that runs as declared, with certificates for 100 days, and with its unit in a directory of the test."""
     api = rows()["kube-apiserver"]
-    node.core["node.generation.store.promote"](api["home"], node.core["node.generation.store.prepare"](api))
+    node.core["machine.generation.store.promote"](api["home"], node.core["machine.generation.store.prepare"](api))
     component = Component(node, rows, apply, "scheduler")
-    node.fake("node.rehearsal.steps.beside_live")
+    node.fake("machine.rehearsal.steps.beside_live")
     component.unit = tmp_path / "units/kube-scheduler.service"
     component.unit.parent.mkdir()
-    monkeypatch.setitem(node.core.names("node.generation.service"), "UNITS", str(component.unit.parent))
+    monkeypatch.setitem(node.core.names("machine.generation.service"), "UNITS", str(component.unit.parent))
 
     def install_unit(row):
         component.unit.write_text(component.systemd.live_unit)
         component.systemd.enabled = True
 
-    node.fake("node.generation.service.install_unit", install_unit)
-    node.fake("node.generation.service.unit_differs", lambda row: read(component.unit) != component.systemd.live_unit)
+    node.fake("machine.generation.service.install_unit", install_unit)
+    node.fake("machine.generation.service.unit_differs", lambda row: read(component.unit) != component.systemd.live_unit)
     issue_for_scheduler(component, authorities, 100)
     assert component.run().result is True
     component.systemd.log.clear()
@@ -51,7 +51,7 @@ def renewal(scheduler, is_renewal=True):
 
 
 def edited(scheduler):
-    return [*map(Path, scheduler.minion.core["node.generation.edits.of_component"](scheduler.row))]
+    return [*map(Path, scheduler.minion.core["machine.generation.edits.of_component"](scheduler.row))]
 
 
 def certificate(scheduler):

@@ -58,8 +58,8 @@ def cluster(node, minions, resolve, rows, tmp_path):
         node.opts["pillar"][PKI] = {path.name: path.read_text() for path in (root / f"hosts/controller-1/{PKI}").iterdir()}
         components = rows(*this.layers)
         for row in components.values():
-            node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-        this.keys = node.core["node.generation.keys.in_use"](components)
+            node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        this.keys = node.core["machine.generation.keys.in_use"](components)
 
     def go_back(copy):
         shutil.rmtree(root)
@@ -136,7 +136,7 @@ def test_new_signer_is_generated(cluster, node, rows):
     for path in cluster.root.rglob("signer-ca.*"):
         path.unlink()
     cluster.layers.clear()
-    cluster.keys = node.core["node.generation.keys.in_use"](rows())
+    cluster.keys = node.core["machine.generation.keys.in_use"](rows())
     assert cluster.backup().result
     assert str(cluster.root / "authorities/signer-ca.key") in cluster.manage().changes
 

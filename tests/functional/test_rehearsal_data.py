@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.rehearsal import baseline
+from k8s_core.machine.rehearsal import baseline
 from tests.support.simulated.simulated_sandbox import Simulation, agents, stored
 
 CHANGE = {"apiserver": {"settings": {"v": 4}}}
@@ -24,7 +24,7 @@ def rehearse(node, rows, simulation, tmp_path):
     """Return a function that rehearses a change beside live components, and returns the state's result."""
     snapshots = {"rollout": {"snapshots": {"directory": str(tmp_path / "snapshots")}}}
     for row in rows(snapshots).values():
-        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     return lambda change=CHANGE: node.state("k8s_rehearsal.passed", "passed", components=rows(snapshots, change))
 
 
@@ -209,7 +209,7 @@ def test_data_of_another_etcd_that_the_pillar_names_are_not_blamed_on_the_cluste
 
 def test_pass_on_the_data_from_before_a_restore_does_not_count(node, rows, simulation, rehearse):
     assert rehearse().result and rehearse().comment == "No rehearsal is needed."
-    node.core["node.etcd.hold.note"](rows()["etcd"], "20270103T120000Z", step="in")
+    node.core["machine.etcd.hold.note"](rows()["etcd"], "20270103T120000Z", step="in")
     simulation.admit = rejects_if_declared
     assert is_refused_for(rehearse(), "violates PodSecurity")
     simulation.admit = lambda plane, pod: ""

@@ -13,8 +13,8 @@ from k8s_core.master.engine.step import Step
 from k8s_core.master.minions import declaration
 from k8s_core.master.state.lock import run_lock
 from k8s_core.master.workflows.catalog import WORKFLOWS
-from k8s_core.model.request import Workflow
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.request import Workflow
+from k8s_core.model.runs.result import Outcome, Result
 from tests.support import TIMEOUT_S
 
 SLS = """

@@ -16,8 +16,8 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.causes import Cause, Check, Finding, failed
-from k8s_core.node.clients.neighbours import Neighbour
+from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -378,12 +378,12 @@ def test_a_place_that_cannot_be_written_is_a_sentence(node, kubeconfig):
 @pytest.fixture(autouse=True)
 def nothing_foreign(node):
     """This machine need not run systemd, has not the addresses of controller-1, no neighbours and no etcd."""
-    node.fake("node.probe.foreign.process", return_value=None)
+    node.fake("machine.probe.foreign.process", return_value=None)
     for name in ("probe.ports.conflicts", "probe.host.masked", "preflight.units.refusals"):
         node.fake(f"node.{name}", return_value=[])
-    node.fake("node.clients.neighbours.neighbours", return_value={})
-    node.fake("node.preflight.etcd_safety.access", return_value=[])
-    node.fake("node.preflight.etcd_safety.refusals", return_value=[])
+    node.fake("machine.clients.neighbours.neighbours", return_value={})
+    node.fake("machine.preflight.etcd_safety.access", return_value=[])
+    node.fake("machine.preflight.etcd_safety.refusals", return_value=[])
 
 
 def test_a_node_whose_declaration_fits_passes(node, apply, testmode, rows):
@@ -454,18 +454,18 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
 def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, rows):
     row = rows()["kube-apiserver"]
     for part in (
-        "node.preflight.etcd_safety.access",
-        "node.preflight.continuity.refusals",
-        "node.preflight.published.not_accepted",
+        "machine.preflight.etcd_safety.access",
+        "machine.preflight.continuity.refusals",
+        "machine.preflight.published.not_accepted",
     ):
         node.fake(part, side_effect=CommandExecutionError(f"{part} cannot go on"))
-    node.fake("node.preflight.capacity.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
+    node.fake("machine.preflight.capacity.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is False
     said = (
-        "node.preflight.etcd_safety.access cannot",
-        "node.preflight.continuity.refusals cannot",
-        "node.preflight.published.not_accepted cannot",
+        "machine.preflight.etcd_safety.access cannot",
+        "machine.preflight.continuity.refusals cannot",
+        "machine.preflight.published.not_accepted cannot",
         "/var/lib: Input/output error",
     )
     assert [part for part in said if part not in ret.comment] == []
@@ -489,7 +489,7 @@ def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, 
 
 def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, testmode, rows):
     found = "port 10259 is held by process 7 (/usr/bin/kube-scheduler)"
-    node.fake("node.probe.foreign.process", return_value=found)
+    node.fake("machine.probe.foreign.process", return_value=found)
     components = {"kube-scheduler": rows()["kube-scheduler"]}
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -499,15 +499,15 @@ def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, tes
 @pytest.mark.parametrize("edited", [False, True], ids=["as prepared", "prepared again after a hand edit"])
 def test_a_good_component_is_not_asked_again(node, rows, edited):
     row = rows()["kube-scheduler"]
-    name = node.core["node.generation.store.prepare"](row)
+    name = node.core["machine.generation.store.prepare"](row)
     if edited:
         with (Path(row["home"]) / "generations" / name / "start").open("a") as start:
             start.write("# by hand\n")
-        name = node.core["node.generation.store.prepare"](row)
+        name = node.core["machine.generation.store.prepare"](row)
         assert name.endswith(".2")
     for link in ("live", "good"):
-        node.core["node.generation.store.promote"](row["home"], name, link=link)
-    check = node.fake("node.preflight.suite.check")
+        node.core["machine.generation.store.promote"](row["home"], name, link=link)
+    check = node.fake("machine.preflight.suite.check")
     assert node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": row}).result is True
     check.assert_not_called()
 
@@ -517,7 +517,7 @@ def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_no
 ):
     """Keys are in it. What belongs to a process that lives stays."""
     # In /run, a test of another process would sweep it.
-    monkeypatch.setattr("k8s_core.node.generation.build.DRAFT", f"{tmp_path}/draft")
+    monkeypatch.setattr("k8s_core.machine.generation.build.DRAFT", f"{tmp_path}/draft")
     gone, alive = (tmp_path / f"draft-{pid}-x" for pid in (999999999, 1))
     for draft in (gone, alive):
         draft.mkdir()
@@ -533,10 +533,10 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
     rows()
     components = {name: {**row, "release": "1.37.2"} for name, row in components.items()}
     far = Neighbour("1.35.4", clock=time.time() - 3600, here=time.time(), serves=True)
-    node.fake("node.clients.neighbours.neighbours", return_value={"controller-2": far})
-    node.fake("node.probe.ports.conflicts", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
-    node.fake("node.preflight.capacity.free_space", return_value=["no room"])
-    node.fake("node.preflight.published.not_accepted", return_value=["a key"])
+    node.fake("machine.clients.neighbours.neighbours", return_value={"controller-2": far})
+    node.fake("machine.probe.ports.conflicts", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
+    node.fake("machine.preflight.capacity.free_space", return_value=["no room"])
+    node.fake("machine.preflight.published.not_accepted", return_value=["a key"])
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
     assert (ret.result, ret.changes) == (False, {})
     *found, last = ret.comment.splitlines()
@@ -562,9 +562,9 @@ def test_a_machine_without_systemd_is_a_sentence(node, rows):
 
 def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, rows):
     row = rows()["kube-apiserver"]
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    node.fake("node.clients.neighbours.neighbours", return_value={"controller-2": Neighbour(message="timed out")})
-    node.fake("node.preflight.accepted.problems", return_value=[Finding(Cause.RISKY, "an old flag")])
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    node.fake("machine.clients.neighbours.neighbours", return_value={"controller-2": Neighbour(message="timed out")})
+    node.fake("machine.preflight.accepted.problems", return_value=[Finding(Cause.RISKY, "an old flag")])
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is True
     assert ret.comment.splitlines()[1:] == ["an old flag", "controller-2 was not asked: timed out"]
@@ -588,7 +588,7 @@ def test_readiness_is_a_table_and_changes_nothing(node, testmode, rows, sick, me
         assert (timeout_s == 0) is testmode
         return (failed if row["name"] in sick else Check)(f"{row['name']} said so")
 
-    node.fake("node.probe.gate.wait", answer)
+    node.fake("machine.probe.gate.wait", answer)
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=mended_before)
     assert ret.changes == {}
@@ -607,9 +607,9 @@ def test_what_was_never_installed_is_not_ready(node, rows):
 
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
-    node.fake("node.probe.gate.wait", return_value=Check("fine", seconds=0.1))
+    node.fake("machine.probe.gate.wait", return_value=Check("fine", seconds=0.1))
     node.fake(
-        "node.probe.consensus.findings",
+        "machine.probe.consensus.findings",
         return_value=[Finding(Cause.MEMBERS_DIFFER if kind == "persistent" else Cause.MEMBERS, "a member is a learner")],
     )
     components = rows(binaries=False)
@@ -620,12 +620,12 @@ def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one
 
 def test_what_a_node_remembers_and_cannot_be_read_is_nothing(node, rows):
     row = rows()["kube-apiserver"]
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     for text in ("null", "[]", '{"a": 1'):
         for name in ("failed.json", "rehearsed.json"):
             (Path(row["home"]) / name).write_text(text)
-        assert node.core["node.generation.store.failures"](row["home"]) == {}
-        assert node.core["node.rehearsal.stamps.needed"](row, "x") is True
+        assert node.core["machine.generation.store.failures"](row["home"]) == {}
+        assert node.core["machine.rehearsal.stamps.needed"](row, "x") is True
 
 
 # -- k8s_object.applied -----------------------------------------------------------------------------------------------
@@ -668,7 +668,7 @@ def api(node):
 
     api = Api()
     api.objects, api.asked = {}, []
-    node.fake("node.clients.apiserver.request", api)
+    node.fake("machine.clients.apiserver.request", api)
     return api
 
 

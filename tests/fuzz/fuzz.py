@@ -22,19 +22,18 @@ import atheris
 
 with atheris.instrument_imports(include=["k8s_core"]):
     from k8s_core.errors import FormulaError
+    from k8s_core.machine.cluster import kms
+    from k8s_core.machine.etcd import datadir
+    from k8s_core.machine.preflight import accepted
     from k8s_core.master.backup import reading
-    from k8s_core.model import backup
-    from k8s_core.model.config import certificates
-    from k8s_core.model.pki import contents, pem
-    from k8s_core.node.cluster import kms
-    from k8s_core.node.etcd import datadir
-    from k8s_core.node.preflight import accepted
+    from k8s_core.model.backups import backup
+    from k8s_core.model.pki import contents, pem, uses
     from k8s_core.system import confined, mirror
     from k8s_core.system.pki import issue
 
 SCRATCH = tempfile.TemporaryDirectory()
 FILE = Path(SCRATCH.name, "0.wal")
-KINDS = [getattr(certificates, kind) for kind in ("AUTHORITY", "SERVER_AUTHORITY", "CERTIFICATE", "PUBLIC_KEY", "PRIVATE_KEY")]
+KINDS = [getattr(uses, kind) for kind in ("AUTHORITY", "SERVER_AUTHORITY", "CERTIFICATE", "PUBLIC_KEY", "PRIVATE_KEY")]
 
 
 def protobuf(data):
@@ -57,7 +56,7 @@ def bundles(data):
         with contextlib.suppress(FormulaError):
             selected = contents.select(text, (kind,))
             assert contents.select(selected, (kind,)) == selected
-            assert kind == certificates.PRIVATE_KEY or not any(block.is_private for block in contents.blocks(selected))
+            assert kind == uses.PRIVATE_KEY or not any(block.is_private for block in contents.blocks(selected))
     contents.is_authority(issue.read_certificate(str(FILE)))
 
 

@@ -28,14 +28,14 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.backup import part as node_part
+from k8s_core.machine.backup import records, timer
 from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
 from k8s_core.master.engine.step import Run
-from k8s_core.model import backup
-from k8s_core.model.config import schedule
+from k8s_core.model.backups import backup
+from k8s_core.model.config.derive import schedule
 from k8s_core.model.pki import pem
-from k8s_core.model.request import Request, Workflow
-from k8s_core.node.backup import part as node_part
-from k8s_core.node.backup import records, timer
+from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.system import archives, backups
 from k8s_core.system.pki import fingerprints
 
@@ -236,7 +236,7 @@ def new_master(resolve, identity, tmp_path):
     def new_master(name, pki):
         directory = str(tmp_path / name)
         config = resolve({"pki": {"directory": directory}, "backups": {"recipients": [identity.recipient]}}, node=None)
-        archives.write_directory(directory, {path: backup.File(0o600, data) for path, data in pki.items()})
+        archives.write_directory(directory, {path: backup.ArchivedFile(0o600, data) for path, data in pki.items()})
         signing.ensure_key(directory)
         own = part.Part(archives.read_directory(directory), f"pillar of {name}", [])
         sealed = part.seal(config, own, {"formula": name})
@@ -513,10 +513,10 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
         Path(path).write_bytes(SNAPSHOT)
         return {"revision": 7, "totalKey": 5, **facts}
 
-    node.fake("node.backup.source.members", return_value=[backup.Member("url", True, 7, "aa", "e1")])
-    node.fake("node.backup.records.read", side_effect=lambda _: {records.TAKEN: {}, **etcd})
-    node.fake("node.backup.records.write", side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
-    node.fake("node.generation.keys.in_use", return_value=in_use)
+    node.fake("machine.backup.source.members", return_value=[backup.SnapshotSource("url", True, 7, "aa", "e1")])
+    node.fake("machine.backup.records.read", side_effect=lambda _: {records.TAKEN: {}, **etcd})
+    node.fake("machine.backup.records.write", side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
+    node.fake("machine.generation.keys.in_use", return_value=in_use)
     monkeypatch.setattr(schedule, "DELAY_S", 4)
     monkeypatch.setattr(timer, "time", SimpleNamespace(time=time.time, monotonic=time.monotonic, sleep=lambda _: None))
     monkeypatch.setattr(tempfile, "tempdir", None)
@@ -527,7 +527,7 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
         path.write_text(cfg["scheduled"][str(path)])
         return timer.main(str(run.conf_dir), masterless)
 
-    run.save = node.fake("node.backup.source.save", side_effect=save)
+    run.save = node.fake("machine.backup.source.save", side_effect=save)
     run.etcd, run.in_use, run.facts = etcd, in_use, facts
     run.kept, run.conf_dir, run.destination = tmp_path / "backups", tmp_path / "lib/kubernetes", tmp_path / "destination"
     run.conf_dir.mkdir(parents=True)

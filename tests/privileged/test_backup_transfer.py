@@ -14,15 +14,15 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.backup import transfer as node_transfer
+from k8s_core.machine.operations import orders as node_steps
 from k8s_core.master.backup import making, transfer
 from k8s_core.master.engine.step import Run, Stopped
-from k8s_core.model import sealed
-from k8s_core.model.job import Job
-from k8s_core.model.request import Request, Workflow
-from k8s_core.model.sealed import PIECE
-from k8s_core.model.status import ClusterStatus
-from k8s_core.node.backup import transfer as node_transfer
-from k8s_core.node.operations import orders as node_steps
+from k8s_core.model.backups import sealed
+from k8s_core.model.backups.sealed import PIECE
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.util.job import Job
 
 DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
 NODES = ["controller-1", "controller-2"]
@@ -109,7 +109,7 @@ def run(network, resolve, declared, tmp_path):
     (tmp_path / "pki").mkdir()
     config = resolve({"backups": {"sets": str(tmp_path / "master")}, "pki": {"directory": str(tmp_path / "pki")}}, node=None)
     status = {"live": {"kube-apiserver": "1.37.2"}, "runs": ["etcd"], "member": {}, "keys": {"encryption": {}, "trusted": {}}}
-    cluster = ClusterStatus(nodes=dict.fromkeys(NODES, status))
+    cluster = ClusterStatus(controllers=dict.fromkeys(NODES, status))
     declaration = SimpleNamespace(stored={"kubernetes_controller": declared})
     return Run(Request(Workflow.BACKUP), config, declaration, network, cluster=cluster)
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.clients.neighbours import Neighbour
 from k8s_core.model.pki import pem
-from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.system import https
 from k8s_core.system.processes import Process
 
@@ -34,7 +34,7 @@ class Clients:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.stored = minion, rows, {}
-        minion.fake("node.clients.apiserver.request", self.get)
+        minion.fake("machine.clients.apiserver.request", self.get)
 
     def get(self, row, path, **_):
         found = self.stored.get("nodes" if "nodes" in path else path.rpartition("/")[0].rpartition("/")[2])
@@ -43,15 +43,15 @@ class Clients:
 
     def good(self, *layers, link="good"):
         for row in self.rows(*layers).values():
-            name = self.minion.core["node.generation.store.prepare"](row)
+            name = self.minion.core["machine.generation.store.prepare"](row)
             for one in {"live", link}:
-                self.minion.core["node.generation.store.promote"](row["home"], name, one)
+                self.minion.core["machine.generation.store.promote"](row["home"], name, one)
 
     def refused(self, *layers, name=A):
         row = self.rows(*layers)[name]
-        directory = self.minion.core["node.generation.build.draft"](row)
+        directory = self.minion.core["machine.generation.build.draft"](row)
         try:
-            return self.minion.core["node.preflight.clients.refusals"](row, directory)
+            return self.minion.core["machine.preflight.clients.refusals"](row, directory)
         finally:
             shutil.rmtree(directory)
 
@@ -476,28 +476,28 @@ def test_what_is_adopted_is_protected_by_the_flags_of_its_process(clients, node,
 def records(clients, node):
     """What the others published: a dictionary in the place of etcd."""
     etcd = {}
-    node.fake("node.clients.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
-    node.fake("node.clients.neighbours.neighbours", return_value=OTHERS)
+    node.fake("machine.clients.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
+    node.fake("machine.clients.neighbours.neighbours", return_value=OTHERS)
     of_others = (
-        "node.preflight.etcd_safety.access",
-        "node.preflight.published.not_accepted",
-        "node.preflight.etcd_safety.refusals",
+        "machine.preflight.etcd_safety.access",
+        "machine.preflight.published.not_accepted",
+        "machine.preflight.etcd_safety.refusals",
     )
     for name in (
-        "node.probe.ports.conflicts",
-        "node.preflight.capacity.free_space",
-        "node.probe.host.masked",
-        "node.preflight.units.refusals",
+        "machine.probe.ports.conflicts",
+        "machine.preflight.capacity.free_space",
+        "machine.probe.host.masked",
+        "machine.preflight.units.refusals",
         *of_others,
     ):
         node.fake(name, return_value=[])
-    node.fake("node.probe.clocks.skewed", return_value=[])
-    node.fake("model.skew.version_refusals", return_value=[])
+    node.fake("machine.probe.clocks.skewed", return_value=[])
+    node.fake("model.checks.skew.version_refusals", return_value=[])
 
     def publish(*layers, minions=OTHERS):
         components = clients.rows(*layers)
-        drafts = {name: node.core["node.generation.build.draft"](row) for name, row in components.items()}
-        text = json.dumps(node.core["node.preflight.trust.accepts"](components, drafts))
+        drafts = {name: node.core["machine.generation.build.draft"](row) for name, row in components.items()}
+        text = json.dumps(node.core["machine.preflight.trust.accepts"](components, drafts))
         for directory in drafts.values():
             shutil.rmtree(directory)
         etcd.update({f"/kubernetes_controller/accepts/{minion}": text for minion in minions})
@@ -508,7 +508,7 @@ def records(clients, node):
 def checked(clients, *layers, changing=(A, C)):
     components = clients.rows(*layers)
     return clients.minion.core.by_severity(
-        clients.minion.core["node.preflight.suite.check"]({name: components[name] for name in changing}, components)
+        clients.minion.core["machine.preflight.suite.check"]({name: components[name] for name in changing}, components)
     )["errors"]
 
 
@@ -554,13 +554,13 @@ def test_a_root_vouches_for_what_an_intermediate_signed_that_is_served_with_it(n
 
 
 def test_a_record_of_an_older_formula_refuses_nothing(clients, records, node):
-    node.fake("node.clients.etcdctl.get", side_effect=lambda *_: {"/kubernetes_controller/accepts/controller-2": "{}"})
+    node.fake("machine.clients.etcdctl.get", side_effect=lambda *_: {"/kubernetes_controller/accepts/controller-2": "{}"})
     assert checked(clients) == []
 
 
 def test_the_preflight_tells_what_would_be_cut_off_also_in_test_mode(clients, node, records, testmode):
     clients.good()
-    node.fake("node.probe.foreign.process", return_value=None)
+    node.fake("machine.probe.foreign.process", return_value=None)
     components = clients.rows({"cluster": {"domain": "k8s.local", "service_cidr": "10.96.0.0/16", "pod_cidr": "10.201.0.0/16"}})
     ret = node.state("k8s_preflight.passed", "fits together", test=testmode, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -576,7 +576,7 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
     certified("kubernetes", "controller-1", "10.8.0.101", "10.32.0.1", days=(-9, -1))
     clients.good()
     certified("what a refused rollout left")
-    node.fake("node.probe.foreign.process", return_value=None)
+    node.fake("machine.probe.foreign.process", return_value=None)
     same = [] if lost else ["DNS:controller-1", "IP:10.8.0.101", "IP:10.32.0.1"]
     told = dict.fromkeys(["apiserver.crt", "apiserver.key"], {"sans": [*sans, *same], "key": ""})
     node.opts["pillar"]["kubernetes_controller_coming"] = {"controller-1": told}
@@ -587,8 +587,8 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
 
 def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clients, node, records, certified):
     certified("what a refused rollout left")
-    node.fake("node.probe.foreign.process", return_value=None)
-    node.fake("node.clients.neighbours.neighbours", return_value={})
+    node.fake("machine.probe.foreign.process", return_value=None)
+    node.fake("machine.clients.neighbours.neighbours", return_value={})
     sans = [f"{'IP' if name[0] == '1' else 'DNS'}:{name}" for name in NAMES]
     for told, said in (({}, "not valid for {address}, 10.32.0.1"), (dict.fromkeys(["apiserver.crt", "apiserver.key"], sans), "")):
         coming = {name: {"sans": names, "key": ""} for name, names in told.items()}
@@ -604,10 +604,10 @@ def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clie
 @pytest.fixture
 def shared(node):
     """Return a function: what is said of a port (and other arguments) where the load balancer listens at 6443."""
-    node.fake("node.probe.vip.is_here", return_value=True)
+    node.fake("machine.probe.vip.is_here", return_value=True)
 
     def asked(port, live=6443, **more):
-        return node.core["node.preflight.address.refusals"]("10.8.0.100", "tap0", [], port, live, **more)
+        return node.core["machine.preflight.address.refusals"]("10.8.0.100", "tap0", [], port, live, **more)
 
     return asked
 
@@ -625,9 +625,9 @@ def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_cer
     place.parent.mkdir(parents=True)
 
     def written(*left):
-        peers = node.core["node.probe.vip.peers"](api, left)
+        peers = node.core["machine.probe.vip.peers"](api, left)
         words = {"id": "controller-1", "controllers": {"controller-1": "10.8.0.101"}, "peers": peers, "interface": "tap0"}
-        made = node.core["node.rollout.balancer.contents"](
+        made = node.core["machine.rollout.balancer.contents"](
             api, {**words, "address": "10.8.0.100", "port": 6443, "api_port": 6443}
         )
         assert all(f"        {peer}\n" in made["keepalived.conf"].text for peer in peers)
@@ -644,26 +644,26 @@ def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_cer
 def test_a_former_controller_may_have_the_address_still_and_of_a_stranger_the_operator_reads_what_to_do(node, owner, free):
     known = ("10.8.0.102", "10.8.0.103", "10.8.0.77")
     macs = {address: {f"02:{address[-2:]}"} for address in known}
-    node.fake("node.probe.vip.is_here", return_value=False)
+    node.fake("machine.probe.vip.is_here", return_value=False)
     node.fake("system.link.route", return_value={"dev": "tap0", "prefsrc": "10.8.0.101"})
     node.fake("system.link.claimants", return_value={**macs, "10.8.0.100": macs[owner]})
-    said = node.core["node.preflight.address.refusals"]("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, None)
+    said = node.core["machine.preflight.address.refusals"]("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, None)
     assert said == [] if free else "`salt MINION state.apply kubernetes_controller.clean`" in said[0]
 
 
 def test_a_new_controller_is_not_unwell_while_it_waits_to_share_the_address(node, rows):
     node.fake("system.processes.of_unit", return_value=Process("inactive", pid=0, started=0.0))
     api = rows(binaries=False)["kube-apiserver"]
-    asked = node.core["node.probe.vip.probe"], {"address": "10.8.0.100", "port": 6443}, api
+    asked = node.core["machine.probe.vip.probe"], {"address": "10.8.0.100", "port": 6443}, api
     for place, ok in (("10.8.0.101", False), ("10.8.0.109", True)):
-        node.fake("node.generation.cluster_mark.mark", return_value={"state": "founded", "nodes": {"controller-1": place}})
+        node.fake("machine.generation.cluster_mark.mark", return_value={"state": "founded", "nodes": {"controller-1": place}})
         assert asked[0](*asked[1:]).ok is ok
 
 
 @pytest.mark.parametrize(("ignore", "here", "ok"), [([], False, False), (["api-port"], False, True), (["api-port"], True, False)])
 def test_while_the_port_moves_only_the_node_that_has_the_address_is_asked_there(node, rows, ignore, here, ok):
     node.fake("system.processes.of_unit", return_value=Process("active", pid=1, started=1.0))
-    node.fake("node.probe.vip.is_here", return_value=here)
+    node.fake("machine.probe.vip.is_here", return_value=here)
 
     def request(address, *_, **__):
         if address != "127.0.0.1":
@@ -672,4 +672,4 @@ def test_while_the_port_moves_only_the_node_that_has_the_address_is_asked_there(
 
     node.fake("system.https.request", side_effect=request)
     api = rows({"rollout": {"ignore": ignore}}, binaries=False)["kube-apiserver"]
-    assert node.core["node.probe.vip.probe"]({"address": "10.8.0.100", "port": 8443}, api).ok is ok
+    assert node.core["machine.probe.vip.probe"]({"address": "10.8.0.100", "port": 8443}, api).ok is ok

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.model.etcd.transition import Change
-from k8s_core.node.etcd import members
+from k8s_core.machine.etcd import members
+from k8s_core.model.etcd.transition import MembershipChange
 from k8s_core.system.processes import Process
 
 CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}}
@@ -17,7 +17,7 @@ CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}"
 @pytest.fixture
 def installed(node, rows, tmp_path, monkeypatch):
     """Return a function: a component with a live generation, a unit and (of etcd) data; its row."""
-    monkeypatch.setitem(node.core.names("node.generation.service"), "UNITS", str(tmp_path / "units"))
+    monkeypatch.setitem(node.core.names("machine.generation.service"), "UNITS", str(tmp_path / "units"))
     (tmp_path / "units").mkdir()
     node.fake("system.run.program", return_value=SimpleNamespace(returncode=0, stdout="", stderr=""))
     node.fake("system.processes.systemctl")
@@ -25,7 +25,7 @@ def installed(node, rows, tmp_path, monkeypatch):
 
     def made(name, *layers):
         row = rows(*layers)[name]
-        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
         (tmp_path / f"units/{name}.service").write_text(Path(row["home"], "live/unit").read_text())
         if name == "etcd":
             data = Path(row["settings"]["data-dir"], "member/wal")
@@ -53,7 +53,7 @@ def test_a_component_is_taken_away_and_its_data_and_keys_are_moved_aside(node, a
         home = Path(row["home"]).name
         assert kept(tmp_path, f"{home}.removed-*/generations/*/start")
         assert bool(kept(tmp_path, "etcd-data.removed-*/etcd-member/wal/0.wal")) is (name == "etcd")
-        assert node.core["node.etcd.datadir.beside"](row) == [] or name != "etcd", "what was removed hinders no new cluster"
+        assert node.core["machine.etcd.datadir.beside"](row) == [] or name != "etcd", "what was removed hinders no new cluster"
 
 
 def test_the_operator_may_have_all_deleted(node, apply, installed, tmp_path):
@@ -123,8 +123,8 @@ def heard(*silent, members=(1, 2, 3)):
 )
 def test_a_member_whose_loss_would_cost_the_quorum_stays(node, installed, found, ignore, change, words):
     row = installed("etcd", {"rollout": {"ignore": ignore}})
-    node.fake("node.etcd.datadir.member", return_value="1111")
-    node.fake("node.etcd.survey.survey", return_value=found)
+    node.fake("machine.etcd.datadir.member", return_value="1111")
+    node.fake("machine.etcd.survey.survey", return_value=found)
     ret = node.state("k8s_etcd.left", "left", test=True, component=row)
     if words:
         assert ret.result is False and words in ret.comment
@@ -138,14 +138,14 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(CLUSTER)
     row = rows({"controllers": {"controller-3": None}})["etcd"]
     etcd, made = {"found": heard(3)}, []
-    node.fake("node.etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
-    released = node.fake("node.etcd.restart_lock.acquire").return_value.end
+    node.fake("machine.etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
+    released = node.fake("machine.etcd.restart_lock.acquire").return_value.end
 
     def make(row, change, found, directory=None):
         made.append(change.how)
         etcd["found"] = heard(members=[1, 2])
 
-    node.fake("node.etcd.members.make", side_effect=make)
+    node.fake("machine.etcd.members.make", side_effect=make)
     arguments = {"component": row, "release": False}
     assert node.state("k8s_etcd.settled", "settled", test=True, **arguments).result is None
     ret = node.state("k8s_etcd.settled", "settled", **arguments)
@@ -159,7 +159,7 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
 
 @pytest.mark.parametrize("how", ["remove", "relaese"])
 def test_only_a_known_change_removes_a_member(node, installed, how):
-    row, ask = installed("etcd"), node.fake("node.clients.etcdctl.ask")
+    row, ask = installed("etcd"), node.fake("machine.clients.etcdctl.ask")
     with contextlib.nullcontext() if how == "remove" else pytest.raises(KeyError):
-        node.modules.run(members.make, row, Change(how, "controller-2", "b2", "gone"), {"members": [], "asked": {}})
+        node.modules.run(members.make, row, MembershipChange(how, "controller-2", "b2", "gone"), {"members": [], "asked": {}})
     assert [call.args[1] for call in ask.call_args_list] == ([["member", "remove", "b2"]] if how == "remove" else [])

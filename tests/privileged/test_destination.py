@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import backup
+from k8s_core.model.backups import backup
 from k8s_core.model.formats import rclone
 from k8s_core.system import destination, mounts
 from k8s_core.system.destination import Destination

@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.model.skew import etcd_upgrade_refusals
+from k8s_core.model.checks.skew import etcd_upgrade_refusals
 
 
 @pytest.mark.parametrize(
@@ -30,8 +30,8 @@ def test_override():
 )
 def test_preflight_counts_all_members(node, rows, live, other, refused):
     row = rows({"etcd": {"release": live}})["etcd"]
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    node.fake("node.clients.etcdctl.closed", return_value=None)
-    node.fake("node.clients.etcdctl.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
-    errors = node.core["node.preflight.versions.refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    node.fake("machine.clients.etcdctl.closed", return_value=None)
+    node.fake("machine.clients.etcdctl.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
+    errors = node.core["machine.preflight.versions.refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
     assert ["3.6.11" in error for error in errors] == [True] * refused

@@ -20,7 +20,7 @@ SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuse
 @pytest.mark.parametrize(("leader", "leads"), [(7, True), (8, False), (None, False)])
 def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     said = (
         json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": {"header": {"member_id": 7}, "leader": leader}}])
         if leader
@@ -28,12 +28,12 @@ def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     )
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{said}'\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["node.etcd.leader.leads"](row) is leads
+    assert node.core["machine.etcd.leader.leads"](row) is leads
 
 
 def test_an_etcdctl_that_is_not_there_is_named_without_what_it_was_to_do(core):
     with pytest.raises(CommandExecutionError, match="^/none/etcdctl: No such file or directory$"):
-        core["node.clients.etcdctl.ask"]({"etcdctl": "/none/etcdctl"}, ["get", "a"], SERVERS)
+        core["machine.clients.etcdctl.ask"]({"etcdctl": "/none/etcdctl"}, ["get", "a"], SERVERS)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_etcdctl_has_the_rights_that_its_key_needs_and_no_others(core, tmp_path,
     (tmp_path / "etcdctl").chmod(0o755)
     (tmp_path / "key").touch()
     os.chown(tmp_path / "key", *(owner or (0, 0)))
-    said = core["node.clients.etcdctl.ask"](
+    said = core["machine.clients.etcdctl.ask"](
         {"etcdctl": str(tmp_path / "etcdctl")}, [], SERVERS | ({"ETCDCTL_KEY": str(tmp_path / "key")} if owner else {})
     )
     assert said.split() == [str(number) for number in (*runs_as, runs_as[1])]
@@ -57,7 +57,7 @@ def test_until_the_declared_release_is_fetched_another_one_asks(core, tmp_path):
     present.parent.mkdir(parents=True)
     present.write_text("#!/bin/sh\necho 3.6.9\n")
     present.chmod(0o755)
-    assert core["node.clients.etcdctl.ask"]({"etcdctl": str(declared)}, [], SERVERS).strip() == "3.6.9"
+    assert core["machine.clients.etcdctl.ask"]({"etcdctl": str(declared)}, [], SERVERS).strip() == "3.6.9"
 
 
 def test_a_member_that_has_just_become_ready_is_asked_again(node, tmp_path):
@@ -67,10 +67,10 @@ def test_a_member_that_has_just_become_ready_is_asked_again(node, tmp_path):
     script = f"test -e {tmp_path}/asked || {{ : > {tmp_path}/asked; exit 1; }}\necho '{output}'"
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\n{script}\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    node.fake("node.clients.etcdctl.greeting", return_value=("taken", ""))
+    node.fake("machine.clients.etcdctl.greeting", return_value=("taken", ""))
     responses = {url: {"state": State.ANSWERS}}
     with observations.once():
-        node.core["node.etcd.survey._update_status"]({"etcdctl": str(tmp_path / "etcdctl")}, SERVERS, responses, [url])
+        node.core["machine.etcd.survey._update_status"]({"etcdctl": str(tmp_path / "etcdctl")}, SERVERS, responses, [url])
     assert responses[url]["state"] == State.ANSWERS
 
 
@@ -78,8 +78,8 @@ def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch
     """etcdctl would take 3 s for each of them, each time: a cluster that was down had to wait a minute for its repair."""
     (tmp_path / "etcdctl").write_text("#!/bin/sh\necho asked\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    monkeypatch.setitem(core.names("node.clients.etcdctl"), "WAITED", {})
-    monkeypatch.setitem(core.names("node.clients.etcdctl"), "AGAIN_S", TIMEOUT_S)
+    monkeypatch.setitem(core.names("machine.clients.etcdctl"), "WAITED", {})
+    monkeypatch.setitem(core.names("machine.clients.etcdctl"), "AGAIN_S", TIMEOUT_S)
     monkeypatch.setattr(observations, "pause", pause := mock.Mock(wraps=observations.pause))
     ports, has_waited = [], []
     for _ in range(3):
@@ -90,12 +90,14 @@ def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch
     for asked in (urls, urls[:1], urls[1:]):
         pause.reset_mock()
         with pytest.raises(CommandExecutionError, match=f"^{', '.join(asked)}: Connection refused$"):
-            core["node.clients.etcdctl.ask"]({"etcdctl": str(tmp_path / "etcdctl")}, [], {"ETCDCTL_ENDPOINTS": ",".join(asked)})
+            core["machine.clients.etcdctl.ask"](
+                {"etcdctl": str(tmp_path / "etcdctl")}, [], {"ETCDCTL_ENDPOINTS": ",".join(asked)}
+            )
         has_waited.append(pause.called)
     assert has_waited == [True, False, False]
     with socket.create_server(("127.0.0.1", ports[1])):
         access = {"ETCDCTL_ENDPOINTS": ",".join(urls)}
-        assert core["node.clients.etcdctl.ask"]({"etcdctl": str(tmp_path / "etcdctl")}, [], access) == "asked\n"
+        assert core["machine.clients.etcdctl.ask"]({"etcdctl": str(tmp_path / "etcdctl")}, [], access) == "asked\n"
 
 
 MEMBERS = """#!/bin/sh
@@ -128,12 +130,12 @@ echo ]
 )
 def test_a_leader_hands_over_to_the_member_that_lags_least(node, rows, tmp_path, leader, b_refuses, asked):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=leader, b_refuses=b_refuses))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["node.etcd.leader.hand_over"](row) == (asked[-1] if asked else None)
+    assert node.core["machine.etcd.leader.hand_over"](row) == (asked[-1] if asked else None)
     said = (tmp_path / "log").read_text().splitlines()
-    own = node.core["node.clients.etcdctl.environment"](row)["ETCDCTL_ENDPOINTS"]
+    own = node.core["machine.clients.etcdctl.environment"](row)["ETCDCTL_ENDPOINTS"]
     moved = [line.split() for line in said if "move-leader" in line]
     assert [(line[0], line[-1]) for line in moved] == [(own, member) for member in asked]
 
@@ -141,10 +143,10 @@ def test_a_leader_hands_over_to_the_member_that_lags_least(node, rows, tmp_path,
 def test_a_leader_that_listens_at_several_urls_hands_over_to_another_member_all_the_same(node, rows, tmp_path):
     urls = ["https://10.8.0.101:2379", "https://127.0.0.1:2379"]
     row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=1))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["node.etcd.leader.hand_over"](row) == "c"
+    assert node.core["machine.etcd.leader.hand_over"](row) == "c"
     said = (tmp_path / "log").read_text()
     assert "move-leader a" not in said, said
 
@@ -154,21 +156,21 @@ def test_a_member_is_asked_where_it_listens_already(node, rows, tmp_path, does):
     """A port is moved with both URLs listed: the new flags are live, and the member that runs has the former ones."""
     urls = ["https://10.8.0.101:12379", "https://10.8.0.101:2379"]
     row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=0))
     (tmp_path / "etcdctl").chmod(0o755)
     if does == "leads":
-        assert node.core["node.etcd.leader.leads"](row) is True
+        assert node.core["machine.etcd.leader.leads"](row) is True
     else:
-        assert node.core["node.etcd.leader.hand_over"](row) == "b"
+        assert node.core["machine.etcd.leader.hand_over"](row) == "b"
         said = (tmp_path / "log").read_text().splitlines()
         assert [line.split()[0] for line in said if "move-leader" in line] == [urls[1]]
 
 
 def test_a_member_that_does_not_answer_hands_nothing_over(node, rows, tmp_path):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "none")}
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    assert node.core["node.etcd.leader.hand_over"](row) is None
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    assert node.core["machine.etcd.leader.hand_over"](row) is None
 
 
 # -- who listens at a URL ---------------------------------------------------------------------------------------------
@@ -236,8 +238,8 @@ def listener(tmp_path, authorities, new_authority):
 def test_who_refuses_an_identity_is_told_from_who_is_not_ready(node, rows, monkeypatch, listener, who, how):
     """Members that wait for the others to found a cluster listen and say nothing, not even a handshake."""
     url, access = listener(**who)
-    assert node.core["node.clients.etcdctl.greeting"](url, access, 0.5)[0] == how
-    module = node.core.names("node.etcd.survey")
+    assert node.core["machine.clients.etcdctl.greeting"](url, access, 0.5)[0] == how
+    module = node.core.names("machine.etcd.survey")
     monkeypatch.setitem(module, "TIMEOUT_S", 0.5)
     state = {"taken": "does not answer", "refused": "does not know this node", "none": "waits for the others"}[how]
     assert node.modules.run(module["_ask"], {**rows()["etcd"], "etcdctl": "/none"}, access, [url])[url]["state"] == state

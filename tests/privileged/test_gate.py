@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.causes import Check, failed
+from k8s_core.model.controllers.causes import Check, failed
 from k8s_core.system import observations
 from k8s_core.system.processes import Listener, Process
 
@@ -46,17 +46,17 @@ class World:
 @pytest.fixture
 def world(node, monkeypatch):
     """The world of one gate; ``wait`` goes through it."""
-    world, module = World(), node.core.names("node.probe.gate")
+    world, module = World(), node.core.names("machine.probe.gate")
     clock = SimpleNamespace(monotonic=world.monotonic, sleep=world.sleep, time=world.time)
     monkeypatch.setitem(module, "time", clock)
     monkeypatch.setitem(module, "probe", world.probe)
     monkeypatch.setattr(observations, "time", clock)
-    node.fake("node.clients.readiness.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
+    node.fake("machine.clients.readiness.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
     row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
     node.fake("system.processes.last_error", return_value="")
-    wait, row["minion"] = node.core["node.probe.gate.wait"], "controller-1"
+    wait, row["minion"] = node.core["machine.probe.gate.wait"], "controller-1"
     world.wait = lambda tell=None, since=None, **gate: wait({**row, "gate": {**GATE, **gate}}, since=since, tell=tell)
     return world
 
@@ -116,7 +116,7 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
     assert world.wait().blames_generation is True
-    node.fake("node.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake("machine.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
     node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
     assert (found.ok, found.blames_generation) == (False, False)
@@ -131,7 +131,7 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
 def test_unit_that_restarted_since_it_was_observed_holds_its_own_port(world, node, unit, is_own):
     world.answers = lambda second: False
     cgroups = {"/proc/4711/cgroup": f"1:cpu:/\n0::/system.slice/{unit}.service\n"}
-    node.fake("node.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake("machine.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
     node.fake("system.processes.listener", return_value=Listener(4711, "/opt/kube-scheduler"))
     node.fake("system.files.text", lambda path: cgroups.get(path, ""))
     assert ("is held by" not in world.wait().message) is is_own
@@ -153,7 +153,8 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
 def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives_up):
     world.answers = lambda second: False
     node.fake(
-        "node.probe.diagnosis.cause", return_value=node.core["model.causes.Finding"](node.core["model.causes.Cause"](cause))
+        "machine.probe.diagnosis.cause",
+        return_value=node.core["model.controllers.causes.Finding"](node.core["model.controllers.causes.Cause"](cause)),
     )
     answer = world.wait(since=since)
     assert (answer.seconds < 10, answer.blames_generation) == (gives_up, False)
@@ -202,17 +203,17 @@ def test_a_late_start_passes_and_the_time_without_an_answer_is_told(world):
 def probe(node, rows, monkeypatch, new_authority):
     """Return a function: what the probe of a scheduler finds for this answer, process and moment."""
     row = rows()["kube-scheduler"]
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    module = node.core.names("node.probe.gate")
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    module = node.core.names("machine.probe.gate")
     own = module["_first_certificate"](f"{row['home']}/live/tls.crt")
-    node.fake("node.generation.service.replaced", return_value=False)
+    node.fake("machine.generation.service.replaced", return_value=False)
     monkeypatch.setitem(module, "_leader", lambda row: "leader controller-2")
 
     def ask(status=200, certificate=own, since=None, **process):
         node.fake("system.processes.of_unit", return_value=UNIT._replace(**{"started": 50.0, **process}))
         answer = {"status": status, "body": "[+]ping ok\n[-]leaderElection failed", "certificate": certificate}
         node.fake("system.https.request", return_value=answer)
-        return node.core["node.probe.gate.probe"](row, since=since)
+        return node.core["machine.probe.gate.probe"](row, since=since)
 
     return ask
 
@@ -236,12 +237,14 @@ def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
 
 def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, rows):
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
-    node.fake("node.clients.readiness.probe", return_value={"status": 500, "body": withheld})
+    node.fake("machine.clients.readiness.probe", return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
-    reason = node.fake("node.clients.apiserver.request", return_value={"status": 500, "body": f"internal server error: {why}\n"})
-    node.fake("node.generation.live.flags", return_value={"secure-port": "6443"})
-    node.fake("node.probe.gate._process_error", return_value="")
-    probe, row = node.core["node.probe.gate.probe"], rows()["kube-apiserver"]
+    reason = node.fake(
+        "machine.clients.apiserver.request", return_value={"status": 500, "body": f"internal server error: {why}\n"}
+    )
+    node.fake("machine.generation.live.flags", return_value={"secure-port": "6443"})
+    node.fake("machine.probe.gate._process_error", return_value="")
+    probe, row = node.core["machine.probe.gate.probe"], rows()["kube-apiserver"]
     finding = probe(row).finding
     assert finding.detail.endswith(
         f"/readyz returned 500 [-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld"
@@ -290,8 +293,8 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     row = rows()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
-    node.fake("node.clients.apiserver.request", return_value={"status": 200, "body": json.dumps({"spec": spec})})
-    leader = node.core.names("node.probe.gate")["_leader"]
+    node.fake("machine.clients.apiserver.request", return_value={"status": 200, "body": json.dumps({"spec": spec})})
+    leader = node.core.names("machine.probe.gate")["_leader"]
     if not said:
         assert leader(row) == "controller-3"
         return

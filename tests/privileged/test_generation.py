@@ -20,8 +20,11 @@ class Generations:
         self.minion, self.row = minion, row
 
     def __getattr__(self, name):
-        modules = [*(f"node.generation.{module}" for module in ("disk", "build", "store", "difference")), "model.change"]
-        modules.append("node.rollout.decision")
+        modules = [
+            *(f"machine.generation.{module}" for module in ("disk", "build", "store", "difference")),
+            "model.controllers.change",
+        ]
+        modules.append("machine.rollout.decision")
         return next(self.minion.core[f"{module}.{name}"] for module in modules if name in self.minion.core.names(module))
 
     @property
@@ -274,7 +277,7 @@ def test_oldest_generations_are_pruned_but_never_live_or_good(core, tmp_path, ke
         time.sleep(0.02)  # a ctime cannot be set, and the kernel's clock ticks as seldom as every 10 ms
     (tmp_path / "live").symlink_to("generations/000000000000000a")
     (tmp_path / "good").symlink_to("generations/000000000000000c")
-    core["node.generation.store.prune"](str(tmp_path), keep)
+    core["machine.generation.store.prune"](str(tmp_path), keep)
     assert {name.lstrip("0") for name in os.listdir(tmp_path / "generations")} == {".prepare-1", *kept}
 
 
@@ -298,12 +301,12 @@ def test_a_repeated_flag_is_read_back_compared_and_exchanged_as_a_whole(node, ro
     assert one.flags(str(one.home)) == one.row["settings"]
     start = (one.home / "live/start").read_text()
     assert start.index("--service-account-issuer=https://b") < start.index("--service-account-issuer=it")
-    staged = node.core["node.generation.disk.staged_flags"](one.row, "/run/x")
+    staged = node.core["machine.generation.disk.staged_flags"](one.row, "/run/x")
     assert staged["service-account-key-file"] == ["/run/x/service-account.pub", "/x"]
     swapped = rows({"apiserver": {"settings": {**two, "service-account-issuer": ["it's a", "https://b"]}}})["kube-apiserver"]
     changes = one.differences(swapped)["flags"]
     assert changes == {"service-account-issuer": {"old": ["https://b", "it's a"], "new": ["it's a", "https://b"]}}
-    with_flags = node.core["node.generation.disk.with_flags"]
+    with_flags = node.core["machine.generation.disk.with_flags"]
     assert with_flags(start, {}) == start
     assert with_flags(start, {"service-account-issuer": None}).count("--service-account-issuer=") == 0
     other = with_flags(start, {"service-account-issuer": "https://c"})
@@ -452,7 +455,7 @@ def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_
 )
 def test_only_what_the_component_takes_up_by_itself_is_a_reload(core, resolve, change, how, why):
     row = resolve()["components"]["kube-apiserver"]
-    assert core["model.change.for_changes"](row, {"generation": {}, **change}) == (how, why, False, False, False)
+    assert core["model.controllers.change.for_changes"](row, {"generation": {}, **change}) == (how, why, False, False, False)
 
 
 def test_touching_changes_times_and_no_content(apiserver, helpers):

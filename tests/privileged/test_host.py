@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.probe import host
+from k8s_core.machine.probe import host
 
 OUT_OF_REACH = host._out_of_reach  # which other tests do without
 MOUNTS = "Id={unit}\nWhere={where}\nActiveState={state}\n\nId=-.mount\nWhere=/\nActiveState=active\n"
@@ -40,12 +40,12 @@ def scheduler(rows, place):
 def unfit(node, disk, monkeypatch):
     """Return a function: what is said of the disks, where systemd knows these mount units."""
 
-    monkeypatch.setitem(node.core.names("node.probe.host"), "_out_of_reach", OUT_OF_REACH)
+    monkeypatch.setitem(node.core.names("machine.probe.host"), "_out_of_reach", OUT_OF_REACH)
 
     def asked(components, **mount):
         known = {"unit": "tmp.mount", "where": "/tmp/x", "state": "active", **mount}  # noqa: S108 (nothing is made there)
         node.fake("system.processes.systemctl", return_value=MOUNTS.format(**known))
-        return [finding.detail for finding in node.core["node.probe.host.unfit"](components)]
+        return [finding.detail for finding in node.core["machine.probe.host.unfit"](components)]
 
     return asked
 
@@ -91,7 +91,7 @@ def test_a_disk_that_is_mounted_in_a_way_that_does_not_serve_is_named_as_that(
 
 
 def test_files_that_have_to_last_are_not_put_into_memory_but_logs_may_be(unfit, scheduler, place, node):
-    node.fake("node.probe.host._mount_point", return_value="/dev/shm")  # noqa: S108 (nothing is made there)
+    node.fake("machine.probe.host._mount_point", return_value="/dev/shm")  # noqa: S108 (nothing is made there)
     (line,) = unfit(scheduler())
     assert line.startswith(f"{place}/lib/scheduler: /dev/shm is in memory, so its files are lost when the machine restarts.")
 
@@ -121,12 +121,12 @@ def test_a_directory_that_an_account_cannot_pass_is_named(unfit, scheduler, plac
 def test_a_disk_full_of_files_is_not_called_one_without_room(node, scheduler, monkeypatch):
     full = SimpleNamespace(f_bavail=1 << 30, f_frsize=4096, f_files=10**6, f_favail=3)
     monkeypatch.setattr(os, "statvfs", lambda _: full)
-    (line,) = node.core["node.preflight.capacity.free_space"](scheduler())
+    (line,) = node.core["machine.preflight.capacity.free_space"](scheduler())
     assert "3 more files can be created there (inodes, `df -i " in line.detail
     monkeypatch.setattr(
         os, "statvfs", lambda _: SimpleNamespace(**{**vars(full), "f_files": 0, "f_favail": 0})
     )  # btrfs counts none
-    assert node.core["node.preflight.capacity.free_space"](scheduler()) == []
+    assert node.core["machine.preflight.capacity.free_space"](scheduler()) == []
 
 
 # -- units --------------------------------------------------------------------------------------------------------------
@@ -140,8 +140,8 @@ def units(node):
         node.fake(
             "system.processes.systemctl", side_effect=lambda verb, *_, **__: variables if verb == "show-environment" else shown
         )
-        masked = [finding.detail for finding in node.core["node.probe.host.masked"](components)]
-        return masked + node.core["node.preflight.units.refusals"](components)
+        masked = [finding.detail for finding in node.core["machine.probe.host.masked"](components)]
+        return masked + node.core["machine.preflight.units.refusals"](components)
 
     return asked
 
@@ -188,7 +188,7 @@ def test_an_option_that_systemd_would_pass_over_is_refused(node, rows, tmp_path,
     components = rows({"unit": unit} if common else {"scheduler": {"unit": unit}}, binaries=False)
     if common and place and "Timeout" in place:  # the component's own lies over it
         place = None
-    found = node.core["node.preflight.units.misread"](components["kube-scheduler"], str(tmp_path))
+    found = node.core["machine.preflight.units.misread"](components["kube-scheduler"], str(tmp_path))
     assert len(found) == bool(place), found
     for line in found:
         assert line.startswith(f"kubernetes_controller:{place.replace('scheduler:', '' if common else 'scheduler:')}: ")
@@ -222,9 +222,9 @@ def test_variables_of_systemd_that_etcd_takes_for_flags_are_refused(units, rows)
 )
 def test_a_file_that_a_component_cannot_write_to_is_told_with_the_directory_to_declare(node, resolve, layer, says, monkeypatch):
     row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
-    monkeypatch.setitem(node.core.names("node.preflight.units"), "_is_open", lambda path: path == "/run/pipe")
+    monkeypatch.setitem(node.core.names("machine.preflight.units"), "_is_open", lambda path: path == "/run/pipe")
     row["settings"]["audit-log-path"] = row["settings"]["audit-log-path"].replace("PIPE", "/run/pipe")
-    found = node.core["node.preflight.units.unwritable"](row)
+    found = node.core["machine.preflight.units.unwritable"](row)
     assert len(found) == bool(says)
     if says:
         assert found[0].startswith("kubernetes_controller:apiserver:settings:audit-log-path: kube-apiserver may not write to ")

@@ -6,10 +6,10 @@ import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.etcd import datadir
-from k8s_core.node.operations import leftovers
-from k8s_core.node.preflight import way_back
-from k8s_core.node.probe import installer, rivals
+from k8s_core.machine.etcd import datadir
+from k8s_core.machine.operations import leftovers
+from k8s_core.machine.preflight import way_back
+from k8s_core.machine.probe import installer, rivals
 
 URL = "https://127.0.0.1:2379"
 VARIABLES = {"PATH": "/usr/bin:/bin", "GOGC": "50", "KUBERNETES_SERVICE_HOST": "10.32.0.1", "KUBERNETES_PORT_443_TCP": "tcp"}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.model.causes import Check, failed
+from k8s_core.model.controllers.causes import Check, failed
 
 NAME = "kube-scheduler"
 
@@ -14,10 +14,10 @@ def told(node, monkeypatch):
     def ask(components, **cfg):
         config = {"components": components, "endpoint": {"managed": False}, "backups": {"schedule": ""}, **cfg}
         node.fake("system.pillar.load", return_value=config)
-        node.fake("node.report.health.run", return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
+        node.fake("machine.report.health.run", return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
         node.fake("system.pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
-        text = node.core["node.report.metrics.text"]()
+        text = node.core["machine.report.metrics.text"]()
         lines = [line.rpartition(" ") for line in text.splitlines() if not line.startswith("#")]
         return {name.removeprefix("kubernetes_controller_"): float(value) for name, _, value in lines}
 
@@ -25,10 +25,10 @@ def told(node, monkeypatch):
 
 
 def promoted(node, row, good=True):
-    generation = node.core["node.generation.store.prepare"](row)
-    node.core["node.generation.store.promote"](row["home"], generation)
+    generation = node.core["machine.generation.store.prepare"](row)
+    node.core["machine.generation.store.promote"](row["home"], generation)
     if good:
-        node.core["node.generation.store.promote"](row["home"], generation, link="good")
+        node.core["machine.generation.store.promote"](row["home"], generation, link="good")
     return generation
 
 
@@ -52,8 +52,8 @@ def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, rows,
     promoted(node, rows()[NAME])
     declared = rows({"scheduler": {"settings": {"v": 9}}})[NAME]
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 0, "cut_off": 0}
-    node.core["node.generation.store.record_failure"](
-        declared["home"], node.core["node.generation.store.prepare"](declared), "no answer"
+    node.core["machine.generation.store.record_failure"](
+        declared["home"], node.core["machine.generation.store.prepare"](declared), "no answer"
     )
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 1, "cut_off": 0}
 

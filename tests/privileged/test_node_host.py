@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.node.kubelet import incumbent, kernel, layout, plugins
+from k8s_core.machine.kubelet import incumbent, kernel, layout, plugins
 from k8s_core.system.processes import Process
 
 

@@ -18,12 +18,12 @@ class Place:
         self.log = self.directory / ("audit.log" if row["name"] == "kube-apiserver" else "member/wal/0.wal")
 
     def __getattr__(self, name):
-        return self.minion.core[f"node.generation.owners.{name}"]
+        return self.minion.core[f"machine.generation.owners.{name}"]
 
     def live(self, row=None):
         """Prepare and promote what a row declares; return its generation's directory."""
-        generation = self.minion.core["node.generation.store.prepare"](row or self.row)
-        self.minion.core["node.generation.store.promote"](row["home"] if row else self.row["home"], generation)
+        generation = self.minion.core["machine.generation.store.prepare"](row or self.row)
+        self.minion.core["machine.generation.store.promote"](row["home"] if row else self.row["home"], generation)
         return self.home / "generations" / generation
 
     def write(self, path=None, owner="daemon"):
@@ -83,7 +83,7 @@ def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api,
     os.chown(api.home, *ids("games"))  # as an earlier release of the formula left it
     before = helpers.tree(api.home.parent) | helpers.tree(api.directory)
     other = rows({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
-    name = api.minion.core["node.generation.store.prepare"](other)
+    name = api.minion.core["machine.generation.store.prepare"](other)
     after = helpers.tree(api.home.parent) | helpers.tree(api.directory)
     assert of(api.home / "generations" / name / "start") == "root:bin 0750"
     assert {path: after[path] for path in before} == before
@@ -98,7 +98,7 @@ def test_what_a_component_writes_goes_over_with_the_promotion_and_back(api, rows
     api.fix_ownership(other)
     assert [of(path) for path in written] == ["bin:bin 0750", "bin:bin 0600", "bin:bin 0600"]
     assert api.drift_of(other) == {}
-    api.minion.core["node.generation.store.promote"](str(api.home), former)
+    api.minion.core["machine.generation.store.promote"](str(api.home), former)
     api.fix_ownership(other)  # the row is still the declared one, on the way back
     assert [of(path) for path in written] == ["daemon:daemon 0750", "daemon:daemon 0600", "daemon:daemon 0600"]
 
@@ -133,7 +133,7 @@ def test_what_is_astray_is_told_and_mended_where_it_is(api, damage, helpers):
     os.chown(path, ids(owner[0])[0], ids(owner[1])[1])
     path.chmod(mode)
     assert (
-        api.minion.core["node.generation.difference.differences"](api.row) == {}
+        api.minion.core["machine.generation.difference.differences"](api.row) == {}
     )  # nothing that a process must be restarted for
     assert api.drift_of(api.row) == {str(path): {"old": of(path), "new": before}}
     assert api.fix_ownership(api.row) == [str(path)]
@@ -231,7 +231,7 @@ def test_what_is_made_is_on_disk_before_anything_is_put_there(node, tmp_path, mo
 
     monkeypatch.setattr(os, "fsync", fsync)
     path = tmp_path / "opt/1.37.2/bin"
-    node.core["node.generation.owners.make"](str(path), "0711")
+    node.core["machine.generation.owners.make"](str(path), "0711")
     assert synced == [(tmp_path, {"opt": 0o755}), (tmp_path / "opt", {"1.37.2": 0o755}), (path.parent, {"bin": 0o711})]
-    node.core["node.generation.owners.make"](str(path))
+    node.core["machine.generation.owners.make"](str(path))
     assert len(synced) == 3

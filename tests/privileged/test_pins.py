@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.config import downloads
+from k8s_core.model.config.derive import downloads
 
 NAMES = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl")
 SIGNER = "krel-staging@k8s-releng-prod.iam.gserviceaccount.com"
@@ -135,12 +135,12 @@ def test_what_the_master_hands_out_is_not_pinned(core, cluster):
 
 def test_what_is_installed_without_a_pin_is_told_before_and_not_after(core, resolve, tmp_path):
     cfg = resolve({"release_dir": f"{tmp_path}/kubernetes", "etcd": {"release_dir": f"{tmp_path}/etcd"}})
-    (said,) = core["model.config.downloads.notes"](cfg, os.path.exists)
+    (said,) = core["model.config.derive.downloads.notes"](cfg, os.path.exists)
     assert said.startswith("Not verified: kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, etcd. No checksum")
     for row in cfg["downloads"]:
         (tmp_path / row["directory"]).mkdir(parents=True, exist_ok=True)
         (tmp_path / row["directory"] / row["name"]).touch()
-    assert core["model.config.downloads.notes"](cfg, os.path.exists) == []
+    assert core["model.config.derive.downloads.notes"](cfg, os.path.exists) == []
 
 
 def test_runtime_of_each_pool_is_pinned(core, cluster, mirror):

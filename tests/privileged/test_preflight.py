@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.node.clients.neighbours import Neighbour
+from k8s_core.machine.clients.neighbours import Neighbour
 from k8s_core.system import run
 from k8s_core.system.processes import Process
 from tests.support import TIMEOUT_S
@@ -24,8 +24,8 @@ PKI = "kubernetes_controller_pki"
 
 def live(minion, row):
     """Do what a run does that prepared and promoted the row's generation."""
-    name = minion.core["node.generation.store.prepare"](row)
-    minion.core["node.generation.store.promote"](row["home"], name)
+    name = minion.core["machine.generation.store.prepare"](row)
+    minion.core["machine.generation.store.promote"](row["home"], name)
     return Path(row["home"]) / "live"
 
 
@@ -235,13 +235,13 @@ OWN = {"encryption": None, "pillar": "kubernetes_controller_pki:own"}
 def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, rows, material, text):
     """The whole state as an operator sees it: its comment goes to the events and the job cache."""
     live(node, rows()["kube-apiserver"])
-    node.fake("node.probe.foreign.process", return_value=None)
+    node.fake("machine.probe.foreign.process", return_value=None)
     node.fake("system.processes.of_unit", return_value=Process())
-    node.fake("node.clients.neighbours.neighbours", return_value={})
-    for name in ("node.probe.ports.conflicts", "node.probe.host.unfit", "node.preflight.units.refusals"):
+    node.fake("machine.clients.neighbours.neighbours", return_value={})
+    for name in ("machine.probe.ports.conflicts", "machine.probe.host.unfit", "machine.preflight.units.refusals"):
         node.fake(name, return_value=[])
-    node.fake("node.preflight.capacity.free_space", return_value=["the disk is full"])
-    node.fake("node.preflight.etcd_safety.access", return_value=[])
+    node.fake("machine.preflight.capacity.free_space", return_value=["the disk is full"])
+    node.fake("machine.preflight.etcd_safety.access", return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
     components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
     ret = node.state("k8s_preflight.passed", "fits together", components=components)
@@ -270,7 +270,7 @@ def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, row
     row = rows({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
     leftover = Path("/run/kubernetes-controller-draft-999999999-x")
     leftover.mkdir()
-    directory = Path(node.core["node.generation.build.draft"](row))
+    directory = Path(node.core["machine.generation.build.draft"](row))
     try:
         assert not leftover.exists()
         group = grp.getgrnam(row["group"]).gr_gid
@@ -301,14 +301,14 @@ def go_live(minion, rows, layer):
 
 
 def conflicts(node, row):
-    return [finding.detail for finding in node.core["node.probe.ports.conflicts"](row)]
+    return [finding.detail for finding in node.core["machine.probe.ports.conflicts"](row)]
 
 
 def test_a_live_url_that_is_none_is_passed_over(node, rows):
     go_live(node, rows, {})
     declared = rows({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
     strange = "http://127.0.0.1:99999,https://[::1:2379,https://10.8.0.101:2379"
-    node.fake("node.generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
+    node.fake("machine.generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
     assert conflicts(node, {**declared, "settings": {}}) == []
     said = problems(node, declared)
     assert [line for line in said if "where it would not listen any more" in line] == []
@@ -399,7 +399,7 @@ def patience(minion, monkeypatch, seconds):
 
 
 def test_help_is_read_as_data(node, scheduler):
-    said = node.core["node.preflight.accepted.options"](scheduler()["binary"])
+    said = node.core["machine.preflight.accepted.options"](scheduler()["binary"])
     assert said["gates"] == {"WatchList": {"stage": "BETA", "default": True}, "SizeMemory": {"stage": "ALPHA", "default": False}}
     assert said["plugins"] == ["NodeRestriction", "PodSecurity"]
     assert said["flags"]["old-one"] == {"type": "string", "help": "DEPRECATED: gone soon.", "deprecated": True}
@@ -477,7 +477,7 @@ def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler
 def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, rows, link, script):
     row = rows()["kube-scheduler"]
     Path(row["binary"]).write_text("#!/bin/sh\n" + script)
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row), link=link)
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row), link=link)
     (found,) = problems(node, row)
     assert f"Keep the file: {row['home']}/{link} starts from it, and it has not changed since. Run this again." in found
     assert "Remove" not in found
@@ -499,7 +499,7 @@ def test_a_question_loses_against_what_serves(node, scheduler, monkeypatch, name
     looks = 'echo "  --adj-$(cat /proc/self/oom_score_adj)-nice-$(nice)-core-$(ulimit -c)-file-$(ulimit -f) string   one"\n'
     if not namespaces:
         monkeypatch.setitem(node.core.names("system.confined"), "LIBC", Refusing)
-    (flag,) = node.core["node.preflight.accepted.options"](scheduler(help=looks)["binary"])["flags"]
+    (flag,) = node.core["machine.preflight.accepted.options"](scheduler(help=looks)["binary"])["flags"]
     assert flag == f"adj-900-nice-{min(os.nice(0) + 10, 19)}-core-0-file-131072"
 
 
@@ -718,9 +718,9 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 
 
 def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
-    assert node.core["node.preflight.capacity.free_space"](rows()) == []
+    assert node.core["machine.preflight.capacity.free_space"](rows()) == []
     wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
-    (found,) = (finding.detail for finding in node.core["node.preflight.capacity.free_space"](wanting))
+    (found,) = (finding.detail for finding in node.core["machine.preflight.capacity.free_space"](wanting))
     for row in wanting.values():
         assert row["home"] in found
         assert os.path.dirname(row["binary"]) in found
@@ -743,8 +743,8 @@ def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
     ids=["little", "much data", "nothing to rehearse", "not looked at", "enough"],
 )
 def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, rows, least, data, due, wanted):
-    node.fake("node.rehearsal.steps.data_mib", return_value=data)
-    found = node.core["node.preflight.capacity.memory"](
+    node.fake("machine.rehearsal.steps.data_mib", return_value=data)
+    found = node.core["machine.preflight.capacity.memory"](
         rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due
     )
     if wanted is None:
@@ -763,17 +763,19 @@ def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
     statuses = [{"Endpoint": "https://10.8.0.101:2379", "Status": {"dbSize": 543162368}}]
     Path(row["etcdctl"]).write_text(f"#!/bin/sh\necho '{json.dumps(statuses)}'\n")
     os.chmod(row["etcdctl"], 0o755)
-    assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: row}) == 518
+    assert node.core["machine.rehearsal.steps.data_mib"]({row["name"]: row}) == 518
     for other in ({"data": "empty"}, {"directory": "/var/tmp"}):
-        assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
+        assert (
+            node.core["machine.rehearsal.steps.data_mib"]({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
+        )
     Path(row["etcdctl"]).write_text("#!/bin/sh\nexit 1\n")
-    assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: row}) == 0
+    assert node.core["machine.rehearsal.steps.data_mib"]({row["name"]: row}) == 0
 
 
 @pytest.mark.parametrize("directory", ["", "x", "not/there", "/not/there", "//not/there"])
 def test_the_room_of_any_path_is_found(node, rows, directory):
     row = rows()["kube-scheduler"] | {"directories": {directory: "0750"}}
-    assert node.core["node.preflight.capacity.free_space"]({"kube-scheduler": row}) == []
+    assert node.core["machine.preflight.capacity.free_space"]({"kube-scheduler": row}) == []
 
 
 @pytest.fixture
@@ -844,16 +846,16 @@ def moving(node, rows):
         "preflight.units.refusals",
     ):
         node.fake(f"node.{name}", return_value=[])
-    node.fake("node.preflight.accepted.problems", return_value=[])
-    node.fake("node.clients.etcdctl.closed", return_value="Connection refused")
+    node.fake("machine.preflight.accepted.problems", return_value=[])
+    node.fake("machine.clients.etcdctl.closed", return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(mark)
-    node.fake("node.clients.etcdctl.reach", return_value={"state": "refuses", "reason": "Connection refused"})
+    node.fake("machine.clients.etcdctl.reach", return_value={"state": "refuses", "reason": "Connection refused"})
     external = {"etcd": {"managed": False, "servers": ["https://10.9.9.9:2379"]}}
     for row in rows(external).values():
-        name = node.core["node.generation.store.prepare"](row)
+        name = node.core["machine.generation.store.prepare"](row)
         for link in ("live", "good"):
-            node.core["node.generation.store.promote"](row["home"], name, link)
+            node.core["machine.generation.store.promote"](row["home"], name, link)
     home = Path(rows(external)["kube-apiserver"]["home"])
     (home / "identity.json").write_text(json.dumps({"kube_system": "uid", "etcd_cluster": "of-the-external-one"}))
 
@@ -863,10 +865,10 @@ def moving(node, rows):
         wal.mkdir(parents=True, exist_ok=True)
         (wal / "0.wal").touch() if data else (wal / "0.wal").unlink(missing_ok=True)
         others = {"controller-2": Neighbour(serves=serves)}
-        node.fake("node.clients.neighbours.neighbours", return_value=others)
-        node.fake("node.clients.readiness.serves", return_value=serves)
+        node.fake("machine.clients.neighbours.neighbours", return_value=others)
+        node.fake("machine.clients.readiness.serves", return_value=serves)
         changing = {name: components[name] for name in ("etcd", "kube-apiserver")}
-        return node.core.by_severity(node.core["node.preflight.suite.check"](changing, components))["errors"]
+        return node.core.by_severity(node.core["machine.preflight.suite.check"](changing, components))["errors"]
 
     return errors
 

@@ -46,8 +46,8 @@ def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
 )
 def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(node, rows, members, sizes, full, refused):
     row = rows({"etcd": {"settings": {"quota-backend-bytes": 18 * MIB + 1}}})["etcd"]
-    node.fake("node.etcd.quota.ask", return_value=members(*sizes, full=full))
-    said = node.core["node.etcd.quota.too_small"](row)
+    node.fake("machine.etcd.quota.ask", return_value=members(*sizes, full=full))
+    said = node.core["machine.etcd.quota.too_small"](row)
     assert len(said) == refused
     assert not refused or "18 MiB are declared, and etcd's data take 17 MiB (8 MiB in use)" in said[0]
 
@@ -78,7 +78,7 @@ def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, ful
 def test_a_member_answers_nobody_for_a_moment_only_if_that_gives_room_back(core, members, size, used, worth_it):
     """Even a small cluster at rest frees some pages every second, so a second run would find something again."""
     (room,) = members((size, used, 2048), full=False)
-    assert core["node.operations.defragmentation.is_worth_it"](room) is worth_it
+    assert core["machine.operations.defragmentation.is_worth_it"](room) is worth_it
 
 
 @pytest.fixture
@@ -89,7 +89,7 @@ def etcdctl(node, rows, tmp_path_factory):
 
     def made(size=16, script="exit 0"):
         row = {**rows({"etcd": {"settings": {"quota-backend-bytes": 16 * MIB}}})["etcd"], "etcdctl": str(place / "etcdctl")}
-        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
         head = {"member_id": 7, "revision": 40}
         status = {"header": head, "leader": 7, "dbSize": size * MIB, "dbSizeQuota": 16 * MIB, "errors": [ALARM]}
         said = json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": status}])
@@ -106,7 +106,7 @@ def etcdctl(node, rows, tmp_path_factory):
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
     row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd cannot store") as raised:
-        node.core["node.etcd.restart_lock.acquire"](row)
+        node.core["machine.etcd.restart_lock.acquire"](row)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
     assert '"ignore": ["lock"]' in str(raised.value)
 
@@ -118,7 +118,7 @@ def test_a_full_etcd_answers_all_the_same(node, etcdctl):
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
         assert (
-            node.core["node.clients.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""})
+            node.core["machine.clients.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""})
             is None
         )
 

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from k8s_core.model.config import values
-from k8s_core.model.config.kinds import Place
+from k8s_core.model.config.grammar import values
+from k8s_core.model.config.grammar.kinds import Place
 
 SCHEDULES = [
     *("02:00", "2:00", "*-*-* 00/6:00:00", "*:0/15", "*:*:0/20", "daily", "Daily", "hourly", "weekly UTC", "semiannually"),

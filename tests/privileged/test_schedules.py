@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from k8s_core.model.config import oncalendar
+from k8s_core.model.config.grammar import oncalendar
 from k8s_core.system import calendar, schedules
 
 VALID = [

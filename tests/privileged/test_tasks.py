@@ -15,9 +15,10 @@ from k8s_core.master.commands import execution, scheduled
 from k8s_core.master.engine import loop
 from k8s_core.master.state import task_log
 from k8s_core.master.state.task_log import TaskLog
-from k8s_core.model import clock, tasks
-from k8s_core.model.causes import Cause
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.controllers import tasks
+from k8s_core.model.controllers.causes import Cause
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.util import clock
 from k8s_core.system import calendar
 from tests.support import TIMEOUT_S
 
@@ -90,7 +91,7 @@ def master(node, resolve, tmp_path, monkeypatch):
 
     monkeypatch.setattr(execution, "run", run)
     node.fake("master.minions.orders.ask_any", side_effect=ask_any)
-    node.fake("model.config.clusters.names", return_value=["a", "b"])
+    node.fake("model.config.parse.clusters.names", return_value=["a", "b"])
     node.fake("master.commands.scheduled._wait_for_minions")
     node.fake("master.report.summary.failures", return_value="It\nbroke.")
     node.fake("master.report.summary.verdict", return_value="")

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization as s
 
-from k8s_core.node.clients.neighbours import Neighbour
+from k8s_core.machine.clients.neighbours import Neighbour
 
 A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 PKI = "kubernetes_controller_pki"
@@ -26,11 +26,11 @@ class Cluster:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.etcd, self.down = minion, rows, {}, None
-        minion.fake("node.clients.etcdctl.get", self.get)
-        minion.fake("node.clients.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
-        minion.fake("node.clients.neighbours.neighbours", return_value=OTHERS)
-        minion.fake("node.clients.readiness.serves", return_value=True)
-        minion.fake("node.generation.adoption.adopted", return_value={})
+        minion.fake("machine.clients.etcdctl.get", self.get)
+        minion.fake("machine.clients.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
+        minion.fake("machine.clients.neighbours.neighbours", return_value=OTHERS)
+        minion.fake("machine.clients.readiness.serves", return_value=True)
+        minion.fake("machine.generation.adoption.adopted", return_value={})
 
     def get(self, row, prefix, directory=None):
         if self.down:
@@ -41,13 +41,15 @@ class Cluster:
 
     def live(self, *layers):
         for row in self.rows(*layers).values():
-            self.minion.core["node.generation.store.promote"](row["home"], self.minion.core["node.generation.store.prepare"](row))
+            self.minion.core["machine.generation.store.promote"](
+                row["home"], self.minion.core["machine.generation.store.prepare"](row)
+            )
 
     def published(self, minion="controller-2", *layers, **pillar):
         """Let another controller have published what the present pillar and these layers make it accept."""
         components = self.rows(*layers)
         with self.drafted(components) as drafts:
-            record = self.minion.core["node.preflight.trust.accepts"](components, drafts)
+            record = self.minion.core["machine.preflight.trust.accepts"](components, drafts)
         self.etcd[f"/kubernetes_controller/accepts/{minion}"] = json.dumps(record | pillar)
 
     @contextlib.contextmanager
@@ -55,7 +57,7 @@ class Cluster:
         drafts = {}
         try:
             for name, row in components.items():
-                drafts[name] = self.minion.core["node.generation.build.draft"](row)
+                drafts[name] = self.minion.core["machine.generation.build.draft"](row)
             yield drafts
         finally:
             for directory in drafts.values():
@@ -68,7 +70,7 @@ class Cluster:
     def refusals(self, *layers, names=(A, C, S, "etcd"), others=OTHERS):
         components = {name: row for name, row in self.rows(*layers).items() if name in names}
         with self.drafted(components) as drafts:
-            return self.minion.core["node.preflight.published.not_accepted"](components, others, drafts)
+            return self.minion.core["machine.preflight.published.not_accepted"](components, others, drafts)
 
 
 @pytest.fixture
@@ -93,7 +95,7 @@ HELD = {  # by clients: no secrets
 
 def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, node, material, rows):
     cluster.live()
-    publish = node.core["node.preflight.published.publish"]
+    publish = node.core["machine.preflight.published.publish"]
     assert publish(rows()) is True
     ((key, text),) = cluster.etcd.items()
     assert key == "/kubernetes_controller/accepts/controller-1"
@@ -106,8 +108,8 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
         assert all(re.fullmatch(r"(secrets )?([0-9a-f]{64}|identity)", one) for one in found)
     for name, secret in material.items():
         assert secret.strip() not in text, name
-    asked = node.fake("node.clients.etcdctl.get", cluster.get)
-    wrote = node.fake("node.clients.etcdctl.put")
+    asked = node.fake("machine.clients.etcdctl.get", cluster.get)
+    wrote = node.fake("machine.clients.etcdctl.put")
     publish(rows())
     asked.assert_not_called()
     cluster.live(keys("encryption-key2", "encryption-key1"))
@@ -117,16 +119,16 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
 
 def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, node, rows):
     cluster.live()
-    node.core["node.preflight.published.publish"](rows())
+    node.core["machine.preflight.published.publish"](rows())
     memory = next(iter(rows().values())) and f"{rows()[A]['home']}/published.json"
     cluster.etcd.clear()
-    node.core["node.preflight.published.publish"](rows())
+    node.core["machine.preflight.published.publish"](rows())
     assert cluster.etcd == {}
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
     with open(memory, "w", encoding="utf-8") as handle:
         json.dump(known | {"at": known["at"] - 4000}, handle)
-    node.core["node.preflight.published.publish"](rows())
+    node.core["machine.preflight.published.publish"](rows())
     assert len(cluster.etcd) == 1
     cluster.etcd.clear()
     node.fake("system.pillar.load", return_value={"components": rows()})
@@ -136,7 +138,7 @@ def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, no
 
 def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, rows):
     cluster.live()
-    node.core["node.preflight.published.publish"](rows())
+    node.core["machine.preflight.published.publish"](rows())
     memory = f"{rows()[A]['home']}/published.json"
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
@@ -145,12 +147,12 @@ def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, row
         json.dump(known, handle)
     (key,) = cluster.etcd
     cluster.etcd[key] = "{}"
-    node.core["node.preflight.published.publish"](rows())
+    node.core["machine.preflight.published.publish"](rows())
     assert json.loads(cluster.etcd[key])["issuers"] == HELD["issuers"]
 
 
 def test_a_node_without_an_api_server_publishes_nothing(cluster, node, rows):
-    assert node.core["node.preflight.published.publish"](rows()) is False
+    assert node.core["machine.preflight.published.publish"](rows()) is False
     assert cluster.etcd == {}
 
 
@@ -228,7 +230,7 @@ def test_what_is_live_and_unreadable_knows_nothing_and_is_repaired(cluster, node
     assert node.core.problems(rows()[A]) == {"errors": [], "warnings": []}
     assert cluster.refusals() == []
     assert "secretbox encryption-key2" in cluster.refusals(keys("encryption-key2"), names=[A])[0]
-    node.core["node.preflight.published.publish"](rows())
+    node.core["machine.preflight.published.publish"](rows())
     assert json.loads(cluster.etcd["/kubernetes_controller/accepts/controller-1"])["encryption"] == []
 
 
@@ -307,7 +309,7 @@ def test_a_public_key_may_be_in_a_file_of_its_own(cluster, node, other_key, mate
         }
     }
     cluster.live(layer)
-    accepts = node.core["node.preflight.trust.accepts"]
+    accepts = node.core["machine.preflight.trust.accepts"]
     assert len(accepts(cluster.rows(layer))["service-account"]) == 2
     cluster.all_published(layer)
     node.opts["pillar"][PKI] |= {"service-account.key": other_key[0]}
@@ -419,7 +421,7 @@ def test_without_etcd_it_refuses_while_something_serves_and_never_otherwise(clus
     assert "To override this" not in line
     silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
-    node.fake("node.clients.readiness.serves", return_value=False)
+    node.fake("machine.clients.readiness.serves", return_value=False)
     assert cluster.refusals(keys("encryption-key2"), names=[A], others=silent) == []
 
 
@@ -439,7 +441,9 @@ def taken_over(cluster, node, material, tmp_path):
             (tmp_path / "former.yaml").write_text(json.dumps({"kind": "EncryptionConfig", "resources": [entry]}))
             former["encryption-provider-config"] = str(tmp_path / "former.yaml")
         node.opts["pillar"][PKI]["key1"] = material["encryption-key1"]
-        node.fake("node.generation.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
+        node.fake(
+            "machine.generation.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {}
+        )
         adopt = {"rollout": {"adopt": True}}
         row = cluster.rows(adopt, *layers)[A]
         lost = [line for line in node.core.problems(row)["errors"] if "of the live configuration" in line]
@@ -471,14 +475,16 @@ def test_the_others_of_a_cluster_that_is_taken_over_accept_its_tokens(taken_over
 
 
 def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, node, monkeypatch):
-    monkeypatch.setitem(node.core.names("node.preflight.published"), "TIMEOUT_S", 0)
+    monkeypatch.setitem(node.core.names("machine.preflight.published"), "TIMEOUT_S", 0)
     first, *_ = cluster.refusals()
     assert "has not published what it accepts" in first
     assert first.endswith("""run this with pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'.""")
 
 
 def test_a_controller_accepts_the_serving_ca_while_only_its_api_server_is_adopted(node, rows):
-    components, accepts = rows(), node.core["node.preflight.trust.accepts"]
-    node.fake("node.generation.adoption.adopted", return_value={"secure-port": "10257"})
-    node.core["node.generation.store.promote"](components[A]["home"], node.core["node.generation.store.prepare"](components[A]))
+    components, accepts = rows(), node.core["machine.preflight.trust.accepts"]
+    node.fake("machine.generation.adoption.adopted", return_value={"secure-port": "10257"})
+    node.core["machine.generation.store.promote"](
+        components[A]["home"], node.core["machine.generation.store.prepare"](components[A])
+    )
     assert accepts(components)["serving-ca"] == accepts({A: components[A]})["serving-ca"] != []

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from k8s_core.node.report import metrics
+from k8s_core.machine.report import metrics
 from tests.support import COMMAND_TIMEOUT_S, ROOT
 
 RULES = ROOT / "monitoring/kubernetes_controller.rules.yaml"

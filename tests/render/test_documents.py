@@ -10,9 +10,11 @@ import pytest
 import yaml
 from kclab.cli import VERBS
 
-from k8s_core.model.config import kinds, normalise, sections
-from k8s_core.model.record import LABELS
-from k8s_core.node.rollout import promotion
+from k8s_core.machine.rollout import promotion
+from k8s_core.model.config import sections
+from k8s_core.model.config.grammar import kinds
+from k8s_core.model.config.parse import normalise
+from k8s_core.model.runs.record import LABELS
 from tests.support import ROOT
 
 DOCUMENTS = sorted(path for path in ROOT.rglob("*.md") if not path.relative_to(ROOT).parts[0].startswith((".", "artifacts")))
@@ -151,7 +153,9 @@ def test_the_reference_has_each_area_of_the_pillar(defaults):
 
 def test_the_reference_explains_each_step_of_a_change():
     section = (ROOT / "docs/concepts.md").read_text().partition("## The steps of a change")[2].partition("\n## ")[0]
-    assert re.findall(r"^\| `([\w ]+)` \|", section, re.M) == [LABELS.get(step.value, step.value) for step in promotion.Step]
+    assert re.findall(r"^\| `([\w ]+)` \|", section, re.M) == [
+        LABELS.get(step.value, step.value) for step in promotion.PromotionStage
+    ]
 
 
 def sentences():

@@ -1,4 +1,4 @@
-"""The folders of the core show where code runs: errors < model < system < node and master, which never import each other."""
+"""The folders of the core show where code runs: errors < model < system < machine and master, which never import each other."""
 
 import ast
 import graphlib
@@ -14,12 +14,30 @@ MAY_IMPORT = {
     "errors": set(),
     "model": {"errors", "model"},
     "system": {"errors", "model", "system"},
-    "node": {"errors", "model", "system", "node"},
+    "machine": {"errors", "model", "system", "machine"},
     "master": {"errors", "model", "system", "master"},
 }
 # Each imports only from those before it, as docs/architecture.md shows.
 ROOMS = {
-    "node": [
+    "model": [
+        "util",
+        "formats",
+        "pki",
+        "config",
+        "keys",
+        "etcd",
+        "backups",
+        "controllers",
+        "checks",
+        "adoption",
+        "nodes",
+        "runs",
+    ],
+    "model.config": [
+        *("schema", "node_schema", "masking", "grammar", "sections", "types", "parse"),
+        *("derive", "validate", "advice", "components", "resolve", "salt_settings"),
+    ],
+    "machine": [
         *("generation", "clients", "etcd", "cluster", "probe", "kubelet", "rehearsal"),
         *("preflight", "rollout", "backup", "operations", "report", "compat"),
     ],
@@ -127,37 +145,40 @@ def test_only_entry_points_use_loader_globals():
 @pytest.mark.parametrize("side", ROOMS)
 def test_rooms_import_only_earlier_ones(side):
     def room(module):
-        return ROOMS[side].index(module.split(".")[1])
+        return module.removeprefix(f"{side}.").partition(".")[0]
 
-    modules = {name: path for name, path in modules_of(side).items() if name != f"{side}.__init__"}
-    assert {name.split(".")[1] for name in modules} == {*ROOMS[side]}
-    edges = {(name, target) for name, path in modules.items() for target in core_imports(path) if layer(target) == side}
-    assert {(name, target) for name, target in edges if room(target) > room(name)} == set()
-    assert re.findall(rf"^\| `{side}/(\w+)/`", (ROOT / "docs/architecture.md").read_text(), re.M) == ROOMS[side]
+    rooms = ROOMS[side]
+    modules = {name: path for name, path in MODULES.items() if name.startswith(f"{side}.") and name != f"{side}.__init__"}
+    assert {*map(room, modules)} == {*rooms}
+    edges = {(name, target) for name, path in modules.items() for target in core_imports(path) if target in modules}
+    assert {(name, target) for name, target in edges if rooms.index(room(target)) > rooms.index(room(name))} == set()
+    folder = side.replace(".", "/")
+    documented = re.findall(rf"^\| `{folder}/(\w+)/`", (ROOT / "docs/architecture.md").read_text(), re.M)
+    assert documented == [name for name in rooms if (CORE / folder / name).is_dir()]
 
 
 def test_workflows_define_no_step():
     assert [path.name for path in (CORE / "master/workflows").glob("*.py") if "def execute(" in path.read_text()] == []
 
 
-def test_no_two_files_of_a_node_differ_by_a_suffix():
-    names = [path.stem for path in modules_of("node").values() if path.stem != "__init__"]
+def test_no_two_files_of_a_machine_differ_by_a_suffix():
+    names = [path.stem for path in modules_of("machine").values() if path.stem != "__init__"]
     assert [(name, other) for name, other in itertools.permutations(names, 2) if other.startswith(name)] == []
 
 
 @pytest.mark.parametrize(
     ("pattern", "owners"),
     [
-        (r'"continue"', {"node.clients.apiserver"}),
-        (r"X-Remote-User", {"node.clients.apiserver"}),
-        (r"--command-timeout|\"kvs\"", {"node.clients.etcdctl"}),
+        (r'"continue"', {"machine.clients.apiserver"}),
+        (r"X-Remote-User", {"machine.clients.apiserver"}),
+        (r"--command-timeout|\"kvs\"", {"machine.clients.etcdctl"}),
         (r"// 2 \+ 1|[<>]=? .*\) //? 2\b", {"model.etcd.quorum"}),
-        (r"time\.sleep", {"node.backup.timer"}),  # any other wait must forget what was observed: ``observations.pause``
+        (r"time\.sleep", {"machine.backup.timer"}),  # any other wait must forget what was observed: ``observations.pause``
     ],
     ids=["paging", "identity at the API", "etcdctl", "quorum", "waiting"],
 )
 def test_each_mechanism_has_one_place(pattern, owners):
-    modules = modules_of("node", "model", *["master"] * ("model.etcd.quorum" in owners))
+    modules = modules_of("machine", "model", *["master"] * ("model.etcd.quorum" in owners))
     assert {name for name, path in modules.items() if re.search(pattern, path.read_text())} == owners
 
 
@@ -180,7 +201,7 @@ def test_swallowed_errors_are_logged():
         and not any(isinstance(part, ast.Raise) for part in ast.walk(node))
     }
     assert silent == {
-        ("model.net", "parse_ip"),  # the exception is the answer
+        ("model.util.net", "parse_ip"),  # the exception is the answer
         ("system.confined", "_without_network"),  # between fork and exec
     }
 

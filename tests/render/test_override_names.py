@@ -3,7 +3,7 @@
 import re
 from typing import get_args
 
-from k8s_core.model.config.kinds import RENAMED
+from k8s_core.model.config.grammar.kinds import RENAMED
 from k8s_core.model.config.sections import Override
 from tests.support import ROOT
 

@@ -11,8 +11,8 @@ import yaml
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from k8s_core.model.request import RUNNER_ONLY, Options, Workflow
-from k8s_core.node.report import drift
+from k8s_core.machine.report import drift
+from k8s_core.model.runs.request import RUNNER_ONLY, Options, Workflow
 from tests.support import ROOT
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
@@ -145,7 +145,7 @@ def test_an_account_that_is_there_is_left_as_it_is_and_only_a_missing_one_is_mad
 
 
 def test_the_survey_knows_every_state_beside_the_components():
-    """A new state needs its counterpart in node/report/drift.py, and a case in tests/system/test_drift.py."""
+    """A new state needs its counterpart in machine/report/drift.py, and a case in tests/system/test_drift.py."""
     root = ROOT / "kubernetes_controller"
     included = re.findall(r"^  - kubernetes_controller\.(\w+)", (root / "init.sls").read_text(), re.M)
     assert {*included} - {*drift.SLS} == {"flush", "rehearsal", "renewal", "etcd", "apiserver", "controller_manager", "scheduler"}
@@ -331,7 +331,7 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     mark = {"state": "founded", "nodes": {"controller-2": "10.8.0.102"}}
     told = {"kubernetes_controller": pillar, "kubernetes_controller_known": known}
     one = rendering(pillar=told)
-    one.fake("node.generation.cluster_mark.mark", return_value=mark)
+    one.fake("machine.generation.cluster_mark.mark", return_value=mark)
     high = one.render("kubernetes_controller.endpoint")[1]
     assert ("HAProxy and keepalived run as declared" in high) is known
     assert ("The address of the cluster waits until the other controllers know this one" in high) is not known

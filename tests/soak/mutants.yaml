@@ -26,10 +26,10 @@ areas:
     tests: [tests/unit/model/etcd/test_transition.py, tests/unit/model/etcd/test_membership.py]
   pruning:
     code:
-      model/backup.py: [expired, copies, usable, is_foreign, is_ours, _owner]
+      model/backups/backup.py: [expired, copies, usable, is_foreign, is_ours, _owner]
       system/backups.py: [scan, prune]
-      node/generation/store.py: [prune]
-      node/generation/binaries.py: [stale]
+      machine/generation/store.py: [prune]
+      machine/generation/binaries.py: [stale]
     tests:
       - tests/unit/model/test_backup_rules.py
       - tests/privileged/test_backup_files.py

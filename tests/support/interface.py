@@ -36,6 +36,7 @@ JSON_SOURCES = {
     + ["_runners/k8s_rollout.py:FACTS", "_runners/k8s_rollout.py:_Record._row"]
     + [f"{CORE}/model/record.py:FACTS", f"{CORE}/master/report/record.py:Recorder._row"],
     "record.steps": [
+        f"{CORE}/model/record.py:StepRecord",
         f"{CORE}/model/record.py:Step",
         f"{CORE}/rollout/record.py:Step",
         "_runners/k8s_rollout.py:_Record.step_ended",
@@ -45,9 +46,10 @@ JSON_SOURCES = {
         f"{CORE}/rollout/record.py:Told",
         "_runners/k8s_rollout.py:_Record._failed",
     ],
-    "record.progress": [f"{CORE}/model/record.py:Progress", f"{CORE}/rollout/record.py:Progress"],
+    "record.progress": [f"{CORE}/model/record.py:{name}" for name in ("Progress", "ProgressEvent")]
+    + [f"{CORE}/rollout/record.py:Progress"],
     "record.backups": [f"{CORE}/model/backup.py:Copy"],
-    "record.kubeconfig": [f"{CORE}/model/record.py:Kubeconfig"],
+    "record.kubeconfig": [f"{CORE}/model/record.py:{name}" for name in ("Kubeconfig", "KubeconfigRecord")],
     "record.problems": [f"{CORE}/model/causes.py:Problem"],
     "record.status": [f"{CORE}/model/status.py:Overview"],
     "progress event": [
@@ -55,10 +57,10 @@ JSON_SOURCES = {
         f"{CORE}/clients/progress.py:tell",
         "_modules/k8s_component.py:tell",
     ],
-    "k8s_certificate.expiry": [f"{CORE}/pki/expiry.py:End"],
+    "k8s_certificate.expiry": [f"{CORE}/pki/expiry.py:{name}" for name in ("End", "Expiry")],
     "k8s_config.endpoint": ["_modules/k8s_config.py:endpoint"],
     "k8s_csr.sign": ["_runners/k8s_csr.py:sign"],
-    "k8s_csr.waiting": [f"{CORE}/pki/csr.py:Request"],
+    "k8s_csr.waiting": [f"{CORE}/pki/csr.py:Request", f"{CORE}/keys/csr.py:SigningRequest"],
     "k8s_encryption.live": [
         f"{CORE}/encryption/stored.py:live",
         f"{CORE}/cluster/encrypted.py:live",
@@ -72,7 +74,7 @@ JSON_SOURCES = {
     + [f"{CORE}/node/backup/scheduled.py:{name}" for name in ("checks", "_checks")]
     + ["_modules/k8s_health.py:status"],
     "k8s_upgrade.migrate": [f"{CORE}/model/upgrade.py:Migration"],
-    "k8s_upgrade.usage": [f"{CORE}/model/upgrade.py:Usage"],
+    "k8s_upgrade.usage": [f"{CORE}/model/upgrade.py:{name}" for name in ("Usage", "ApiUsage")],
     "k8s_rollout.fleet": [
         f"{CORE}/master/commands/fleet.py:deploy",
         f"{CORE}/master/commands/runner.py:Runner.failed",
@@ -155,8 +157,14 @@ def json_fields(root: Path) -> dict[str, list[str]]:
 
 
 def located(root: Path, file: str) -> str:
-    """Return where a commit has a file of the core. Release 0.2.0 had its packages directly in the core."""
-    places = (file.replace(f"{CORE}/", f"{CORE}/{side}/") for side in ("model", "system", "node", "master"))
+    """
+    Return where a commit has a file of the core.
+
+    Release 0.2.0 had its packages directly in the core. Until 1.2.1, ``model`` had no rooms, and ``machine`` was ``node``.
+    """
+    places = [file.replace(f"{CORE}/", f"{CORE}/{side}/") for side in ("model", "system", "node", "machine", "master")]
+    places += [file.replace(f"{CORE}/model/", f"{CORE}/model/{room}/") for room in ("backups", "controllers", "checks", "runs")]
+    places += [file.replace(f"{CORE}/node/", f"{CORE}/machine/")]
     return next((place for place in (file, *places) if (root / place).exists()), file)
 
 
@@ -198,7 +206,8 @@ def field_names(definition: ast.AST) -> list[str]:
 
 def metrics(root: Path) -> list[str]:
     """Return the metrics that are both declared and collected."""
-    file = located(root, f"{CORE}/{'report' if (root / CORE / 'node/report').exists() else 'component'}/metrics.py")
+    file = located(root, f"{CORE}/report/metrics.py")
+    file = file if (root / file).exists() else located(root, f"{CORE}/component/metrics.py")
     names = [name for table in definitions(root, f"{file}:HELP") for name in field_names(table)]
     collected = re.findall(r'Metric\(\s*"(\w+)"', (root / file).read_text()) if names else []
     return sorted(f"{prefix.value}_{name}" for prefix in definitions(root, f"{file}:PREFIX") for name in {*names} & {*collected})

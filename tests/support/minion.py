@@ -33,11 +33,11 @@ class Core:
     def problems(self, row):
         """Return what the preflight finds wrong with a component alone."""
         try:
-            directory = self["node.generation.build.draft"](row)
+            directory = self["machine.generation.build.draft"](row)
         except CommandExecutionError as exc:
             return {"errors": [str(exc)], "warnings": []}
         try:
-            return self.by_severity(self["node.preflight.suite.problems"](row, directory))
+            return self.by_severity(self["machine.preflight.suite.problems"](row, directory))
         finally:
             shutil.rmtree(directory)
 

@@ -36,14 +36,14 @@ def member(real_binaries, authorities, tmp_path_factory):
 def ask(node, rows, real_binaries, member):
     """Return a function: what is said of these etcd servers, for the material that the pillar has by now."""
 
-    def asked(*servers, function="node.preflight.etcd_safety.access", serves=True, managed=False, **material):
+    def asked(*servers, function="machine.preflight.etcd_safety.access", serves=True, managed=False, **material):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
-        node.fake("node.clients.readiness.serves", return_value=serves)
+        node.fake("machine.clients.readiness.serves", return_value=serves)
         components = rows({"etcd": {"managed": managed, "servers": list(servers or [member])}})
         row = components["kube-apiserver"] = {**components["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
-        directory = node.core["node.generation.build.draft"](row)
+        directory = node.core["machine.generation.build.draft"](row)
         try:
-            if function == "node.preflight.etcd_safety.access":
+            if function == "machine.preflight.etcd_safety.access":
                 return node.core[function](components, directory)
             return node.core[function](row, directory=directory)
         finally:
@@ -103,13 +103,13 @@ def test_what_was_put_is_got_and_a_reason_is_an_exception(node, rows, real_binar
     ask()
     row = {**rows({"etcd": {"managed": False, "servers": [member]}})["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.core["node.clients.etcdctl.get"](row, "/a/")
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    node.core["node.clients.etcdctl.put"](row, "/a/b", '{"x": "ü"}')
-    node.core["node.clients.etcdctl.put"](row, "/b", "c")
-    assert node.core["node.clients.etcdctl.get"](row, "/a/") == {"/a/b": '{"x": "ü"}'}
+        node.core["machine.clients.etcdctl.get"](row, "/a/")
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    node.core["machine.clients.etcdctl.put"](row, "/a/b", '{"x": "ü"}')
+    node.core["machine.clients.etcdctl.put"](row, "/b", "c")
+    assert node.core["machine.clients.etcdctl.get"](row, "/a/") == {"/a/b": '{"x": "ü"}'}
     with pytest.raises(CommandExecutionError, match="nowhere: No such file or directory"):
-        node.core["node.clients.etcdctl.get"]({**row, "etcdctl": "/nowhere"}, "/a/")
+        node.core["machine.clients.etcdctl.get"]({**row, "etcdctl": "/nowhere"}, "/a/")
 
 
 @pytest.mark.parametrize("allowed", [{}, {"peer-cert-allowed-hostname": "etcd-peer"}], ids=["any certificate", "members only"])
@@ -161,12 +161,12 @@ def small(node, rows, real_binaries):
     settings |= {"listen-peer-urls": url(23801), "unsafe-no-fsync": True}
     row = rows({"controllers": alone, "etcd": {"settings": settings}})["etcd"]
     row |= {"etcdctl": str(real_binaries["etcdctl"]), "address": "127.0.0.1"}
-    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
     first = {"initial-advertise-peer-urls": url(23801), "initial-cluster": f"controller-1={url(23801)}"}
     command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**row["settings"], **first}.items())]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     deadline = time.monotonic() + TIMEOUT_S
-    while not node.core["node.etcd.quota.ask"](row) and time.monotonic() < deadline:
+    while not node.core["machine.etcd.quota.ask"](row) and time.monotonic() < deadline:
         time.sleep(0.2)
     yield row
     process.kill()
@@ -175,34 +175,34 @@ def small(node, rows, real_binaries):
 
 def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_has_room(node, small):
     core = node.core
-    access = core["node.clients.etcdctl.environment"](small)
-    assert core["node.etcd.quota.state"](small)[0] is True
+    access = core["machine.clients.etcdctl.environment"](small)
+    assert core["machine.etcd.quota.state"](small)[0] is True
     put, value = [small["etcdctl"], "put", "/a"], b"x" * 10**6
     while not (done := subprocess.run(put, env=access, input=value, capture_output=True, check=False)).returncode:
         pass
     assert b"database space exceeded" in done.stderr
-    ok, said = core["node.etcd.quota.state"](small)
+    ok, said = core["machine.etcd.quota.state"](small)
     assert not ok and "of 15.3 MiB" in said and "`salt-run k8s_rollout.defragment`" in said
-    assert set(core["node.clients.etcdctl.complaints"](small).values()) == {None}
-    assert all(one["healthy"] for one in core["node.etcd.survey.survey"](small)["asked"].values())
+    assert set(core["machine.clients.etcdctl.complaints"](small).values()) == {None}
+    assert all(one["healthy"] for one in core["machine.etcd.survey.survey"](small)["asked"].values())
     with pytest.raises(CommandExecutionError, match="A full etcd cannot store a lock"):
-        core["node.etcd.restart_lock.acquire"](small)
-    assert core["node.etcd.quota.outlook"](small)[0] == "full"
-    core["node.etcd.quota.compact"](small)
-    core["node.etcd.quota.compact"](small)
-    core["node.etcd.quota.defragment"](small)
-    assert core["node.etcd.quota.outlook"](small)[0] == "disarm"
-    core["node.etcd.quota.disarm"](small)
-    assert core["node.etcd.quota.state"](small)[0] is True
-    core["node.etcd.restart_lock.acquire"](small).end()
+        core["machine.etcd.restart_lock.acquire"](small)
+    assert core["machine.etcd.quota.outlook"](small)[0] == "full"
+    core["machine.etcd.quota.compact"](small)
+    core["machine.etcd.quota.compact"](small)
+    core["machine.etcd.quota.defragment"](small)
+    assert core["machine.etcd.quota.outlook"](small)[0] == "disarm"
+    core["machine.etcd.quota.disarm"](small)
+    assert core["machine.etcd.quota.state"](small)[0] is True
+    core["machine.etcd.restart_lock.acquire"](small).end()
 
 
 def test_frozen_holder_notices_that_its_lock_has_expired(node, small):
-    holder = node.core["node.etcd.restart_lock.acquire"](small)
+    holder = node.core["machine.etcd.restart_lock.acquire"](small)
     node.modules.run(holder.confirm)
     os.kill(holder.pid, signal.SIGSTOP)
     try:
-        access = node.core["node.clients.etcdctl.environment"](small)
+        access = node.core["machine.clients.etcdctl.environment"](small)
         subprocess.run([small["etcdctl"], "lease", "revoke", holder.key.rpartition("/")[2]], env=access, check=True)
         assert holder.runs()
         with pytest.raises(CommandExecutionError, match="the restart lock was lost"):

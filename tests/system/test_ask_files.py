@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from k8s_core.model.causes import Cause
+from k8s_core.model.controllers.causes import Cause
 
 GARBAGE = {"kubeconfig": {"kubeconfig": None, "text": "kind: Garbage\n"}}
 UNREGISTERED = 'no kind "Garbage" is registered'
@@ -41,8 +41,8 @@ def test_api_server_is_asked_for_the_fields_of_an_audit_policy_that_it_ignores(n
         if not os.path.exists(row["binary"]):
             os.makedirs(os.path.dirname(row["binary"]))
             os.symlink(real_binaries["kube-apiserver"], row["binary"])
-        directory = node.core["node.generation.build.draft"](row)
-        findings = node.core["node.preflight.accepted.problems"](row, directory)
+        directory = node.core["machine.generation.build.draft"](row)
+        findings = node.core["machine.preflight.accepted.problems"](row, directory)
         return row, directory, [(finding.cause, finding.detail) for finding in findings]
 
     def make_live(row, directory):

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 from kclab import binaries, image, master, packages, runtime
 
-from k8s_core.model import nodes
-from k8s_core.model.config import fields, workers
-from k8s_core.model.config.runtime import CRI
-from k8s_core.node.kubelet import verification
+from k8s_core.machine.kubelet import verification
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
+from k8s_core.model.config.derive.runtime import CRI
+from k8s_core.model.config.parse import fields
 
-KUBELET, PROXY, RUNTIME = "kubelet.yaml", "kube-proxy.yaml", nodes.RUNTIME_CONFIG
+KUBELET, PROXY, RUNTIME = "kubelet.yaml", "kube-proxy.yaml", node_schema.RUNTIME_CONFIG
 LOGIN = {"username": "nodes", "password": {"pillar": "password"}}
 SAMPLES = {"boolean": False, "integer": 1, "number": 0.5, "text": "a", "duration": "1s", "any": None}
 RELEASES = pytest.mark.parametrize("release", ["", runtime.CONTAINERD], ids=["packaged", "downloaded"])

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from k8s_core.node.rehearsal import baseline, sandbox
+from k8s_core.machine.rehearsal import baseline, sandbox
 from tests.support.nodes import busy
 from tests.support.nodes.busy import document, flags, manifest, once, report, run
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, variant

@@ -12,7 +12,7 @@ import pytest
 from kclab import master, runtime, worker
 from kclab.master import RELEASE
 
-from k8s_core.model.config.runtime import CRI
+from k8s_core.model.config.derive.runtime import CRI
 from k8s_core.model.formats import toml
 from tests.support.nodes import hardening, registry
 from tests.support.nodes.hardening import kube_bench

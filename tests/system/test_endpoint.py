@@ -116,8 +116,8 @@ def check(endpoint, node, disk, rows):
         words = {"id": minion, "controllers": {minion: f"{network}1", "other": f"{network}2"}, "peers": [f"{network}2"]}
         words |= {"interface": interface, "address": f"{network}100", "port": 8443, "api_port": 6443}
         name = f"{program}.conf"
-        controller.write(f"/root/{name}", node.core["node.rollout.balancer.contents"](api, words)[name].text)
-        options = node.core.names("node.rollout.balancer")["CHECKS"][program]
+        controller.write(f"/root/{name}", node.core["machine.rollout.balancer.contents"](api, words)[name].text)
+        options = node.core.names("machine.rollout.balancer")["CHECKS"][program]
         return controller.exec([program, *options, f"/root/{name}"], check=False)
 
     return run

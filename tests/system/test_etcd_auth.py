@@ -11,12 +11,12 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.config import schedule
-from k8s_core.node.backup import timer
-from k8s_core.node.clients import etcdctl
-from k8s_core.node.etcd import restart_lock, snapshot
-from k8s_core.node.generation import store
-from k8s_core.node.rehearsal import sandbox, scratch
+from k8s_core.machine.backup import timer
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.etcd import restart_lock, snapshot
+from k8s_core.machine.generation import store
+from k8s_core.machine.rehearsal import sandbox, scratch
+from k8s_core.model.config.derive import schedule
 from k8s_core.system import run
 
 GRANTS = {"objects": ["/registry/"], "locks": ["/registry/", "/kubernetes_controller/"]}  # user: its prefixes
@@ -71,7 +71,7 @@ def api_server(node, rows, real_binaries, authorities, server, monkeypatch):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
         row = rows({"etcd": {"managed": False, "servers": [server]}})["kube-apiserver"]
         row["etcdctl"] = str(real_binaries["etcdctl"])
-        store.promote(row["home"], node.core["node.generation.store.prepare"](row))
+        store.promote(row["home"], node.core["machine.generation.store.prepare"](row))
         return row
 
     return make

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from k8s_core.node.generation import disk
+from k8s_core.machine.generation import disk
 
 NODE = "controller-1"
 PREFLIGHT = "kubernetes_controller.preflight"

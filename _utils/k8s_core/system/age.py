@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import IO
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import encoding
+from k8s_core.model.util import encoding
 from k8s_core.system import files
 
 MAGIC = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE")

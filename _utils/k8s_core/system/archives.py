@@ -8,8 +8,8 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from typing import IO
 
-from k8s_core.model import backup
-from k8s_core.model.backup import File
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 
@@ -21,7 +21,7 @@ def writing(stream: IO[bytes]) -> Iterator[tarfile.TarFile]:
         yield archive
 
 
-def add(archive: tarfile.TarFile, members: Mapping[str, File]) -> None:
+def add(archive: tarfile.TarFile, members: Mapping[str, ArchivedFile]) -> None:
     """Add files, and the directories above them, which only their owner may enter."""
     directories: set[str] = set()
     for path, file in members.items():
@@ -33,21 +33,21 @@ def add(archive: tarfile.TarFile, members: Mapping[str, File]) -> None:
         archive.addfile(_entry(path, file.mode, len(file.data)), io.BytesIO(file.data))
 
 
-def text(content: str) -> File:
-    return File(0o600, content.encode())
+def text(content: str) -> ArchivedFile:
+    return ArchivedFile(0o600, content.encode())
 
 
-def read_directory(directory: str, excluded: Collection[str] = ()) -> dict[str, File]:
+def read_directory(directory: str, excluded: Collection[str] = ()) -> dict[str, ArchivedFile]:
     """Return a cluster's own files in its directory, with what links lead to: a link would lead nowhere on a new master."""
     members = {}
     for path in tree.own_files(directory, strict=True, excluded=excluded):
         if not os.path.basename(path).startswith(files.SCRATCH):
             with open(os.path.join(directory, path), "rb") as file:
-                members[path] = File(os.fstat(file.fileno()).st_mode & 0o777, file.read())
+                members[path] = ArchivedFile(os.fstat(file.fileno()).st_mode & 0o777, file.read())
     return members
 
 
-def write_directory(directory: str, members: Mapping[str, File]) -> None:
+def write_directory(directory: str, members: Mapping[str, ArchivedFile]) -> None:
     for inner, file in members.items():
         path = directory
         for part in ["", *inner.split("/")[:-1]]:

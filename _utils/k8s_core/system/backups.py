@@ -9,8 +9,8 @@ import time
 from collections.abc import Mapping, Sequence
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import backup
-from k8s_core.model.backup import File, Listing, Note
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import ArchivedFile, BackupNote, Listing
 from k8s_core.system import age, archives, files
 
 MAX_NOTE_BYTES = 4096
@@ -32,7 +32,9 @@ def new_stamp(directory: str) -> str:
     return stamp
 
 
-def store(directory: str, stamp: str, snapshot: str, members: Mapping[str, File], recipients: Sequence[str], note: Note) -> str:
+def store(
+    directory: str, stamp: str, snapshot: str, members: Mapping[str, ArchivedFile], recipients: Sequence[str], note: BackupNote
+) -> str:
     """
     Write a backup and its note, flush both to disk, and return the backup's path.
 

@@ -5,7 +5,8 @@ import re
 import shutil
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import clock, tasks
+from k8s_core.model.controllers import tasks
+from k8s_core.model.util import clock
 from k8s_core.system import run
 
 PROGRAM = "systemd-analyze"

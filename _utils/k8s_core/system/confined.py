@@ -23,7 +23,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypedDict, TypeVar
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Account, CutOff, Failed, finish
+from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Credentials, CutOff, Failed, finish
 
 TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy node
 MOST_MIB = 4  # that it may say; the longest --help has 150 KB
@@ -44,7 +44,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Result(TypedDict):
+class ConfinedResult(TypedDict):
     status: int
     output: str  # both streams
 
@@ -63,7 +63,7 @@ def is_a(path: str, *kinds: Callable[[int], bool]) -> bool:
     return any(kind(mode) for kind in kinds)
 
 
-def run(command: list[str], writable: str | None = None, account: Account = NOBODY) -> Result:
+def run(command: list[str], writable: str | None = None, account: Credentials = NOBODY) -> ConfinedResult:
     """
     Run a command as an account for at most TIMEOUT_S. It can reach and bind nothing, and write only to ``writable``.
 
@@ -130,7 +130,7 @@ def _asked(command: list[str]) -> str:
     return f"{command[0]} {arguments}"
 
 
-def _step_back(account: Account | None = None) -> None:
+def _step_back(account: Credentials | None = None) -> None:
     """
     Give this process, between fork and exec, the rights of the account, and less of processors, memory and disks than what
     serves. Nothing may be logged from here on: the log would become part of the program's output.
@@ -145,7 +145,7 @@ def _step_back(account: Account | None = None) -> None:
         _give_up_root(account)
 
 
-def _give_up_root(account: Account) -> None:
+def _give_up_root(account: Credentials) -> None:
     os.setgroups([])
     os.setresgid(*[account.group] * 3)
     os.setresuid(*[account.user] * 3)
@@ -160,7 +160,7 @@ def _sockets() -> set[str]:
     return {field[7] for field in fields if len(field) == 8 and field[7].startswith("/") and is_a(field[7], stat.S_ISSOCK)}
 
 
-def _alone(writable: str | None, sockets: set[str], account: Account) -> None:
+def _alone(writable: str | None, sockets: set[str], account: Credentials) -> None:
     """
     Move this process, between fork and exec, to namespaces of its own, and give it the rights of ``account``.
 

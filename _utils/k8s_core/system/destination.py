@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import backup
-from k8s_core.model.backup import Copy, Listing
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import Copy, Listing
 from k8s_core.system import backups, checksums, files, mounts
 from k8s_core.system.rclone import NOT_FOUND, Rclone
 

@@ -22,8 +22,8 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from k8s_core.errors import log_ignored, suppress
-from k8s_core.model import encoding
-from k8s_core.model.paths import holds, lineage
+from k8s_core.model.util import encoding
+from k8s_core.model.util.paths import holds, lineage
 
 SCRATCH = ".new-"
 OF_PROCESS = re.compile(r"-(\d+)-\w+$")  # how the name of what a process writes ends until it is whole

@@ -28,7 +28,7 @@ class NoAnswer(OSError):
         self.hung_up = isinstance(cause, ssl.SSLError | ConnectionResetError)
 
 
-class Answer(TypedDict):
+class Response(TypedDict):
     """Status and text of a response, its header ``Date`` (None without one), and the certificate that was served (DER)."""
 
     status: int
@@ -84,7 +84,7 @@ class Session:
         whole_s: float | None = None,
         most_mib: int = 1,
         silence_s: float | None = None,
-    ) -> Answer:
+    ) -> Response:
         """
         Make one request. Raises NoAnswer.
 
@@ -112,7 +112,7 @@ class Session:
         return {"status": response.status, "body": text, "date": response.getheader("Date"), "certificate": certificate}
 
 
-def request(address: str, port: int, path: str, authority: str | None, *args: Any, **kwargs: Any) -> Answer:
+def request(address: str, port: int, path: str, authority: str | None, *args: Any, **kwargs: Any) -> Response:
     """Make one request on a connection of its own; see ``Session.request``."""
     with Session() as session:
         return session.request(address, port, path, authority, *args, **kwargs)

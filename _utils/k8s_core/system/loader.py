@@ -13,7 +13,7 @@ from salt.exceptions import CommandExecutionError
 from salt.loader.dunder import loader_context
 
 from k8s_core.errors import describe
-from k8s_core.model.job import Job
+from k8s_core.model.util.job import Job
 
 # Not Salt's own objects: outside of a call, as in a new thread, those can be empty, and a dry run would look like a real one.
 __context__ = loader_context.named_context("__context__")

@@ -19,8 +19,8 @@ import salt.utils.http
 import urllib3
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import digests, messages
 from k8s_core.model.config.types import Download
+from k8s_core.model.util import digests, messages
 from k8s_core.system import checksums, pillar
 
 MASTER, PLAIN = "salt://", "http://"
@@ -38,7 +38,7 @@ WAYS = {  # what requests says, and what helps
 
 
 @dataclass
-class Request:
+class MirrorRequest:
     """A request that follows redirects. Its text names the last server, but not the URL there, which may be signed."""
 
     download: Download
@@ -105,7 +105,7 @@ def unreachable(download: Download) -> str | None:
     """Return an error if the mirror does not respond. Any response counts, even 404."""
     if download["source"].startswith(MASTER):
         return None
-    request = Request(download, download["source"])
+    request = MirrorRequest(download, download["source"])
     try:
         request.send("HEAD").close()
     except requests.RequestException as exc:
@@ -152,7 +152,7 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
     if url.startswith(MASTER):
         yield from _of_master(download, url)
         return
-    request, until, size = Request(download, url), time.monotonic() + WHOLE * download["timeout_s"], 0
+    request, until, size = MirrorRequest(download, url), time.monotonic() + WHOLE * download["timeout_s"], 0
     try:
         with request.send("GET") as response:
             response.raise_for_status()
@@ -206,7 +206,7 @@ def _trusted(download: Download) -> str | bool:
     return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(dict(download["job"].opts)) or True
 
 
-def _no_fetch(request: Request, exc: requests.RequestException) -> str:
+def _no_fetch(request: MirrorRequest, exc: requests.RequestException) -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
     download, message = request.download, str(exc.args[0]) if exc.args else type(exc).__name__
     message = re.sub(r" (for|with) url: \S+|\?\S+", "", message)

@@ -5,7 +5,7 @@ import os
 import re
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.paths import holds
+from k8s_core.model.util.paths import holds
 from k8s_core.system import files, run
 
 FSTAB, UNITS, MOUNTS = "/etc/fstab", "/etc/systemd/system/*.mount", "/proc/self/mounts"

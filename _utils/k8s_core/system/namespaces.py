@@ -5,7 +5,7 @@ import re
 from typing import NamedTuple
 
 from k8s_core.errors import suppress
-from k8s_core.model.paths import holds
+from k8s_core.model.util.paths import holds
 from k8s_core.system import files
 
 KERNEL = ("/dev", "/proc", "/sys")

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from k8s_core.errors import suppress
-from k8s_core.model import net
+from k8s_core.model.util import net
 
 Place = tuple[str | None, int | None]  # host and port
 
 
-class Kind(enum.Enum):
+class OutageKind(enum.Enum):
     UNREACHABLE = enum.auto()  # its machine does not respond
     HANGING = enum.auto()  # it accepts connections, and serves none
     DOWN = enum.auto()
@@ -20,7 +20,7 @@ class Kind(enum.Enum):
 
 
 class Outage(NamedTuple):
-    kind: Kind
+    kind: OutageKind
     reason: str
 
 
@@ -40,7 +40,7 @@ def known(outages: Mapping[Place, Outage]) -> Iterator[None]:
 def at(place: Place, needs_quorum: bool = False) -> Outage | None:
     """Return the known outage for which a request to ``place`` would fail."""
     outage = _OUTAGES.get({}).get(place)
-    return outage if outage and (needs_quorum or outage.kind is not Kind.LEADERLESS) else None
+    return outage if outage and (needs_quorum or outage.kind is not OutageKind.LEADERLESS) else None
 
 
 def at_url(url: str, needs_quorum: bool = False) -> Outage | None:

@@ -17,14 +17,16 @@ import salt.utils.state
 import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
-from k8s_core.model import messages, pillar_parts
-from k8s_core.model.config import certificates, clusters, downloads, limits, normalise, releases, resolve
+from k8s_core.model.config import resolve
+from k8s_core.model.config.derive import certificates, downloads, releases
+from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
 from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.config.types import Component, Components, NodeConfig
-from k8s_core.model.job import Job
-from k8s_core.model.request import ARGUMENTS, OVERRIDES, with_overrides
-from k8s_core.model.status import UsedPillar
+from k8s_core.model.config.types import Component, Components, ControllerConfig
+from k8s_core.model.controllers.status import UsedPillar
+from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES, with_overrides
+from k8s_core.model.util import messages
+from k8s_core.model.util.job import Job
 from k8s_core.system import files, rendering
 
 VERSION = "1.2.1"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
@@ -88,12 +90,12 @@ def of_orchestration(job: Job) -> dict[str, Any]:
     return with_overrides(normalise.of_whole({key: stored[key] for key in KEYS if key in stored}), normalise.of_whole(values))
 
 
-def valid(job: Job, fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeConfig:
+def valid(job: Job, fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> ControllerConfig:
     """Return the configuration of this minion (see ``load``); raise ConfigError with every fault if it is not in order."""
     cfg = load(job, fresh=fresh, pillar=pillar)
     if "errors" in cfg:
         raise ConfigError(cfg["errors"])
-    return cast(NodeConfig, {**cfg, "components": job.bind(cfg["components"])})
+    return cast(ControllerConfig, {**cfg, "components": job.bind(cfg["components"])})
 
 
 def components(job: Job, fresh: bool = False) -> Components:

@@ -9,7 +9,7 @@ import time
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model import net
+from k8s_core.model.util import net
 from k8s_core.system import files, observations, run
 
 PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMonotonic,FragmentPath,UnitFileState,User,DropInPaths"

@@ -20,11 +20,11 @@ import salt.pillar
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model import masking
-from k8s_core.model.config import limits, spellings
-from k8s_core.model.config.clusters import CLUSTERS
+from k8s_core.model.config import masking
+from k8s_core.model.config.parse import limits, spellings
+from k8s_core.model.config.parse.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.encoding import BOM
+from k8s_core.model.util.encoding import BOM
 
 log = logging.getLogger(__name__)
 

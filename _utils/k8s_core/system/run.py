@@ -26,15 +26,15 @@ FIRST_TO_GO = 900  # the kernel's oom_score_adj; whatever serves has 0 or less
 Command = Sequence[str | bytes]
 
 
-class Account(NamedTuple):
+class Credentials(NamedTuple):
     """Whose rights a program has: numbers of a user and a group."""
 
     user: int
     group: int
 
 
-ROOT = Account(0, 0)
-NOBODY = Account(65533, 65533)  # of no account, so nobody's files can be written and nobody's processes be reached
+ROOT = Credentials(0, 0)
+NOBODY = Credentials(65533, 65533)  # of no account, so nobody's files can be written and nobody's processes be reached
 
 
 class Failed(FormulaError):
@@ -60,7 +60,7 @@ def program(
     timeout_s: float = TIMEOUT_S,
     most_mib: int = MOST_MIB,
     within: str | None = None,
-    account: Account | None = None,
+    account: Credentials | None = None,
     directory: str | None = None,
     stdin: str = "",
 ) -> subprocess.CompletedProcess[str]:
@@ -97,7 +97,7 @@ def program(
     return result
 
 
-def as_account(account: Account, end: str = "KILL") -> list[str]:
+def as_account(account: Credentials, end: str = "KILL") -> list[str]:
     """
     Return the prefix that runs a command as an account, without new privileges. It gets signal ``end`` when this thread exits.
     """
@@ -161,7 +161,7 @@ def finish(
 class Companion:
     """A program that goes on beside this process, and ends with it at the latest."""
 
-    def __init__(self, command: Command, env: Mapping[str, str] | None = None, account: Account = NOBODY) -> None:
+    def __init__(self, command: Command, env: Mapping[str, str] | None = None, account: Credentials = NOBODY) -> None:
         """Start it, see ``program``. Raises Failed."""
         _require_trusted(command, account, env)
         tied = [*as_account(account, end="TERM"), *command]
@@ -203,7 +203,7 @@ class Companion:
             self._complaints.append(part)
 
 
-def _require_trusted(command: Command, account: Account | None, env: Mapping[str, str] | None) -> None:
+def _require_trusted(command: Command, account: Credentials | None, env: Mapping[str, str] | None) -> None:
     """Raise Failed if a program is to run as root, and another account could have replaced it."""
     is_root = (account.user if account else os.geteuid()) == ROOT.user
     path = shutil.which(os.fsdecode(command[0]), path=_environment(env)["PATH"]) if is_root else None

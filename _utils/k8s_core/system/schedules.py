@@ -5,11 +5,11 @@ import time
 import zoneinfo
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model import messages
-from k8s_core.model.config import oncalendar
-from k8s_core.model.config.kinds import Invalid
+from k8s_core.model.config.grammar import oncalendar
+from k8s_core.model.config.grammar.kinds import Invalid
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Shared
+from k8s_core.model.util import messages
 from k8s_core.system import calendar
 
 

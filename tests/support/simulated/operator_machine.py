@@ -19,17 +19,18 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 
 from k8s_core.master.state import restoring
-from k8s_core.model import restore
+from k8s_core.model.backups import restore
+from k8s_core.model.backups.resources import Selection
 from k8s_core.model.config.schema import API, ORDER
-from k8s_core.model.operation import EXPIRY_S
-from k8s_core.model.request import READ_ONLY, Reboot, Request, Selection, User, Worker, Workflow
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs.operation import EXPIRY_S
+from k8s_core.model.runs.request import READ_ONLY, RebootArguments, Request, User, WorkerArguments, Workflow
+from k8s_core.model.runs.result import Outcome
 from k8s_core.system.pki import kubeconfig
 from tests.support.simulated.simulation import BUNDLES, HARMFUL, Cluster, Interruption, Machine, address, public_keys
 
 NODES, MONTH_S = ["c1", "c2", "c3"], 30 * 86400
 SLACK_S = 600  # of the simulated clock, which also runs while a command does
-PATCH = Reboot(sls=("site.patches",), timeout_s=0)
+PATCH = RebootArguments(sls=("site.patches",), timeout_s=0)
 ROTATIONS = ("rotate_ca", "rotate_service_account", "rotate_issuer", "rotate_encryption")
 CHANGES = ("deploy", "renew", "reboot", "repair", "evict", "backup", *ROTATIONS)
 ROLLOUT_STEPS = ["Apply", "IssueCertificates", "CheckHealth", "WriteKubeconfig"]
@@ -84,7 +85,7 @@ def parse(command):
         values["token"] = values.pop("confirm", None)
     if workflow == "reboot":
         lists = {name: tuple(filter(None, values.pop(name, "").split(","))) for name in ("nodes", "sls")}
-        values["reboot"] = Reboot(**lists, if_required=values.pop("if_required", False), timeout_s=0)
+        values["reboot"] = RebootArguments(**lists, if_required=values.pop("if_required", False), timeout_s=0)
     if positional:
         name = {"evict": "evict", "abandon": "operation", "rotate_ca": "authority"}[workflow]
         values[name] = positional[0].split(",") if name == "authority" else positional[0]
@@ -317,7 +318,7 @@ class Operator(RuleBasedStateMachine):
     def patch_and_reboot(self, if_required, interruption):
         for machine in self._declared():
             machine.requires_reboot = True
-        options = Reboot(sls=PATCH.sls, if_required=if_required, timeout_s=0)
+        options = RebootArguments(sls=PATCH.sls, if_required=if_required, timeout_s=0)
         self.run("reboot", reboot=options)
         self.run("reboot", interruption, reboot=options, confirm=True)
 
@@ -355,7 +356,7 @@ class Operator(RuleBasedStateMachine):
             "drill": {"source": source},
             "extract": {"source": source, "selection": Selection(("default",)), "path": f"{self.root}/{next(self.names)}"},
             "kubeconfig": {"user": User("alice"), "path": f"{self.root}/{next(self.names)}"},
-            "worker": {"worker": Worker("w9", address("w9")), "test": True},
+            "worker": {"worker": WorkerArguments("w9", address("w9")), "test": True},
             "abandon": {"confirm": True},
             "restore": {"source": source, "test": True},
             "evict": {"evict": cluster.nodes[0], "test": True},

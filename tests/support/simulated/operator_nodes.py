@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import nodes
-from k8s_core.model.config import workers
-from k8s_core.model.request import Reboot, Worker
-from k8s_core.model.result import Outcome
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated import operator_machine, simulated_leftovers
 from tests.support.simulated.operator_machine import MONTH_S, Operator, tree
 from tests.support.simulated.simulated_nodes import HARMS
@@ -70,7 +70,7 @@ class NodeOperator(Operator):
         assert self.run("deploy").errors == []
 
     def _join_by_hand(self, name):
-        assert self.run("worker", worker=Worker(name, address(name))).errors == []
+        assert self.run("worker", worker=WorkerArguments(name, address(name))).errors == []
         self.cluster.kubelets.copy_files(name)
 
     def _working(self):
@@ -181,7 +181,7 @@ class NodeOperator(Operator):
             machines = self.cluster.machines
             for machine in machines.values():
                 machine.requires_reboot = at_boot
-            options = Reboot(tuple(DECLARED), True, (f"site.{'boot' if at_boot else 'now'}.{harm}",), 0)
+            options = RebootArguments(tuple(DECLARED), True, (f"site.{'boot' if at_boot else 'now'}.{harm}",), 0)
             self._retry("reboot", interruption, pause_s, reboot=options, confirm=True)
             assert sum(bool(machine.kubelet.damage) for machine in machines.values()) <= 1, "a bad patch reached several nodes"
             for machine in machines.values():
@@ -217,7 +217,7 @@ class NodeOperator(Operator):
     def reboot_with_slow_workloads(self):
         if self._settle():
             self.cluster.replacement_s, self.cluster.machines["w1"].kubelet.unmount_s = 90, 20
-            assert self.run("reboot", reboot=Reboot(timeout_s=0), confirm=True).errors == []
+            assert self.run("reboot", reboot=RebootArguments(timeout_s=0), confirm=True).errors == []
             self.cluster.replacement_s = 0
 
     @rule(fault=st.sampled_from([*FAULTS]), interruption=INTERRUPTIONS, has_bad_change=st.booleans())
@@ -244,7 +244,9 @@ class NodeOperator(Operator):
     def somebody_adds_a_runtime(self, is_used, scheduled):
         if self._settle():
             kubelet, table = self.cluster.machines["w3"].kubelet, '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.gpu]'
-            kubelet.edits = {nodes.RUNTIME_CONFIG: f'{kubelet.live[nodes.RUNTIME_CONFIG]}{table}\nruntime_type = "gpu"\n'}
+            kubelet.edits = {
+                node_schema.RUNTIME_CONFIG: f'{kubelet.live[node_schema.RUNTIME_CONFIG]}{table}\nruntime_type = "gpu"\n'
+            }
             kubelet.handlers = {"gpu": ["ml/train"]} if is_used else {}
             self.run("renew", scheduled=scheduled)
             assert kubelet.edits, "a renewal has replaced an edited file"
@@ -259,7 +261,7 @@ class NodeOperator(Operator):
             self.change_the_nodes(True, Interruption("crash", "PassGate", "w1"))
             if is_master_lost:
                 self.master_is_lost()
-            self.run("reboot", reboot=Reboot(("w3",), timeout_s=0), confirm=True)
+            self.run("reboot", reboot=RebootArguments(("w3",), timeout_s=0), confirm=True)
             kubelet = self.cluster.machines["w1"].kubelet
             assert is_master_lost or kubelet.cordon or kubelet.live == kubelet.good, "a node takes pods with an open change"
             self.run("deploy")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import restore
+from k8s_core.model.backups import restore
 from k8s_core.model.config.schema import API
 
 PAGE = 4096
@@ -56,7 +56,7 @@ def step(cluster, node, what, order, dies):
 
 
 class Node:
-    """As ``node.operations.orders``. One that ``dies`` gets half way."""
+    """As ``machine.operations.orders``. One that ``dies`` gets half way."""
 
     def __init__(self, cluster, node, order, dies):
         self.cluster, self.node, self.machine, self.order, self.dies = cluster, node, cluster.machines[node], order, dies

@@ -9,16 +9,18 @@ import functools
 import json
 from dataclasses import dataclass, field
 
-from k8s_core.model import drain, handlers, net, node_check, node_files, node_gate, node_health, nodes
-from k8s_core.model.config import workers
-from k8s_core.model.config.releases import minor
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
+from k8s_core.model.config.derive.releases import minor
 from k8s_core.model.config.schema import API
+from k8s_core.model.nodes import drain, handlers, node_check, node_files, node_gate, node_health, node_reports
 from k8s_core.model.pki import pem
+from k8s_core.model.util import net
 
 HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods")
 WORKLOAD, REPLICAS = "shop/ReplicaSet/web", 9
 DNS = {"address": "10.32.0.10", "namespace": "kube-system", "name": "dns", "selector": "app=dns", "ready": 2}
-BLANK = nodes.summarize({"metadata": {}})
+BLANK = node_reports.summarize({"metadata": {}})
 defined_handlers = functools.cache(handlers.defined)
 public_keys = functools.cache(pem.public_keys)
 ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
@@ -75,7 +77,7 @@ class Kubelet:
 
     @property
     def files(self):
-        return nodes.fingerprints(self.live | self.edits, True)
+        return node_reports.fingerprints(self.live | self.edits, True)
 
     @property
     def harms(self):
@@ -118,13 +120,13 @@ class Nodes:
 
     def works(self, name):
         own = self.kubelet(name)
-        is_open = own.marks is not None and nodes.STARTUP_TAINT not in own.marks["taints"]
+        is_open = own.marks is not None and node_schema.STARTUP_TAINT not in own.marks["taints"]
         is_cut_off = own.facts.get("disabled") or self.address(name) not in self._host(name)["addresses"]
         is_unfit = own.annotations.get("pressure") or own.facts.get("unwritable") or own.has_lost_table
         return is_open and self.reports(name) and not (own.harms or own.is_crashing or is_cut_off or is_unfit)
 
     def _share(self, name):
-        return {path.name: path.read_text() for path in (self.cluster.directory / f"hosts/{name}/{nodes.SHARE}").iterdir()}
+        return {path.name: path.read_text() for path in (self.cluster.directory / f"hosts/{name}/{node_schema.SHARE}").iterdir()}
 
     def _signing_key(self, authority):
         return public_keys((self.cluster.directory / f"authorities/{authority}-ca.crt").read_text())[0]
@@ -139,20 +141,22 @@ class Nodes:
         if trusts:
             own.trusts, own.issuers = tuple(trusts), (self._signing_key("kubernetes"), self._signing_key("signer"))
         if own.marks is None and self.reports(name):
-            own.marks, own.cordon = {"labels": {}, "taints": [nodes.STARTUP_TAINT] if own.live else []}, ""
+            own.marks, own.cordon = {"labels": {}, "taints": [node_schema.STARTUP_TAINT] if own.live else []}, ""
             own.pod_range += bool(own.live)
             own.bridge = own.bridge or own.pod_range
         return "kubelet keeps exiting" if own.is_crashing else "" if self.reports(name) else "cannot read its Node"
 
     def _activate(self, name, texts):
         own = self.kubelet(name)
-        if own.server and minor(own.release) != minor(json.loads(texts[nodes.MANIFEST])["release"]):
+        if own.server and minor(own.release) != minor(json.loads(texts[node_schema.MANIFEST])["release"]):
             self._require_drained(name, "changed its minor release")
-        if own.live and nodes.container_settings(own.live | own.edits, True) != nodes.container_settings(texts, True):
+        if own.live and node_reports.container_settings(own.live | own.edits, True) != node_reports.container_settings(
+            texts, True
+        ):
             self._require_drained(name, "changed how it runs containers")
-        own.live, own.edits, own.server = texts, {}, nodes.server_of(texts["bootstrap.kubeconfig"])
-        own.release = json.loads(texts[nodes.MANIFEST])["release"]
-        node = json.loads(texts[nodes.MANIFEST])["name"]
+        own.live, own.edits, own.server = texts, {}, node_schema.server_of(texts["bootstrap.kubeconfig"])
+        own.release = json.loads(texts[node_schema.MANIFEST])["release"]
+        node = json.loads(texts[node_schema.MANIFEST])["name"]
         own.name = "" if node == name else node
         return self._restart(name, public_keys(self._share(name)["ca.crt"]))
 
@@ -161,8 +165,11 @@ class Nodes:
     def copy_files(self, name):
         """Do what `k8s_rollout.worker` and a rotation print for a manual worker."""
         own, share = self.kubelet(name), self._share(name)
-        own.credentials = nodes.fingerprints({file: share[file] for file in nodes.CREDENTIALS}, True)
-        own.server, own.release = nodes.server_of(share["bootstrap.kubeconfig"]), own.release or self.cluster.config["release"]
+        own.credentials = node_reports.fingerprints({file: share[file] for file in node_schema.CREDENTIALS}, True)
+        own.server, own.release = (
+            node_schema.server_of(share["bootstrap.kubeconfig"]),
+            own.release or self.cluster.config["release"],
+        )
         self._restart(name, public_keys(share["ca.crt"]))
 
     def join_foreign(self, name):
@@ -173,9 +180,9 @@ class Nodes:
     def run_script(self, name):
         script = (self.cluster.directory / f"foreign/{name}.sh").read_text()
         if not self._restart(name, [self._signing_key("kubernetes")]):
-            self.kubelet(name).annotations["authorities"] = script.partition(f'{nodes.CONFIRMED_AUTHORITIES}": "')[2].split('"')[
-                0
-            ]
+            self.kubelet(name).annotations["authorities"] = script.partition(f'{node_schema.CONFIRMED_AUTHORITIES}": "')[2].split(
+                '"'
+            )[0]
 
     def patch(self, name, sls):
         own, (_, moment, harm) = self.kubelet(name), [*sls.split("."), "", ""][:3]
@@ -199,18 +206,18 @@ class Nodes:
         host = {
             **{"addresses": [address], "kubelet_addresses": [address] if own.server else [], "swap": [], "cgroup_v1": False},
             **{"tolerated": [], "disabled": [], "overridden": {}, "unwritable": {}, "deleted": []},
-            "edited": [nodes.RUNTIME_PATHS.get(file, f"/etc/kubernetes/{file}") for file in own.edits],
+            "edited": [node_schema.RUNTIME_PATHS.get(file, f"/etc/kubernetes/{file}") for file in own.edits],
         }
         return {key: own.facts.get(key, value) for key, value in host.items()}
 
     def survey(self, name, code, question, servers, downloads, **_):
         own, wanted, health = self.kubelet(name), servers.get(name, question["server"]), self.health(name)
-        configuration = (own.live | own.edits).get(nodes.RUNTIME_CONFIG, "")
+        configuration = (own.live | own.edits).get(node_schema.RUNTIME_CONFIG, "")
         return {
             **self._host(name),
             **{"test": False, "arch": "amd64", "is_debian": True, "boot_id": health["boot_id"], "stacks_profiles": False},
             **{"server_error": "", "advertised": [], "downloads": [], "stopped": [], "package_lock": ""},
-            "good_container_settings": nodes.container_settings(own.good or own.live, True),
+            "good_container_settings": node_reports.container_settings(own.good or own.live, True),
             "handlers": dict.fromkeys(defined_handlers(configuration), handlers.PATH),
             "default_handler": handlers.default(configuration),
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
@@ -218,11 +225,11 @@ class Nodes:
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
-            "container_settings": nodes.container_settings(own.live | own.edits, True),
+            "container_settings": node_reports.container_settings(own.live | own.edits, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "has_plugin_update": len({own.packaged_plugins, own.plugins, own.good_plugins}) > 1,
             "unprepared": ["kernel settings"] if own.facts.get("disabled") else [] if own.prepared else ["containerd"],
-            "releases": [json.loads(texts[nodes.MANIFEST])["release"] for texts in (own.live, own.good) if texts],
+            "releases": [json.loads(texts[node_schema.MANIFEST])["release"] for texts in (own.live, own.good) if texts],
             "installed": bool(own.credentials),
             "unfinished": own.live != own.good,
             "files": own.files,
@@ -234,9 +241,9 @@ class Nodes:
     def health(self, name):
         own = self.kubelet(name)
         checks = {
-            nodes.KUBELET: "kubelet keeps exiting" if own.is_crashing else "",
-            nodes.PROXY: "kube-proxy has written no rules" if "idle-proxy" in own.harms else "",
-            **({nodes.PROXY: node_health.NO_TABLE} if own.has_lost_table else {}),
+            node_schema.KUBELET: "kubelet keeps exiting" if own.is_crashing else "",
+            node_schema.PROXY: "kube-proxy has written no rules" if "idle-proxy" in own.harms else "",
+            **({node_schema.PROXY: node_health.NO_TABLE} if own.has_lost_table else {}),
             **node_health.of_host(self._host(name)),
         }
         ranges = [f"10.200.{own.bridge}.1/24"] if own.bridge else []
@@ -261,14 +268,14 @@ class Nodes:
 
     def update(self, name, expected, timeout_s, ready, keep, trials, pulls):
         own, share = self.kubelet(name), self._share(name)
-        assert nodes.fingerprints({file: share[file] for file in expected[name]}, True) == expected[name]
-        release = json.loads(share[nodes.MANIFEST])["release"]
+        assert node_reports.fingerprints({file: share[file] for file in expected[name]}, True) == expected[name]
+        release = json.loads(share[node_schema.MANIFEST])["release"]
         if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.nodes):
             self.cluster.violations.append(f"{name} is newer than an API server")
-        own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}
+        own.credentials = {file: expected[name][file] for file in node_schema.CREDENTIALS}
         if name in ready and own.live == own.good:
             own.live = own.good = own.live | own.edits
-        error = self._activate(name, {file: share[file] for file in expected[name] if file not in nodes.CREDENTIALS})
+        error = self._activate(name, {file: share[file] for file in expected[name] if file not in node_schema.CREDENTIALS})
         if own.fails or error or name not in trials:
             return self.conclude(name, {name: "kubelet keeps exiting" if own.fails else error})
         return {"result": "new serving", "error": "", "seconds": 1}
@@ -287,7 +294,7 @@ class Nodes:
         if not errors[name]:
             own.good, own.failures, result = own.live, {}, "new serving"
         elif own.good not in ({}, own.live):
-            own.failures[nodes.generation(nodes.fingerprints(own.live, True))] = errors[name]
+            own.failures[node_reports.generation(node_reports.fingerprints(own.live, True))] = errors[name]
             result = "not serving" if self._activate(name, own.good) else "old serving"
         return {"result": result, "error": errors[name], "seconds": 1}
 
@@ -301,7 +308,7 @@ class Nodes:
             {file: text.replace(former, own.server) for file, text in texts.items()} for texts in (own.live, own.good)
         )
         if error := restarts and self._restart(name, public_keys(self._share(name)["ca.crt"])):
-            own.credentials = dict.fromkeys(nodes.CREDENTIALS, "")
+            own.credentials = dict.fromkeys(node_schema.CREDENTIALS, "")
         return f"ERROR: {error}" if error else True
 
     def clear_network(self, name, ranges):
@@ -395,7 +402,7 @@ class Nodes:
     def mark(self, _, marks, obstacles):
         for name, (declared, _) in marks.items():
             own = self.kubelet(name)
-            own.marks = declared | {"taints": [*declared["taints"], *([nodes.STARTUP_TAINT] if name in obstacles else [])]}
+            own.marks = declared | {"taints": [*declared["taints"], *([node_schema.STARTUP_TAINT] if name in obstacles else [])]}
             own.annotations["obstacle"] = obstacles.get(name, "")
         return {}
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from k8s_core.model.causes import Check, failed
+from k8s_core.machine.rehearsal import canaries, questions, steps
 from k8s_core.model.config.schema import API, MANAGER
-from k8s_core.node.rehearsal import canaries, questions, steps
+from k8s_core.model.controllers.causes import Check, failed
 from k8s_core.system.processes import Process
 
 Object = dict[str, Any]
@@ -74,18 +74,18 @@ class Simulation:
         self.admit: Callable[[ControlPlane, Object], str] = lambda plane, pod: ""
         self.crash: Callable[[ControlPlane, str], str] = lambda plane, name: ""
         for name in ("build", "leave", "restore", "adapt", "start", "inside"):
-            minion.fake(f"node.rehearsal.sandbox.{name}", getattr(self, f"_{name}"))
+            minion.fake(f"machine.rehearsal.sandbox.{name}", getattr(self, f"_{name}"))
         for name in ("sandbox.bound", "sandbox.leave_out", "steps._check_apiserver", "exercises.controllers"):
-            minion.fake(f"node.rehearsal.{name}", return_value=None)
+            minion.fake(f"machine.rehearsal.{name}", return_value=None)
         for name in ("sandbox.out_of_memory", "sandbox.lost_lease", "release.unserved"):
-            minion.fake(f"node.rehearsal.{name}", return_value=[])
-        minion.fake("node.probe.storage.unreadable_object", return_value=None)
+            minion.fake(f"machine.rehearsal.{name}", return_value=[])
+        minion.fake("machine.probe.storage.unreadable_object", return_value=None)
         minion.fake("system.processes.of_unit", return_value=Process(pid=1))
-        minion.fake("node.rehearsal.exercises.kms", return_value=None)
-        minion.fake("node.clients.readiness.serves", return_value=True)
-        minion.fake("node.clients.progress.tell", return_value=None)
-        minion.fake("node.etcd.snapshot.save", self._save)
-        monkeypatch.setattr("k8s_core.node.clients.apiserver.request", self._request)
+        minion.fake("machine.rehearsal.exercises.kms", return_value=None)
+        minion.fake("machine.clients.readiness.serves", return_value=True)
+        minion.fake("machine.clients.progress.tell", return_value=None)
+        minion.fake("machine.etcd.snapshot.save", self._save)
+        monkeypatch.setattr("k8s_core.machine.clients.apiserver.request", self._request)
         monkeypatch.setattr("k8s_core.system.observations.pause", self._pause)
         monkeypatch.setattr(canaries.Canaries, "_backlog", lambda _: [])
         for module in (canaries, questions, steps):

@@ -21,23 +21,23 @@ from unittest import mock
 import yaml
 
 from k8s_core import errors
+from k8s_core.machine.operations import takeover
 from k8s_core.master.backup import making, transfer
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.workflows.catalog import WORKFLOWS
-from k8s_core.model import bootstrap, restore
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.backups import restore
 from k8s_core.model.config import resolve
 from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.encryption import configuration
-from k8s_core.model.etcd import transition
+from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.controllers.status import file_fingerprint
+from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.types import State
-from k8s_core.model.request import OVERRIDES, Request, Workflow, with_overrides
-from k8s_core.model.status import file_fingerprint
-from k8s_core.node.operations import takeover
+from k8s_core.model.keys import configuration
+from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_overrides
 from k8s_core.system.pki import fingerprints
 from tests.support import ROOT
 from tests.support.simulated import simulated_data, simulated_leftovers, simulated_nodes
@@ -360,7 +360,7 @@ class Cluster:
     # -- etcd
 
     def _etcd(self):
-        """Return the members as ``node.etcd.survey`` finds them."""
+        """Return the members as ``machine.etcd.survey`` finds them."""
         members, asked = [], {}
         for node, member in self.members.items():
             client, runs = f"https://{address(node)}:2379", node in self.running("etcd")
@@ -376,7 +376,7 @@ class Cluster:
         self.backups += 1
         if self.backup_error:
             raise errors.FormulaError(self.backup_error)
-        return making.Backup("/backups/kubernetes.tar", nodes[0], warnings, [])
+        return making.WrittenBackup("/backups/kubernetes.tar", nodes[0], warnings, [])
 
     def _member_changes(self, lost=()):
         known = bootstrap.traces(bootstrap.parsed((self.directory / bootstrap.FILE).read_text()))

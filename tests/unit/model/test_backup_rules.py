@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from k8s_core.model import backup
-from k8s_core.model.backup import Member
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import SnapshotSource
 from k8s_core.system import backups
 
 KNOWN = {"kube_system": "aa", "etcd_cluster": "e1"}
@@ -28,7 +28,7 @@ FOREIGN = ("bootstrapped anew", "restored elsewhere", "1.0.0", "no note", "unkno
 
 
 def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1", peers=3, digest=""):
-    return Member(url, quorum, revision, cluster, etcd_cluster, peers * quorum, digest)
+    return SnapshotSource(url, quorum, revision, cluster, etcd_cluster, peers * quorum, digest)
 
 
 @pytest.mark.parametrize(

@@ -10,11 +10,11 @@ from k8s_core.master.diagnosis.status import diagnose
 from k8s_core.master.engine.step import Report
 from k8s_core.master.report import status
 from k8s_core.master.workflows import pending, repair
-from k8s_core.model import causes
-from k8s_core.model.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
 from k8s_core.model.config.schema import API
-from k8s_core.model.request import Request, Workflow
-from k8s_core.model.result import Outcome
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.runs.result import Outcome
 from tests.support import ROOT
 
 CONFIG = {"etcd": {"data_dir": "/var/lib/etcd"}}

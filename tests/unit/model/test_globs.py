@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.model import globs
+from k8s_core.model.util import globs
 
 
 @pytest.mark.parametrize(

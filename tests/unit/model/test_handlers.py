@@ -2,7 +2,8 @@
 
 import pytest
 
-from k8s_core.model import displacement, handlers, nodes
+from k8s_core.model.config import node_schema
+from k8s_core.model.nodes import displacement, handlers
 
 TABLE = '[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{}]\n  runtime_type = "io.containerd.runc.v2"\n'
 DROP_IN = "/etc/containerd/conf.d/99-gpu.toml"
@@ -10,7 +11,7 @@ DROP_IN = "/etc/containerd/conf.d/99-gpu.toml"
 
 def machine(path, **fields):
     defined = {"runc": handlers.PATH, "gpu": path}
-    return {"handlers": defined, "default_handler": "", "edited": [], "files": {nodes.RUNTIME_CONFIG: "digest"}, **fields}
+    return {"handlers": defined, "default_handler": "", "edited": [], "files": {node_schema.RUNTIME_CONFIG: "digest"}, **fields}
 
 
 @pytest.mark.parametrize("name", ["gpu", '"gpu"', "'gpu'", "gpu.options"])

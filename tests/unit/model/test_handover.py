@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.machine.kubelet import incumbent
 from k8s_core.master.nodes import changes
-from k8s_core.model import handover, inventory, node_files
-from k8s_core.model.config import workers
+from k8s_core.model.config.derive import workers
 from k8s_core.model.formats import systemd
-from k8s_core.node.kubelet import incumbent
+from k8s_core.model.nodes import handover, inventory, node_files
 
 
 @pytest.fixture

@@ -5,12 +5,12 @@ import json
 
 import pytest
 
+from k8s_core.machine.probe import webhooks
 from k8s_core.master.report import rehearsal
 from k8s_core.master.report.record import Recorder
-from k8s_core.model import impact, workloads
-from k8s_core.model.impact import Answers, Question, Subject
-from k8s_core.model.result import Outcome, Result
-from k8s_core.node.probe import webhooks
+from k8s_core.model.checks import impact, workloads
+from k8s_core.model.checks.impact import Answers, Question, Subject
+from k8s_core.model.runs.result import Outcome, Result
 
 WEB = Subject("Deployment", "shop", "web")
 ADMISSION, CREATION, STABILITY = (Question(WEB, check) for check in ("admission", "creation", "stability"))

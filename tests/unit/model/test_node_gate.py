@@ -2,9 +2,10 @@
 
 import pytest
 
-from k8s_core.model import displacement, drain, node_files, node_gate, nodes
+from k8s_core.machine.kubelet import proxy
+from k8s_core.model.config import node_schema
 from k8s_core.model.formats import toml
-from k8s_core.node.kubelet import proxy
+from k8s_core.model.nodes import displacement, drain, node_files, node_gate, node_reports
 
 NOT_READY = {"conditions": []}
 
@@ -25,7 +26,7 @@ def pod(kind="ReplicaSet", uid="1", container="a", spec=None, metadata=None, **s
 def observation(*pods, boot="1", ready=3, desired=3, generation=1):
     workload = {"ready": ready, "desired": desired, "generation": generation}
     return {
-        "node": nodes.summarize({"metadata": {}}) | {"reports": True, "boot_id": boot},
+        "node": node_reports.summarize({"metadata": {}}) | {"reports": True, "boot_id": boot},
         "checks": {},
         "skipped": {},
         "pods": {node_gate.pod_key(own): facts for own in pods if (facts := node_gate.summarize(own, 0))},
@@ -138,9 +139,9 @@ def test_kube_proxy_is_judged_by_its_last_sync(monkeypatch, metrics, health, err
 @pytest.mark.parametrize(
     ("name", "text"),
     [
-        (nodes.RUNTIME_CONFIG, toml.dump({"configs": {"auth": {"username": "me", "password": "sesame"}}})),
-        (nodes.RUNTIME_CONFIG, toml.dump({"headers": {"X-Key": ["sesame"]}, "runtime_token": "sesame"})),
-        (nodes.RUNTIME_CONFIG, 'endpoint = ["https://me:sesame@mirror"]\npassword = """\nsesame"""\n'),
+        (node_schema.RUNTIME_CONFIG, toml.dump({"configs": {"auth": {"username": "me", "password": "sesame"}}})),
+        (node_schema.RUNTIME_CONFIG, toml.dump({"headers": {"X-Key": ["sesame"]}, "runtime_token": "sesame"})),
+        (node_schema.RUNTIME_CONFIG, 'endpoint = ["https://me:sesame@mirror"]\npassword = """\nsesame"""\n'),
         ("kubelet.yaml", "staticPodURLHeader: {X-Key: [sesame]}\n"),
         ("kubelet.service", "Environment=A=1 \\\n  KEY=sesame\nExecStart=kubelet --manifest-url-header \\\n  X-Key:sesame\n"),
         ("proxy.kubeconfig", "users: [{user: {token: sesame, a: b}}]\n"),

@@ -5,9 +5,9 @@ import base64
 import pytest
 import yaml
 
+from k8s_core.machine.cluster import cluster_info
 from k8s_core.master.controllers.rotation import pod_advice
-from k8s_core.model import pods as model_pods
-from k8s_core.node.cluster import cluster_info
+from k8s_core.model.checks import pods as model_pods
 
 BEFORE, SIGNED, AFTER = "2026-12-17T09:00:00Z", "2026-12-17T10:00:00Z", "2026-12-17T10:00:01Z"
 ROOT_CA = {"configMap": {"name": "kube-root-ca.crt"}}

@@ -3,7 +3,7 @@
 import pytest
 import salt.config
 
-from k8s_core.model import salt_settings
+from k8s_core.model.config import salt_settings
 
 MINION = {**salt.config.DEFAULT_MINION_OPTS, "user": "root"}
 MASTER = {**salt.config.DEFAULT_MASTER_OPTS, "user": "salt"}

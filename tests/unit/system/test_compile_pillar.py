@@ -4,7 +4,7 @@ import pytest
 import salt.config
 
 from k8s_core.errors import ConfigError
-from k8s_core.model.config import clusters
+from k8s_core.model.config.parse import clusters
 from k8s_core.system import rendering
 
 BROKEN = {

@@ -7,11 +7,11 @@ from unittest import mock
 
 import pytest
 
+from k8s_core.machine.operations import orders
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.report import store
-from k8s_core.model.request import Request, Workflow
-from k8s_core.model.result import Outcome, Result
-from k8s_core.node.operations import orders
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files, mounts, synced
 
 FLUSH = files.flush  # conftest.py replaces it while tests run

@@ -4,13 +4,16 @@ from unittest import mock
 
 import pytest
 
-from k8s_core.node.clients import etcdctl
-from k8s_core.node.operations import restoration
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.operations import restoration
 from k8s_core.system import https, observations, outages
-from k8s_core.system.outages import Kind, Outage
+from k8s_core.system.outages import Outage, OutageKind
 
 DEAD, LEADERLESS, HEALTHY = (f"https://127.0.0.{number}:2379" for number in (1, 2, 3))
-OUTAGES = {("127.0.0.1", 2379): Outage(Kind.DOWN, "it hangs"), ("127.0.0.2", 2379): Outage(Kind.LEADERLESS, "no leader")}
+OUTAGES = {
+    ("127.0.0.1", 2379): Outage(OutageKind.DOWN, "it hangs"),
+    ("127.0.0.2", 2379): Outage(OutageKind.LEADERLESS, "no leader"),
+}
 ETCD = {"etcdctl": "etcdctl"}
 
 

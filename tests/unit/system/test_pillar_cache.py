@@ -9,7 +9,7 @@ import salt.config
 import salt.pillar
 import yaml
 
-from k8s_core.model.job import Job
+from k8s_core.model.util.job import Job
 from k8s_core.system import loader, pillar
 
 DECLARED = {"kubernetes_controller": {"release": "1", "files": {"a": {"pillar": "site:token"}}}, "site": {"token": "a"}}

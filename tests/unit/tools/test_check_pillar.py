@@ -14,7 +14,7 @@ import yaml
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.minions.declaration import Declaration
-from k8s_core.model.config import limits
+from k8s_core.model.config.parse import limits
 from tests.support import ROOT
 from tests.support.oversized import CASES, aliases
 

@@ -16,13 +16,13 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import steps
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.pki import rotation
-from k8s_core.model import messages
 from k8s_core.model.adoption import keys, leftovers
-from k8s_core.model.adoption.leftovers import Authorities, Verdict
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.adoption.leftovers import Authorities, LeftoverVerdict
 from k8s_core.model.config.types import Pki
+from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.pki import pem
-from k8s_core.model.result import Result
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import expiry, issue
 
@@ -50,7 +50,7 @@ def _keys(path: str) -> list[str]:
     return pem.public_keys(files.text(path))
 
 
-def judge(pki: Pki, reports: Mapping[str, Any]) -> list[Verdict]:
+def judge(pki: Pki, reports: Mapping[str, Any]) -> list[LeftoverVerdict]:
     """Return the verdicts on the leftover files that the controllers have reported."""
     # An external etcd may still use a CA that Kubernetes has dropped. Only a kubeconfig is certainly not meant for that etcd.
     brought = (
@@ -65,7 +65,7 @@ def judge(pki: Pki, reports: Mapping[str, Any]) -> list[Verdict]:
     return verdicts
 
 
-def survey(run: Run) -> tuple[list[Verdict], list[str]]:
+def survey(run: Run) -> tuple[list[LeftoverVerdict], list[str]]:
     """Ask the controllers for their leftovers. Return the verdicts, and an error for each controller that has sent no list."""
     nodes = [node for node in run.config["controllers"] if node not in run.cluster.unsynced]
     responses = run.transport.call(nodes, "k8s_adoption.leftovers")
@@ -76,7 +76,7 @@ def survey(run: Run) -> tuple[list[Verdict], list[str]]:
     return verdicts, errors
 
 
-def _withdraw_approvals(pki: Pki, verdicts: Sequence[Verdict]) -> None:
+def _withdraw_approvals(pki: Pki, verdicts: Sequence[LeftoverVerdict]) -> None:
     """
     Withdraw the approvals of files and controllers that are gone.
 
@@ -92,7 +92,7 @@ def _withdraw_approvals(pki: Pki, verdicts: Sequence[Verdict]) -> None:
         files.write(path, json.dumps(kept, indent=1) + "\n")
 
 
-def due(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
+def due(pki: Pki, verdicts: Iterable[LeftoverVerdict]) -> list[LeftoverVerdict]:
     """Return the verdicts on the files that need a renewal now."""
     return [verdict for verdict in verdicts if verdict.reason(_renewal_days(pki), time.time())]
 
@@ -101,7 +101,7 @@ def _renewal_days(pki: Pki) -> float:
     return min(pki["days_remaining"], pki["days_valid"] / 3)
 
 
-def unapproved(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
+def unapproved(pki: Pki, verdicts: Iterable[LeftoverVerdict]) -> list[LeftoverVerdict]:
     """Return the verdicts on certificates whose identity the operator has not been shown."""
     approved = files.load(f"{pki['directory']}/{APPROVED}")
     return [
@@ -111,7 +111,7 @@ def unapproved(pki: Pki, verdicts: Iterable[Verdict]) -> list[Verdict]:
     ]
 
 
-def endings(verdicts: Iterable[Verdict], node: str) -> dict[str, expiry.End]:
+def endings(verdicts: Iterable[LeftoverVerdict], node: str) -> dict[str, expiry.Expiry]:
     """Return when the certificates of a controller expire, by path."""
     return {
         verdict.path: {"days": math.floor(verdict.days_left(time.time())), "until": verdict.until, "subject": verdict.identity}
@@ -120,7 +120,7 @@ def endings(verdicts: Iterable[Verdict], node: str) -> dict[str, expiry.End]:
     }
 
 
-def findings(pki: Pki, verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Finding]]:
+def findings(pki: Pki, verdicts: Sequence[LeftoverVerdict]) -> Iterator[tuple[str, Finding]]:
     """
     Yield the problems with leftovers that the status reports.
 
@@ -136,7 +136,7 @@ def findings(pki: Pki, verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Findi
     yield from holders(verdicts)
 
 
-def holders(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Finding]]:
+def holders(verdicts: Iterable[LeftoverVerdict]) -> Iterator[tuple[str, Finding]]:
     """Yield a finding for each process that still has a file from before its renewal."""
     for verdict in verdicts:
         for pid, program in verdict.file["holders"].items():
@@ -149,7 +149,7 @@ def holders(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Finding]]:
 class ApproveLeftovers(Step):
     """Records the identities that the master may sign. They replace the earlier identities of the same controllers."""
 
-    verdicts: Sequence[Verdict] = field(repr=False)
+    verdicts: Sequence[LeftoverVerdict] = field(repr=False)
     part = "certificates"
 
     def execute(self, run: Run) -> Result:
@@ -172,7 +172,7 @@ class RenewLeftovers(Step):
     """
 
     node: str
-    verdicts: Sequence[Verdict] = field(repr=False)
+    verdicts: Sequence[LeftoverVerdict] = field(repr=False)
     required: bool = True
     part = "certificates"
 
@@ -202,7 +202,7 @@ class RenewLeftovers(Step):
         run.call(self.node, "k8s_adoption.install", bool, renewals)
 
 
-def _sign(pki: Pki, verdict: Verdict, public_key: str) -> str:
+def _sign(pki: Pki, verdict: LeftoverVerdict, public_key: str) -> str:
     if not (former := verdict.certificate):
         return ""
     issue.refuse_if_expired(pki, verdict.authority)

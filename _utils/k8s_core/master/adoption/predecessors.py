@@ -13,10 +13,10 @@ from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import error_of
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.transport import Transport
-from k8s_core.model import sealed
 from k8s_core.model.adoption import keys
 from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Material
+from k8s_core.model.backups import sealed
 from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import pem
 from k8s_core.system import files

@@ -5,18 +5,18 @@ from collections.abc import Iterable, Iterator
 from k8s_core.master.adoption import steps
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import jobs
-from k8s_core.master.nodes.changes import Change
-from k8s_core.model import net
+from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.model.adoption import kubelets
+from k8s_core.model.util import net
 
 
-def errors(run: Run, changes: Iterable[Change]) -> Iterator[tuple[str, str]]:
+def errors(run: Run, changes: Iterable[KubeletChange]) -> Iterator[tuple[str, str]]:
     """Yield the name and the error of each new worker that cannot connect to the server of kube-proxy's DaemonSet."""
     new = [change for change in changes if change.is_new and not change.target.node.is_controller]
     new = [change for change in new if "kube-proxy.service" not in change.target.texts]
     if not new or run.nodes.listing_error or not steps.was_adopted(run.config["pki"]):
         return
-    responses = run.transport.call([*run.cluster.nodes], "k8s_adoption.proxy_server").values()
+    responses = run.transport.call([*run.cluster.controllers], "k8s_adoption.proxy_server").values()
     if not (url := next((str(response["server"]) for response in responses if isinstance(response, dict)), "")):
         return
     # Skip the kubelet's own server: its preflight checks that server, and knows whether this rollout has yet to set it up.

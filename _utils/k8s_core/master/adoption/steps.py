@@ -13,11 +13,12 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.pki import archive
 from k8s_core.master.state import cluster
-from k8s_core.model import bootstrap, messages
 from k8s_core.model.config.types import Pki
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import command
-from k8s_core.model.result import Result
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import command
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages
 from k8s_core.system import files, pillar
 
 MAX_NAMES = 12  # of files in a message
@@ -43,7 +44,7 @@ def was_adopted(pki: Pki) -> bool:
 def is_finished(run: Run) -> bool:
     """Tell whether the cluster was adopted, and the adoption can no longer be abandoned."""
     pki = run.config["pki"]
-    return is_archived(pki) or (was_adopted(pki) and not operations.find(run, Kind.ADOPTION))
+    return is_archived(pki) or (was_adopted(pki) and not operations.find(run, OperationKind.ADOPTION))
 
 
 def is_archived(pki: Pki) -> bool:
@@ -76,7 +77,9 @@ class ImportKeys(Step):
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]
         store(pki["directory"], self.texts)
-        if not any(status["live"] for status in run.cluster.nodes.values()):  # an earlier adoption may have left other members
+        if not any(
+            status["live"] for status in run.cluster.controllers.values()
+        ):  # an earlier adoption may have left other members
             cluster.write(pki, {**bootstrap.moment(), "state": bootstrap.FOUNDED, "nodes": dict(run.config["controllers"])})
         names = [os.path.relpath(path, pki["directory"]) for path in self.texts]
         message = f"Imported {messages.some(names, MAX_NAMES)}." if names else "The master has them."
@@ -122,7 +125,7 @@ class AwaitFinish(Step):
 
     def execute(self, run: Run) -> Result:
         finish = command(run.request, "adopt", finish=True)
-        abandon = operations.abandon_command(run.request, Kind.ADOPTION)
+        abandon = operations.abandon_command(run.request, OperationKind.ADOPTION)
         if run.operation:
             run.operation = replace(run.operation, paused=True, command=finish)
             operations.save(run, run.operation)

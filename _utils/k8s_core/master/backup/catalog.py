@@ -15,9 +15,10 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
 from k8s_core.master.state import cluster as cluster_state
-from k8s_core.model import backup, messages
-from k8s_core.model.backup import Contents, Copy
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import Contents, Copy
 from k8s_core.model.formats import rclone
+from k8s_core.model.util import messages
 from k8s_core.system import archives, backups, files, mounts
 from k8s_core.system.destination import LOCATION, Destination
 
@@ -100,7 +101,7 @@ def unpack(file: str, directory: str, identity: str, signer: str) -> None:
         keys.require(contents)
         members = {f"{backup.PKI}/{path}": member for path, member in contents.pki.items()}
         members[backup.FACTS] = archives.text(json.dumps(contents.facts, indent=1) + "\n")
-        archives.write_directory(directory, {**members, backup.PILLAR: backup.File(0o600, contents.pillar)})
+        archives.write_directory(directory, {**members, backup.PILLAR: backup.ArchivedFile(0o600, contents.pillar)})
         for name in material.DIRECTORIES:  # a backup has no empty directories, and a plan would report them as missing
             os.makedirs(os.path.join(directory, backup.PKI, name), mode=0o700, exist_ok=True)
     except BaseException:

@@ -8,11 +8,12 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import orders
-from k8s_core.model import backup, clock
-from k8s_core.model.backup import Contents, Copy
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import Contents, Copy
 from k8s_core.model.config.schema import API
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.order import Order
+from k8s_core.model.runs.order import Order
+from k8s_core.model.util import clock
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints
 
@@ -69,7 +70,7 @@ def prove(run: Run, source: str) -> str:
 
 def controller(run: Run) -> str:
     """Return a controller that has an API server, if possible a healthy one that does not lead etcd."""
-    statuses = {node: status for node, status in run.cluster.nodes.items() if API in status["live"]}
+    statuses = {node: status for node, status in run.cluster.controllers.items() if API in status["live"]}
     if not statuses:
         raise FormulaError("\n".join(["This needs a controller on which an API server is installed.", *run.cluster.errors]))
     return min(statuses, key=lambda node: (API not in statuses[node]["runs"], bool(statuses[node]["member"].get("leads"))))
@@ -94,6 +95,6 @@ def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None
     made = 0.0
     with suppress(ValueError):
         made = min(time.time(), clock.epoch(re.sub(r" (\S+) UTC$", r"T\1Z", str(contents.facts.get("made")))))
-    results, errors = orders.ask_any(run.transport, [*run.cluster.nodes], "proven", {"file": file, "made": made, "at": now})
+    results, errors = orders.ask_any(run.transport, [*run.cluster.controllers], "proven", {"file": file, "made": made, "at": now})
     if not results:
         run.warnings.append(f"Health and metrics do not know of this proof. {' '.join(errors)}")

@@ -14,14 +14,14 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import orders
-from k8s_core.model import backup, manifests
-from k8s_core.model.backup import Contents
+from k8s_core.model.backups import backup, manifests
+from k8s_core.model.backups.backup import Contents
+from k8s_core.model.backups.resources import Selection
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.types import Config
-from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.order import Order, Payload
-from k8s_core.model.request import Selection
+from k8s_core.model.keys import configuration
+from k8s_core.model.runs.order import Order, Payload
 from k8s_core.system import checksums, files
 from k8s_core.system.pki import fingerprints
 

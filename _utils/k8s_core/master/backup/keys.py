@@ -8,15 +8,15 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run
 from k8s_core.master.pki import archive, material
-from k8s_core.model import messages
-from k8s_core.model.backup import Contents, File
-from k8s_core.model.config.certificates import encryption_keys
+from k8s_core.model.backups.backup import ArchivedFile, Contents
+from k8s_core.model.config.derive.certificates import encryption_keys
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.types import Pki
-from k8s_core.model.encryption import configuration
+from k8s_core.model.keys import configuration
+from k8s_core.model.keys.pairs import InUse, managed, paths_of
 from k8s_core.model.pki import pem
-from k8s_core.model.pki.pairs import InUse, managed, paths_of
-from k8s_core.model.result import Result
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages
 from k8s_core.system import archives, files
 from k8s_core.system.pki import fingerprints, tree
 
@@ -46,14 +46,14 @@ def require_either(contents: Contents | None, pki: Pki) -> None:
     require(contents)
 
 
-def without_foreign(run: Run, members: Mapping[str, File]) -> dict[str, File]:
+def without_foreign(run: Run, members: Mapping[str, ArchivedFile]) -> dict[str, ArchivedFile]:
     """Leave out the files of other clusters' machines, which backups up to release 1.1.0 may contain."""
     minions = {*filter(None, map(tree.machine_of, members))}
     foreign = {*run.foreign(minions), *(minion for minion in minions if tree.is_foreign(run.config["pki"]["directory"], minion))}
     return {path: file for path, file in members.items() if tree.machine_of(path) not in foreign}
 
 
-def adopt(members: Mapping[str, File], pki: Pki, label: str) -> Result:
+def adopt(members: Mapping[str, ArchivedFile], pki: Pki, label: str) -> Result:
     """Import a backup's PKI files on a new master. Other files stay, and replaced files are archived. This is idempotent."""
     root, stamp = pki["directory"], archive.now()
     os.makedirs(root, mode=0o700, exist_ok=True)
@@ -96,7 +96,7 @@ def refuse_older(contents: Contents, pki: Pki, live: fingerprints.Reports) -> No
         raise FormulaError("\n".join([heading, *errors, advice]))
 
 
-def _replaced(members: Mapping[str, File], root: str) -> list[str]:
+def _replaced(members: Mapping[str, ArchivedFile], root: str) -> list[str]:
     present = archives.read_directory(root) if os.path.isdir(root) else {}
     return [path for path, file in members.items() if path in present and present[path].data != file.data]
 

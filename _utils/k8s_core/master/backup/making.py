@@ -14,10 +14,12 @@ from k8s_core.master.controllers import plan
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions import orders
 from k8s_core.master.state.task_log import TaskLog
-from k8s_core.model import backup, net, tasks
+from k8s_core.model.backups import backup
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers import tasks
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.util import net
 from k8s_core.system import age, archives, backups, files
 from k8s_core.system.destination import Upload
 from k8s_core.system.pki import fingerprints
@@ -29,7 +31,7 @@ URGENT_S = 60  # for the upload before a repair or an eviction
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
 
 
-class Backup(NamedTuple):
+class WrittenBackup(NamedTuple):
     """Describes a backup that was just written."""
 
     path: str
@@ -54,10 +56,10 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
 
     Raises FormulaError if there is none, or if the master does not have their keys.
     """
-    if not cluster.nodes and not cluster.unsynced:
+    if not cluster.controllers and not cluster.unsynced:
         raise FormulaError("\n".join(cluster.errors))
     require_keys(config, cluster)
-    statuses = {node: status for node, status in cluster.nodes.items() if status["live"]} or cluster.nodes
+    statuses = {node: status for node, status in cluster.controllers.items() if status["live"]} or cluster.controllers
     stopped = [node for node, status in statuses.items() if config["etcd"]["managed"] and "etcd" not in status["runs"]]
     isolated = [node for node, status in statuses.items() if node not in stopped and status["member"].get("isolated")]
     problems = [
@@ -69,7 +71,7 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
     return nodes, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
-def make(run: Run, resume: bool, prune: bool = True) -> Backup:
+def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
     """
     Take a backup, and store it in ``backups:sets``.
 
@@ -93,7 +95,7 @@ def make(run: Run, resume: bool, prune: bool = True) -> Backup:
         warnings.append(f"{_owner(run.config, url)}: its etcd member {backup.DIVERGED}")
     if not offer.get("quorum"):
         warnings.append(f"{path} {backup.NO_QUORUM}")
-    return Backup(path, _origin(run.config, pending), warnings, backups.prune(path, settings["keep"]) if prune else [])
+    return WrittenBackup(path, _origin(run.config, pending), warnings, backups.prune(path, settings["keep"]) if prune else [])
 
 
 def _origin(config: Config, pending: dict[str, Any]) -> str:

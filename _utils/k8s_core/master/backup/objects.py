@@ -10,10 +10,10 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.model import backup
-from k8s_core.model.manifests import Omission
-from k8s_core.model.request import Selection
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.manifests import Omission
+from k8s_core.model.backups.resources import Selection
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"

@@ -11,10 +11,12 @@ from collections.abc import Iterator
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog
 from k8s_core.master.engine.step import Run
-from k8s_core.model import backup, clock, tasks
-from k8s_core.model.backup import Copy
-from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.tasks import Task
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import Copy
+from k8s_core.model.controllers import tasks
+from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.controllers.tasks import Task
+from k8s_core.model.util import clock
 from k8s_core.system import files
 
 Listing = concurrent.futures.Future[list[Copy]]

@@ -20,12 +20,14 @@ from k8s_core.master.backup import signing
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions.declaration import is_deployed
 from k8s_core.master.nodes import references
-from k8s_core.model import backup, clock, encoding
-from k8s_core.model.backup import File
-from k8s_core.model.config import clusters, fields, schedule
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import ArchivedFile
+from k8s_core.model.config.derive import schedule
+from k8s_core.model.config.parse import clusters, fields
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import with_overrides
+from k8s_core.model.runs.request import with_overrides
+from k8s_core.model.util import clock, encoding
 from k8s_core.system import age, archives, pillar
 from k8s_core.system.pki import fingerprints
 
@@ -36,12 +38,12 @@ FORMAT = 2  # part of the digest, so that an older part without the fingerprints
 class Part:
     """Holds the master's part of a backup, unencrypted."""
 
-    pki: dict[str, File]
+    pki: dict[str, ArchivedFile]
     pillar: str
     warnings: list[str]
 
     @property
-    def members(self) -> dict[str, File]:
+    def members(self) -> dict[str, ArchivedFile]:
         """Return the part's files by their paths in the archive."""
         return {backup.PILLAR: archives.text(self.pillar), **{f"{backup.PKI}/{path}": file for path, file in self.pki.items()}}
 
@@ -90,7 +92,7 @@ def facts(config: Config, live: list[Any]) -> dict[str, Any]:
     return {"formula": pillar.VERSION, "encryption": live, "declared": config["encryption"]}
 
 
-def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[str, File]:
+def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[str, ArchivedFile]:
     """Encrypt and sign the master's part, and return the two files that represent it in an encrypted backup."""
     recipients = config["backups"]["recipients"]
     document = json.dumps({**signed_facts, "sealed": clock.timestamp(time.time())}, indent=1)
@@ -104,10 +106,10 @@ def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[st
         "recipients": schedule.recipients_digest(recipients),
         "keys": fingerprints.held(config["pki"], {path: encoding.plain(file.data) for path, file in part.pki.items()}),
     }
-    return {backup.KEYS: File(0o600, data), backup.SIGNATURE: archives.text(json.dumps(signature, indent=1) + "\n")}
+    return {backup.KEYS: ArchivedFile(0o600, data), backup.SIGNATURE: archives.text(json.dumps(signature, indent=1) + "\n")}
 
 
-def as_archive(members: Mapping[str, File]) -> bytes:
+def as_archive(members: Mapping[str, ArchivedFile]) -> bytes:
     """Pack files into the archive that a controller keeps. The controller's timer appends the snapshot to a copy of it."""
     buffer = io.BytesIO()
     with archives.writing(buffer) as archive:

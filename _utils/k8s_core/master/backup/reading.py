@@ -23,8 +23,8 @@ from typing import IO, Any, cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import signing
-from k8s_core.model import backup
-from k8s_core.model.backup import MIB, Contents, File
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import MIB, ArchivedFile, Contents
 from k8s_core.model.pki import pem
 from k8s_core.system import age, backups, files
 
@@ -137,7 +137,7 @@ def _decompressed(stream: Stream, label: str) -> Stream:
     return stream
 
 
-def _read_content(stream: Stream, staged: str, contents: Contents) -> dict[str, File]:
+def _read_content(stream: Stream, staged: str, contents: Contents) -> dict[str, ArchivedFile]:
     """Stage the snapshot, and return the other files of a backup."""
     if stream.is_database:
         _stage(stream, staged, contents)
@@ -150,7 +150,7 @@ def _read_content(stream: Stream, staged: str, contents: Contents) -> dict[str, 
     return members
 
 
-def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict[str, File], int]:
+def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict[str, ArchivedFile], int]:
     members, snapshots, held_bytes = {}, 0, 0
     with tarfile.open(fileobj=cast(IO[bytes], stream), mode="r|", bufsize=MIB) as archive:
         for member in archive:
@@ -160,7 +160,7 @@ def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict
             if name in (backup.FACTS, backup.PILLAR, backup.KEYS, backup.SIGNATURE) or name.startswith(f"{backup.PKI}/"):
                 if (held_bytes := held_bytes + member.size) > MAX_PART_BYTES:
                     raise FormulaError(f"{contents.label} has more than {backup.size(MAX_PART_BYTES)} of keys and pillar.")
-                members[name] = File(member.mode & 0o777, source.read())
+                members[name] = ArchivedFile(member.mode & 0o777, source.read())
             elif (inner := _decompressed(Stream(source), contents.label)).is_database:
                 snapshots += 1
                 _stage(inner, staged, contents)
@@ -210,7 +210,9 @@ def _used_bytes(head: bytes) -> int:
     return int(pages * page_size)
 
 
-def _read_part(members: dict[str, File], contents: Contents, identity: str, signers: Collection[str], is_own: bool) -> None:
+def _read_part(
+    members: dict[str, ArchivedFile], contents: Contents, identity: str, signers: Collection[str], is_own: bool
+) -> None:
     """Fill ``contents`` with the archive's facts, keys and pillar. If it has a signed part, ignore unsigned keys and pillars."""
     contents.facts, signer = _facts(members, contents.label), ""
     unsigned = contents.facts
@@ -220,7 +222,7 @@ def _read_part(members: dict[str, File], contents: Contents, identity: str, sign
         contents.taken = f"a backup of {str(made)[:40]}"
     if backup.KEYS in members:
         sealed = members[backup.KEYS].data
-        signer = signing.signer(sealed, members.get(backup.SIGNATURE, File(0, b"")).data, contents.label)
+        signer = signing.signer(sealed, members.get(backup.SIGNATURE, ArchivedFile(0, b"")).data, contents.label)
         with tempfile.TemporaryFile() as file:
             file.write(sealed)
             file.flush()
@@ -238,7 +240,7 @@ def _read_part(members: dict[str, File], contents: Contents, identity: str, sign
         contents.taken += ", taken WITHOUT A QUORUM"
     prefix = f"{backup.PKI}/"
     contents.pki = {name.removeprefix(prefix): file for name, file in members.items() if name.startswith(prefix)}
-    contents.pillar = members.get(backup.PILLAR, File(0, b"")).data
+    contents.pillar = members.get(backup.PILLAR, ArchivedFile(0, b"")).data
     if signer and signer not in signers:
         raise FormulaError(_unknown_signer(contents, signer))
     if not signer and not is_own and signing.UNSIGNED not in signers:
@@ -263,7 +265,7 @@ def _unknown_signer(contents: Contents, signer: str) -> str:
     )
 
 
-def _facts(members: dict[str, File], label: str) -> dict[str, Any]:
+def _facts(members: dict[str, ArchivedFile], label: str) -> dict[str, Any]:
     try:
         return dict(json.loads(members[backup.FACTS].data)) if backup.FACTS in members else {}
     except (TypeError, ValueError, RecursionError) as exc:

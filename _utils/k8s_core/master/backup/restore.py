@@ -18,11 +18,12 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
 from k8s_core.master.state import cluster, restoring
-from k8s_core.model import clock, operation
 from k8s_core.model.etcd.quorum import quorum
-from k8s_core.model.operation import Kind, Operation
-from k8s_core.model.order import Order
-from k8s_core.model.result import Result
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.order import Order
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import clock
 from k8s_core.system import archives
 
 BUMP = 1_000_000_000  # added to the current revision; more than clients can write before all components have stopped
@@ -36,12 +37,12 @@ class RestoreStep(Step):
     name: str  # of the restore
     part = "restore"
 
-    def plan(self, run: Run) -> restoring.Plan:
+    def plan(self, run: Run) -> restoring.RestorePlan:
         """Return the plan of this restore; {} if only the controllers know of the restore."""
         plan = restoring.plan(run.config["backups"]["sets"])
         return plan if plan.get("name") == self.name else {}
 
-    def note(self, run: Run, facts: restoring.Plan) -> None:
+    def note(self, run: Run, facts: restoring.RestorePlan) -> None:
         """Add facts to the stored plan, if the master has one for this restore."""
         if plan := self.plan(run):
             restoring.write(run.config["backups"]["sets"], {**plan, **facts})
@@ -124,13 +125,13 @@ class EndWayBack(RestoreStep):
     listed = False
 
     def execute(self, run: Run) -> Result:
-        if adoption := operations.find(run, Kind.ADOPTION):
+        if adoption := operations.find(run, OperationKind.ADOPTION):
             operations.save(run, replace(adoption, data={"must_finish": True, "restored": self.name}))
         return Result()
 
 
 @dataclass(frozen=True)
-class NodeStep(RestoreStep):
+class ControllersStep(RestoreStep):
     """Serves as the base of the restore steps that change controllers."""
 
     nodes: Sequence[str]
@@ -141,7 +142,7 @@ class NodeStep(RestoreStep):
 
 
 @dataclass(frozen=True)
-class PrepareData(NodeStep):
+class PrepareData(ControllersStep):
     """
     Writes the restored data beside the current data on each controller.
 
@@ -156,7 +157,7 @@ class PrepareData(NodeStep):
 
 
 @dataclass(frozen=True)
-class StopControlPlane(NodeStep):
+class StopControlPlane(ControllersStep):
     """Stops all components. If the run fails before the next step begins, it executes ``recovery``."""
 
     recovery: Step
@@ -168,7 +169,7 @@ class StopControlPlane(NodeStep):
 
 
 @dataclass(frozen=True)
-class ExchangeData(NodeStep):
+class ExchangeData(ControllersStep):
     """Moves the current data aside, and puts the restored data in its place. If that fails, the run executes ``recovery``."""
 
     recovery: Step
@@ -182,7 +183,7 @@ class ExchangeData(NodeStep):
 
 
 @dataclass(frozen=True)
-class StartControlPlane(NodeStep):
+class StartControlPlane(ControllersStep):
     """Starts all components on the restored data, and records the API's downtime."""
 
     def execute(self, run: Run) -> Result:
@@ -194,7 +195,7 @@ class StartControlPlane(NodeStep):
 
 
 @dataclass(frozen=True)
-class Recovery(NodeStep):
+class Recovery(ControllersStep):
     """Starts the control plane again after a failed step, without waiting for controllers that have stopped responding."""
 
     def responding(self, run: Run) -> list[str]:
@@ -274,7 +275,7 @@ class AbandonRestore(RestoreStep):
         self.require(run, list(self.states), "finish")
         if self.plan(run).get("state") == restoring.BEGUN:
             restoring.remove(run.config["backups"]["sets"])
-        operations.end(run, Operation(Kind.RESTORE, "", "", self.name))
+        operations.end(run, Operation(OperationKind.RESTORE, "", "", self.name))
         data = "the restored data" if self.forward else "the data from before it"
         message = f"The restore {self.name} has ended. The cluster has {data}."
         if self.forward:

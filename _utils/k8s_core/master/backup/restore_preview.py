@@ -18,11 +18,11 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
 from k8s_core.master.state import restoring
-from k8s_core.model import request
-from k8s_core.model.backup import Contents
+from k8s_core.model.backups.backup import Contents
 from k8s_core.model.config.types import Config
-from k8s_core.model.order import Order
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs import request
+from k8s_core.model.runs.order import Order
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import archives, files, pillar
 
 UNTOUCHED = "Nothing was stopped, and no data were changed."
@@ -97,7 +97,7 @@ class TrySnapshot(PreviewStep):
         catalog.provide(directory)
         name, adopts = restoring.new_name(directory), bool(contents and contents.pki) and not material.begun(config["pki"])
         try:
-            plan: restoring.Plan = {
+            plan: restoring.RestorePlan = {
                 "name": name,
                 "source": dict(self.source),
                 "state": restoring.ASKED,
@@ -132,21 +132,25 @@ class TrySnapshot(PreviewStep):
         words = [self.source["file"]] if "file" in self.source else []
         return request.command(run.request, "restore", *words, **secrets) if words else ""
 
-    def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> restoring.Plan:
+    def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> restoring.RestorePlan:
         config, transport, nodes = run.config, run.transport, list(run.config["controllers"])
         path, order = restoring.snapshot_path(config["backups"]["sets"], name), Order(name=name)
         if contents:
             files.move(catalog.staged(run), path)
-        facts = restoring.Plan(taken=contents.taken, size=contents.size) if contents else _fetch_own(run, name, self.source, path)
+        facts = (
+            restoring.RestorePlan(taken=contents.taken, size=contents.size)
+            if contents
+            else _fetch_own(run, name, self.source, path)
+        )
         deliver(run, {**facts, "name": name, "path": path}, nodes)
-        facts |= cast(restoring.Plan, orders.ask(transport, nodes, "check", order)[nodes[0]])
+        facts |= cast(restoring.RestorePlan, orders.ask(transport, nodes, "check", order)[nodes[0]])
         states = orders.ask(transport, nodes, "known", {**order, "preview": True})
         in_use = {node: state["keys"] for node, state in states.items() if "keys" in state}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
             keys.refuse_older(contents, config["pki"], in_use)
         # A new master distributes no keys yet, so it cannot rehearse on a controller whose live API server lacks one.
         able = [node for node, state in states.items() if state["whole"] and not (adopts and state["joins"])]
-        down = [node for node, status in run.cluster.nodes.items() if status["member"].get("down")]
+        down = [node for node, status in run.cluster.controllers.items() if status["member"].get("down")]
         able = sorted(able, key=lambda node: node in down)[:1]  # only a member that responds can tell what would be lost
         if contents and not able:
             _refuse_unreadable(config, contents, adopts)
@@ -154,7 +158,9 @@ class TrySnapshot(PreviewStep):
             run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
             pillar.forget(transport.opts, able)
         for node in able:
-            facts |= cast(restoring.Plan, orders.ask(transport, able, "rehearse", {**order, "member_down": node in down})[node])
+            facts |= cast(
+                restoring.RestorePlan, orders.ask(transport, able, "rehearse", {**order, "member_down": node in down})[node]
+            )
             facts["node"] = node
         if contents:  # the rehearsal used the node's keys, not the backup's
             keys.verify(contents, config["pki"], in_use)
@@ -169,7 +175,7 @@ def opened(run: Run, file: str) -> Contents | None:
     return run.backup
 
 
-def deliver(run: Run, plan: restoring.Plan, nodes: list[str]) -> None:
+def deliver(run: Run, plan: restoring.RestorePlan, nodes: list[str]) -> None:
     """Send the snapshot to controllers. Each needs room for the snapshot, and for the data that is restored from it."""
     transfer.deliver(run, nodes, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
 
@@ -190,7 +196,7 @@ def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None
         )
 
 
-def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> restoring.Plan:
+def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> restoring.RestorePlan:
     """Fetch a snapshot of a controller's current or previous data to ``path``, and return its description and size."""
     controllers = list(run.config["controllers"])
     order = Order(name=name, own=True)

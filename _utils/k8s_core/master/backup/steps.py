@@ -12,10 +12,11 @@ from k8s_core.master.controllers import plan
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import material
 from k8s_core.master.report import backups as listing
-from k8s_core.model import backup, messages
+from k8s_core.model.backups import backup
 from k8s_core.model.config.types import Config
-from k8s_core.model.encryption import configuration
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.keys import configuration
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 from k8s_core.system import age
 
 SKIP = "backup"  # in ``rollout:ignore``
@@ -126,7 +127,7 @@ class RefreshBackupKeys(Step):
         return Result("See the warning.", warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
 
     def execute(self, run: Run) -> Result:
-        config, statuses = run.config, run.cluster.nodes
+        config, statuses = run.config, run.cluster.controllers
         if not age.is_installed():
             raise FormulaError(f"{age.MISSING} Next: `salt-run k8s_rollout.deploy`")
         if run.test and not material.begun(config["pki"]):
@@ -175,7 +176,7 @@ def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
 def _live_encryption(run: Run) -> list[configuration.Entry]:
     """Return the encryption providers that any controller reads with. Ignore reports with keys that the master does not know."""
     names, entries = material.key_names(run.config), list[configuration.Entry]()
-    for node, live in run.transport.call(run.cluster.nodes, "k8s_encryption.live").items():
+    for node, live in run.transport.call(run.cluster.controllers, "k8s_encryption.live").items():
         if not configuration.judged({node: live}, names) and live["providers"] != configuration.flat(run.config["encryption"]):
             entries = configuration.reading_also(entries, live["providers"])
     return entries or run.config["encryption"]

@@ -23,9 +23,9 @@ from typing import Any
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions import orders
-from k8s_core.model import backup, sealed
-from k8s_core.model.order import Order
-from k8s_core.model.sealed import PIECE
+from k8s_core.model.backups import backup, sealed
+from k8s_core.model.backups.sealed import PIECE
+from k8s_core.model.runs.order import Order
 from k8s_core.system import backups, checksums, files
 
 WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
@@ -41,7 +41,7 @@ NO_ROOT = (
 )
 
 
-class Progress:
+class TransferProgress:
     """Prints size and rate now and then, and stops the transfer between two windows if the operator asks for that."""
 
     def __init__(self, run: Run, activity: str, size: int, offset: int) -> None:
@@ -91,7 +91,7 @@ def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
 def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:
     opts, failures = run.transport.opts, 0
     limit = int(opts.get("file_recv_max_size", 0)) * backup.MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
-    progress, advised = Progress(run, f"fetching from {node}", size, offset), False
+    progress, advised = TransferProgress(run, f"fetching from {node}", size, offset), False
     while offset < size:
         if not limit and not advised and size > EVENT_WINDOW:
             run.say(NO_PUSH)
@@ -175,7 +175,7 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
     if not offsets:
         return False
     offset = min(offsets.values())
-    progress = Progress(run, f"sending to {', '.join(offsets)}", size, offset)
+    progress = TransferProgress(run, f"sending to {', '.join(offsets)}", size, offset)
     with _served_directory(run) as directory, open(source, "rb") as file:
         served = directory  # becomes None if a controller cannot get a window from the file server
         while offset < size:

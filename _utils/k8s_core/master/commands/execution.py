@@ -14,9 +14,9 @@ from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary, terminal
 from k8s_core.master.state import task_log
 from k8s_core.master.workflows.catalog import WORKFLOWS
-from k8s_core.model import messages
-from k8s_core.model.record import Record
-from k8s_core.model.request import Request
+from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.request import Request
+from k8s_core.model.util import messages
 
 log = logging.getLogger(__name__)
 

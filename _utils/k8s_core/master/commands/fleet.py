@@ -14,10 +14,10 @@ from k8s_core.master.engine import hold, loop
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import status as overview
 from k8s_core.master.report import summary, terminal
-from k8s_core.model import globs, messages
-from k8s_core.model.config import clusters
-from k8s_core.model.record import Record
-from k8s_core.model.request import Request
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.request import Request
+from k8s_core.model.util import globs, messages
 
 Outcome = tuple[bool, str]  # whether it succeeded, and a sentence
 

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import nodes
-from k8s_core.model.config import downloads, workers
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import downloads, workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config, Download
-from k8s_core.model.job import Job
+from k8s_core.model.util.job import Job
 from k8s_core.system import checksums, mirror, run
 
 # Who signs the files of dl.k8s.io: https://kubernetes.io/docs/tasks/administer-cluster/verify-signed-artifacts/
@@ -68,7 +68,7 @@ def text(pins: Iterable[Pin], title: str) -> str:
 
 def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, str]:
     """Return the digest of a file, and what vouches for it."""
-    is_signed = row["name"] not in ("etcd", *nodes.RUNTIME_PROGRAMS)
+    is_signed = row["name"] not in ("etcd", *node_schema.RUNTIME_PROGRAMS)
     if cosign and is_signed:
         return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
     if mirror.untrusted(row) and not trust_http:

@@ -15,8 +15,9 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import terminal
-from k8s_core.model import arguments, masking
-from k8s_core.model.record import Record
+from k8s_core.model.config import masking
+from k8s_core.model.runs import arguments
+from k8s_core.model.runs.record import Record
 from k8s_core.system import files, synced
 
 Command = Callable[..., Any]
@@ -46,7 +47,7 @@ class Runner:
 
     def command(self, former_order: Sequence[str] = (), extra: Mapping[str, Any] | None = None) -> Callable[[Command], Command]:
         """
-        Decorate a runner function whose arguments have the types of ``model.arguments``.
+        Decorate a runner function whose arguments have the types of ``model.runs.arguments``.
 
         A wrong argument ends the command with exit status 1 before the function begins, where Salt itself would print the usage
         and exit with 0. A CommandExecutionError also gives exit status 1.

@@ -18,10 +18,11 @@ from k8s_core.master.report import summary, terminal
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.master.state import task_log, timers
 from k8s_core.master.state.task_log import TaskLog
-from k8s_core.model import bootstrap, tasks
-from k8s_core.model.config import clusters
-from k8s_core.model.record import Record
-from k8s_core.model.request import Request
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.controllers import tasks
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.request import Request
 
 RECONNECT_S, RETRY_S = 120, 5  # after a start of the master, its minions need a while
 STAGGER_S = 60  # the longest that a cluster waits for the previous cluster

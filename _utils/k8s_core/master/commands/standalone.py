@@ -17,11 +17,11 @@ from k8s_core.master.engine import loop, operations
 from k8s_core.master.engine.step import Run, Step, refusal
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
-from k8s_core.model.config import clusters
+from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Request, Workflow
-from k8s_core.model.result import Result
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.runs.result import Result
 
 KEY = "k8s_standalone_run"
 
@@ -86,7 +86,7 @@ def rotation_refusal(run: Run) -> str:
                 others = [
                     operation
                     for operation in operations.unfinished(declared)
-                    if operation.began and operation.kind not in (Kind.ROTATION, Kind.KEY_REPLACEMENT)
+                    if operation.began and operation.kind not in (OperationKind.ROTATION, OperationKind.KEY_REPLACEMENT)
                 ]
                 return operations.refusal(declared, others)
     return ""

@@ -11,11 +11,13 @@ import yaml
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import admin, rotation
-from k8s_core.model import clock, record
-from k8s_core.model.config import certificates, schema
+from k8s_core.model.config import schema
+from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import User
-from k8s_core.model.result import Result
+from k8s_core.model.runs import record
+from k8s_core.model.runs.request import User
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import clock
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig as kubeconfigs
 
@@ -25,7 +27,7 @@ GROUP = re.compile(r"\w[\w@.:+/ -]*(?<! )", re.ASCII)
 
 
 @dataclass(frozen=True)
-class WriteKubeconfig(Step):
+class WriteUserKubeconfig(Step):
     """Issues a client certificate for a user, and writes a kubeconfig with it."""
 
     user: User
@@ -49,7 +51,7 @@ class WriteKubeconfig(Step):
         kubeconfigs.write(path, text)
         if not run.request.path:
             warnings += _link_former_directory(run, os.path.dirname(path))
-        issued: record.Kubeconfig = {
+        issued: record.KubeconfigRecord = {
             "user": user.name, "groups": [*user.groups], "expires": expires, "serial": f"{certificate.serial_number:X}",
             "authority": authority, "path": path, "issued_by": _operator(),
         }  # fmt: skip

@@ -12,11 +12,12 @@ from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import archive, forecast, material, rotation, shared
 from k8s_core.master.state import cluster
-from k8s_core.model import bootstrap, messages
-from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.schema import API, ORDER
-from k8s_core.model.result import Outcome, Result
-from k8s_core.model.status import NodeStatus, file_fingerprint
+from k8s_core.model.controllers.status import ControllerStatus, file_fingerprint
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 from k8s_core.system import pillar
 from k8s_core.system.pki import fingerprints, kubeconfig
 
@@ -63,8 +64,8 @@ class IssueCertificates(PkiStep):
         if run.test and files:
             run.planned_paths.update(files)
             run.planned_files = forecast.coming(pki, self.force)
-            for node in run.planned_files.keys() & run.cluster.nodes.keys():
-                run.cluster.nodes[node].update({"due": list(ORDER), "converged": False})
+            for node in run.planned_files.keys() & run.cluster.controllers.keys():
+                run.cluster.controllers[node].update({"due": list(ORDER), "converged": False})
         rotations = "".join(f" {text}" for text in rotation.status(directory).values())
         if not files:
             return Result(f"{directory} is as declared.{rotations}", warnings=warnings)
@@ -75,7 +76,7 @@ class IssueCertificates(PkiStep):
         return Result(f"{_describe(files, directory, run.test)}.{rotations}", run.changed, changes, warnings)
 
 
-def _describe(files: Mapping[str, material.Change], directory: str, test: bool) -> str:
+def _describe(files: Mapping[str, material.FileChange], directory: str, test: bool) -> str:
     """Count the changed files. A dry run also names them, because a plan shows only this sentence."""
     clauses = []
     for action in get_args(material.Done):
@@ -100,9 +101,9 @@ def cluster_existence(run: Run) -> tuple[str, Mark]:
     homes = {API: config["conf_dir"], **({"etcd": config["etcd"]["conf_dir"]} if config["etcd"]["managed"] else {})}
 
     def has_link(component: str, link: str) -> dict[str, bool | None]:
-        unsurveyed = [node for node in controllers if node not in run.cluster.nodes]  # they may have no modules
+        unsurveyed = [node for node in controllers if node not in run.cluster.controllers]  # they may have no modules
         links = run.transport.call(unsurveyed, "file.is_link", f"{homes[component]}/{link}")
-        for node, status in run.cluster.nodes.items():
+        for node, status in run.cluster.controllers.items():
             links[node] = component in (status["live"] if link == "live" else status["good"])
         return {node: links[node] if isinstance(links.get(node), bool) else None for node in controllers}
 
@@ -155,14 +156,14 @@ class AwaitCertificates(PkiStep):
     excluded: Sequence[str] = ()  # controllers that take no part in this run
 
     def execute(self, run: Run) -> Result:
-        pki, statuses = run.config["pki"], run.cluster.nodes
+        pki, statuses = run.config["pki"], run.cluster.controllers
         host_dirs = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
         host_dirs = {node: directory for node, directory in host_dirs.items() if node not in self.excluded}
         missing, deadline = _missing(host_dirs, statuses), time.monotonic() + (0 if run.test else DELIVERY_S)
         while missing:
             for node, status in survey.ask(run, [node for node in missing if node not in run.cluster.unsynced]).items():
                 if isinstance(status, dict) and not status["errors"]:  # the members are as the first survey found them
-                    statuses[node] = cast(NodeStatus, {**status, "member": statuses.get(node, {}).get("member", {})})
+                    statuses[node] = cast(ControllerStatus, {**status, "member": statuses.get(node, {}).get("member", {})})
             missing = _missing(host_dirs, statuses)
             if not missing or time.monotonic() > deadline or run.transport.silent >= {*missing}:
                 break
@@ -196,7 +197,7 @@ class AwaitCertificates(PkiStep):
         return "\n".join([*sorted(lines), advice])
 
 
-def _missing(shares: Mapping[str, str], statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]:
+def _missing(shares: Mapping[str, str], statuses: Mapping[str, ControllerStatus]) -> dict[str, list[str]]:
     """Return the files of each controller's host directory that its pillar lacks. Additional files in the pillar are ignored."""
     missing: dict[str, list[str]] = {}
     for node, directory in shares.items():

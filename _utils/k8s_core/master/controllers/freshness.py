@@ -9,9 +9,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.master.engine.step import Run
-from k8s_core.model import messages, pillar_parts
+from k8s_core.model.config.parse import pillar_parts
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.status import NodeStatus, UsedPillar
+from k8s_core.model.controllers.status import ControllerStatus, UsedPillar
+from k8s_core.model.util import messages
 from k8s_core.system.rendering import Unrendered
 
 MAX_NAMES = 5  # of pillar keys in a message
@@ -25,7 +26,7 @@ EXTRA_DATA = "with pass_to_ext_pillars, the master alone compiles other values f
 REFERENCED = "salt-run compiles other values for {names} than the salt-master, whose service may have other variables."
 
 
-def verify(run: Run, statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]:
+def verify(run: Run, statuses: Mapping[str, ControllerStatus]) -> dict[str, list[str]]:
     """
     Return the errors of the controllers whose pillar is outdated. One that cannot be verified gets a note in its status.
 

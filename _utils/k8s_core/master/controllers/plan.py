@@ -4,12 +4,14 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from k8s_core.model import bootstrap, messages
-from k8s_core.model.config import releases, schema
+from k8s_core.model.config import schema
+from k8s_core.model.config.derive import releases
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
+from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, MemberStatus
+from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.quorum import quorum
-from k8s_core.model.status import ClusterStatus, MemberStatus, NodeStatus
+from k8s_core.model.util import messages
 
 CLEAN = "`salt {0} state.apply kubernetes_controller.clean`"
 Mode = Literal["automatic", "renewals"]
@@ -63,7 +65,7 @@ def mode(config: Config, scheduled: bool) -> Mode:
 
 def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> RolloutPlan:
     """Return the plan that brings the surveyed controllers to the declared configuration."""
-    controllers, statuses = config["controllers"], cluster.nodes
+    controllers, statuses = config["controllers"], cluster.controllers
     # A controller that did not report may still serve.
     idle = [node for node, status in statuses.items() if API not in status["runs"]]
     installed = len(idle) < len(controllers) or any(API in status["live"] for status in statuses.values())
@@ -106,7 +108,7 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
     )
 
 
-def needs(status: NodeStatus | None, sls: Collection[str]) -> bool:
+def needs(status: ControllerStatus | None, sls: Collection[str]) -> bool:
     """
     Tell whether any of these SLS may have something to do on a controller.
 
@@ -118,7 +120,9 @@ def needs(status: NodeStatus | None, sls: Collection[str]) -> bool:
 
 def live_releases(cluster: ClusterStatus) -> dict[str, str | None]:
     """Return the oldest live release of the API servers and of etcd. During an upgrade, the data still suits that release."""
-    live = {name: [*filter(None, (status["live"].get(name) for status in cluster.nodes.values()))] for name in (API, "etcd")}
+    live = {
+        name: [*filter(None, (status["live"].get(name) for status in cluster.controllers.values()))] for name in (API, "etcd")
+    }
     return {name: min(running, key=releases.minor, default=None) for name, running in live.items()}
 
 
@@ -132,13 +136,13 @@ def target_releases(config: Config, cluster: ClusterStatus) -> dict[str, str | N
 def changes_release(config: Config, cluster: ClusterStatus) -> bool:
     """Tell whether an upgrade or a downgrade begins. A resumed one does not count, because its backup was already taken."""
     targets = target_releases(config, cluster)
-    live = {name: {status["live"].get(name) for status in cluster.nodes.values()} - {None} for name in targets}
+    live = {name: {status["live"].get(name) for status in cluster.controllers.values()} - {None} for name in targets}
     return any(live[name] and release not in live[name] for name, release in targets.items())
 
 
 def is_healthy(cluster: ClusterStatus) -> bool:
     """Tell whether all installed components run. Otherwise a rollout is also a repair."""
-    installed = [status for status in cluster.nodes.values() if status["live"]]
+    installed = [status for status in cluster.controllers.values() if status["live"]]
     return all(
         {*status["runs"]} >= {*status["live"]} and status.get("health", {}).get("serving") is not False for status in installed
     )
@@ -157,15 +161,15 @@ def replaced(config: Config, cluster: ClusterStatus) -> list[str]:
 def _kept(config: Config, cluster: ClusterStatus) -> list[str]:
     """Return the controllers in ``rollout:replace`` that keep their member because they still have etcd data."""
     named = config["rollout"]["replace"] if config["etcd"]["managed"] else []
-    return [node for node in named if node in cluster.nodes and cluster.nodes[node]["data"]]
+    return [node for node in named if node in cluster.controllers and cluster.controllers[node]["data"]]
 
 
 def _without_member(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str]]:
     """Return the controllers whose etcd is installed but does not run, and those that have neither etcd nor its data."""
-    idle = [node for node, status in cluster.nodes.items() if API not in status["runs"]]
+    idle = [node for node, status in cluster.controllers.items() if API not in status["runs"]]
     if not config["etcd"]["managed"] or len(idle) == len(config["controllers"]):
         return [], []
-    down = {node: status for node, status in cluster.nodes.items() if "etcd" not in status["runs"]}
+    down = {node: status for node, status in cluster.controllers.items() if "etcd" not in status["runs"]}
     stopped = [node for node, status in down.items() if "etcd" in status["live"]]
     return stopped, [node for node, status in down.items() if node not in stopped and not status["data"]]
 
@@ -176,7 +180,7 @@ def _has_quorum(config: Config, state: bootstrap.Mark, without: Collection[str])
     return len(voters - {names.get(config["controllers"][node], node) for node in without}) >= quorum(len(voters))
 
 
-def _is_downgrade(status: NodeStatus, config: Config) -> bool:
+def _is_downgrade(status: ControllerStatus, config: Config) -> bool:
     return releases.minor(status["live"].get(API)) > releases.minor(config["release"])
 
 

@@ -8,9 +8,9 @@ from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.pki import rotation
-from k8s_core.model.pki.pairs import SERVICE_ACCOUNT
-from k8s_core.model.result import Outcome, Result
-from k8s_core.model.status import DependentPods
+from k8s_core.model.controllers.status import DependentPods
+from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
+from k8s_core.model.runs.result import Outcome, Result
 
 USED_BY_PODS = ("kubernetes", SERVICE_ACCOUNT)
 IGNORE_PODS = (
@@ -23,7 +23,7 @@ class AdvanceRotation(PkiStep):
     """Moves the master's files to the next stage of a rotation."""
 
     names: Sequence[str]  # of CAs, or service-account
-    stage: rotation.Step
+    stage: rotation.RotationStage
 
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]
@@ -45,7 +45,7 @@ class RewindRotation(PkiStep):
     """Returns the master's files to the stage that the controllers have yet to complete, when the files are ahead of them."""
 
     name: str
-    stage: rotation.Step
+    stage: rotation.RotationStage
     former: str  # path of the certificate or public key that the rotation replaces
 
     def execute(self, run: Run) -> Result:

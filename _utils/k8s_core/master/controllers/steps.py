@@ -11,10 +11,10 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import links, rotation, workers
 from k8s_core.master.report.record import part_of
 from k8s_core.master.state import cluster
-from k8s_core.model import result
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import KEEP_EDITS, Options
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs import result
+from k8s_core.model.runs.request import KEEP_EDITS, Options
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import pillar, synced
 
 FORMULA = "kubernetes_controller"
@@ -55,7 +55,7 @@ class Survey(Step):
         )
         operations.refuse_surveyed(run)
         if not self.required:
-            return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} responded.")
+            return Result(f"{', '.join(run.cluster.controllers) or 'Nobody'} responded.")
         # Survey again, because the lost members decide what the other members must do.
         if self.members and not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):
             run.cluster = survey.gather(run, config["controllers"], state, lost=lost, **question)
@@ -77,7 +77,7 @@ class CheckControllers(Step):
 
 def agreement(run: Run) -> Result:
     """Judge whether the surveyed controllers can take part in the run."""
-    statuses, errors = run.cluster.nodes, list(run.cluster.errors)
+    statuses, errors = run.cluster.controllers, list(run.cluster.errors)
     if not (run.test or run.request.overrule_test) and (nodes := [node for node in statuses if statuses[node]["test"]]):
         errors.append(
             f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
@@ -115,7 +115,7 @@ class Apply(Step):
 
     def execute(self, run: Run) -> Result:
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
-        if run.cluster.nodes.keys() >= {*self.nodes}:
+        if run.cluster.controllers.keys() >= {*self.nodes}:
             values[synced.COMPARED] = True
         if run.request.is_renewal:
             values[KEEP_EDITS] = True

@@ -11,9 +11,11 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.formula import Formula
 from k8s_core.master.pki import links
-from k8s_core.model import bootstrap, messages, salt_settings
-from k8s_core.model.bootstrap import Mark
-from k8s_core.model.status import ClusterStatus, FormerController, NodeStatus
+from k8s_core.model.config import salt_settings
+from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, FormerController
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.util import messages
 from k8s_core.system import pillar, synced
 from k8s_core.system.run import last_line
 
@@ -49,7 +51,7 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
             responses |= ask(run, outdated, **question)
             outdated = [node for node in outdated if node in responses and not _is_current(responses[node], formula)]
         errors = errors or grouped({node: [_why_outdated(responses[node])] for node in outdated})
-    statuses = {node: cast(NodeStatus, responses[node]) for node in nodes if node in responses and node not in outdated}
+    statuses = {node: cast(ControllerStatus, responses[node]) for node in nodes if node in responses and node not in outdated}
     problems = {node: _node_errors(run, node, status, controllers) for node, status in statuses.items()}
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(nodes) else {}
     errors += minion_keys.no_responses([node for node in nodes if node not in responses], keys)
@@ -112,7 +114,7 @@ def _why_outdated(response: object) -> str:
     return last_line(str(response)).rpartition(" __virtual__ returned False: ")[2]  # drop Salt's prefix of the message
 
 
-def _node_errors(run: Run, node: str, status: NodeStatus, controllers: Mapping[str, str]) -> list[str]:
+def _node_errors(run: Run, node: str, status: ControllerStatus, controllers: Mapping[str, str]) -> list[str]:
     formula = run.declaration.formula
     if status["saltenv"] != formula.saltenv and not _has_same_code(run, status["saltenv"], formula):
         return [
@@ -138,7 +140,7 @@ def _has_same_code(run: Run, saltenv: str, formula: Formula) -> bool:
     return False
 
 
-def _several_clusters(run: Run, statuses: Collection[NodeStatus]) -> list[str]:
+def _several_clusters(run: Run, statuses: Collection[ControllerStatus]) -> list[str]:
     """Return the error for a master whose pillar is the union of the pillars of separate clusters."""
     clusters = [*dict.fromkeys(tuple(status["controllers"]) for status in statuses if not status["errors"])]
     if len(clusters) < 2 or len(set().union(*clusters)) != sum(map(len, clusters)):

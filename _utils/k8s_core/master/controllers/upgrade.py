@@ -8,11 +8,11 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.model import upgrade
+from k8s_core.model.checks import upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Override
-from k8s_core.model.result import Outcome, Result
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.result import Outcome, Result
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class CheckUpgrade(Step):
         nodes, target = [*api_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
         responses = run.transport.call(nodes, "k8s_upgrade.usage", give_up=run.stop_requested)
         run.stop_if_requested()
-        usages = {node: cast(upgrade.Usage, response) for node, response in responses.items() if isinstance(response, dict)}
+        usages = {node: cast(upgrade.ApiUsage, response) for node, response in responses.items() if isinstance(response, dict)}
         unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
         failures = {
             node: [f"the API server could not be asked, so {unknown} are not checked: {error_of(responses.get(node))}"]
@@ -74,4 +74,4 @@ class MigrateObjects(Step):
 
 def api_releases(cluster: ClusterStatus) -> dict[str, str]:
     """Return the release of the live API server, by controller."""
-    return {node: release for node, status in cluster.nodes.items() if (release := status["live"].get(API))}
+    return {node: release for node, status in cluster.controllers.items() if (release := status["live"].get(API))}

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.model.config.types import Config
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.result import Outcome, Result
 
 
 @dataclass(frozen=True)

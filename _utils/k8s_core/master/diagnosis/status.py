@@ -23,18 +23,22 @@ from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import status, store, summary
 from k8s_core.master.state import task_log
-from k8s_core.model import backup, causes, messages, node_health, operation, restore, tasks
-from k8s_core.model import nodes as node_model
 from k8s_core.model.adoption.leftovers import COMPONENT
-from k8s_core.model.backup import Copy
-from k8s_core.model.causes import Cause, Finding, Problem
+from k8s_core.model.backups import backup, restore
+from k8s_core.model.backups.backup import Copy
 from k8s_core.model.config.schema import API
-from k8s_core.model.nodes import NodeObject
-from k8s_core.model.operation import Kind, Operation
-from k8s_core.model.record import Record
-from k8s_core.model.result import Result
-from k8s_core.model.status import Diagnosis
-from k8s_core.model.tasks import Task
+from k8s_core.model.controllers import causes, tasks
+from k8s_core.model.controllers.causes import Cause, Finding, Problem
+from k8s_core.model.controllers.status import Diagnosis
+from k8s_core.model.controllers.tasks import Task
+from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes import node_reports as node_model
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages
 from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
@@ -238,7 +242,7 @@ def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterat
     for entry in unfinished:
         if entry.paused:
             yield f"To continue the {entry.title}: {entry.command}"
-        elif entry.kind not in (Kind.ROTATION, Kind.KEY_REPLACEMENT):
+        elif entry.kind not in (OperationKind.ROTATION, OperationKind.KEY_REPLACEMENT):
             yield operations.describe(entry)
     if record.get("result") in ("running", "stopped", "paused") and not record["test"]:
         yield f"{record['started']}: {summary.verdict(record)}"

@@ -17,12 +17,13 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import references
 from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.report import store
-from k8s_core.model import masking
-from k8s_core.model.causes import Problem
-from k8s_core.model.config import certificates, clusters, schema, sections
-from k8s_core.model.inventory import Node
-from k8s_core.model.nodes import has_type
-from k8s_core.model.result import Result
+from k8s_core.model.config import masking, schema, sections
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.controllers.causes import Problem
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_reports import has_type
+from k8s_core.model.pki import uses
+from k8s_core.model.runs.result import Result
 from k8s_core.system import files, versions
 from k8s_core.system.run import last_line
 
@@ -62,9 +63,7 @@ class WriteArchive(Step):
             "configuration.yaml": masking.mask(run.config, defaults),
             "missing.txt": "".join(f"{line}\n" for line in missing),
         }
-        keys = {
-            files.text(row["target"]) for row in run.config["pki"]["deliveries"] if certificates.SECRET in row.get("kinds", ())
-        }
+        keys = {files.text(row["target"]) for row in run.config["pki"]["deliveries"] if uses.SECRET in row.get("kinds", ())}
         keys |= {value for value in references.values(run).values() if isinstance(value, str)}
         secrets = masking.secrets(declared, defaults, clusters.pillar_of(declaration.stored, cluster), keys)
         _write(path, name, {member: masking.redact(content, secrets) for member, content in members.items()})

@@ -5,14 +5,14 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from k8s_core.master.engine.step import Run
-from k8s_core.model.status import Health
+from k8s_core.model.controllers.status import Health
 
 HEALTH_S = 20  # a short timeout, because the result is needed only for the record
 
 
 def complete(run: Run) -> None:
     """Fetch the health of the controllers that have not reported it since they were last changed."""
-    nodes = [node for node in run.cluster.nodes if node not in run.health]
+    nodes = [node for node in run.cluster.controllers if node not in run.health]
     deadline = time.monotonic() + HEALTH_S
     note(run, run.transport.call(nodes, "k8s_controller.health", give_up=lambda: time.monotonic() > deadline))
 

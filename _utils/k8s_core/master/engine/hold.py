@@ -11,11 +11,11 @@ import time
 
 from k8s_core.errors import suppress
 from k8s_core.master.engine.step import Run
-from k8s_core.model import clock
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import ROLLOUTS, ROTATIONS
-from k8s_core.model.request import Workflow, command
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs.operation import ROLLOUTS, ROTATIONS
+from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.result import Outcome
+from k8s_core.model.util import clock
 from k8s_core.system import files
 
 FILE = "hold.json"

@@ -21,9 +21,9 @@ from k8s_core.master.minions.transport import Transport
 from k8s_core.master.state import restoring
 from k8s_core.master.state.lock import run_lock
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import ROLLOUTS
-from k8s_core.model.request import READ_ONLY, Request
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.operation import ROLLOUTS
+from k8s_core.model.runs.request import READ_ONLY, Request
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 
 Steps = Callable[[Config, Request], Iterable[Step]]

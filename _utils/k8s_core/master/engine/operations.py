@@ -18,12 +18,13 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.pki import rotation
 from k8s_core.master.state import cluster, restoring
-from k8s_core.model import clock, restore
-from k8s_core.model import operation as table
+from k8s_core.model.backups import restore
 from k8s_core.model.config.schema import listed
-from k8s_core.model.operation import Data, Kind, Operation, Relation
-from k8s_core.model.request import Request, Workflow, command
-from k8s_core.model.result import Result
+from k8s_core.model.runs import operation as table
+from k8s_core.model.runs.operation import Data, Operation, OperationKind, Relation
+from k8s_core.model.runs.request import Request, Workflow, command
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import clock
 from k8s_core.system import files
 
 FILE = "operation.json"
@@ -31,7 +32,7 @@ FORMER_REBOOT = "reboot.json"  # written by release 1.0.0
 MAX_DONE = 6  # how many completed steps the record keeps for an operation
 
 
-def unfinished(run: Run, notes: Mapping[str, restore.Note] | None = None) -> list[Operation]:
+def unfinished(run: Run, notes: Mapping[str, restore.RestoreNote] | None = None) -> list[Operation]:
     """
     Return the unfinished operations, the most urgent first.
 
@@ -40,21 +41,27 @@ def unfinished(run: Run, notes: Mapping[str, restore.Note] | None = None) -> lis
     recorded = _load(run)
     by_kind = {operation.kind: operation for operation in recorded}
     operations = [
-        *(operation for operation in recorded if operation.kind not in (Kind.RESTORE, Kind.ROTATION, Kind.KEY_REPLACEMENT)),
-        *_restores(run, by_kind.get(Kind.RESTORE), _notes(run) if notes is None else notes),
+        *(
+            operation
+            for operation in recorded
+            if operation.kind not in (OperationKind.RESTORE, OperationKind.ROTATION, OperationKind.KEY_REPLACEMENT)
+        ),
+        *_restores(run, by_kind.get(OperationKind.RESTORE), _notes(run) if notes is None else notes),
         *_rotations(run, by_kind),
-        *(_adoptions(run) if notes is None and Kind.ADOPTION not in by_kind else ()),
+        *(_adoptions(run) if notes is None and OperationKind.ADOPTION not in by_kind else ()),
     ]
-    if any(operation.kind is Kind.KEY_REPLACEMENT for operation in operations):
+    if any(operation.kind is OperationKind.KEY_REPLACEMENT for operation in operations):
         evictions = {
-            operation.subject: operation for operation in [*_evictions(run), *operations] if operation.kind is Kind.EVICTION
+            operation.subject: operation
+            for operation in [*_evictions(run), *operations]
+            if operation.kind is OperationKind.EVICTION
         }
-        operations = [operation for operation in operations if operation.kind is not Kind.EVICTION]
+        operations = [operation for operation in operations if operation.kind is not OperationKind.EVICTION]
         operations += [replace(eviction, data={"must_finish": True}) for eviction in evictions.values()]
-    return sorted(operations, key=lambda operation: list(Kind).index(operation.kind))
+    return sorted(operations, key=lambda operation: list(OperationKind).index(operation.kind))
 
 
-def find(run: Run, kind: Kind) -> Operation | None:
+def find(run: Run, kind: OperationKind) -> Operation | None:
     return next((operation for operation in unfinished(run) if operation.kind is kind), None)
 
 
@@ -74,8 +81,8 @@ def blocked(operation: Operation, operations: Sequence[Operation], request: Requ
     Abandoning it must not start or roll out components that a more urgent operation has stopped.
     """
     first = operations[0]
-    is_blocked = operation.kind in (Kind.REBOOT, Kind.ROTATION) and table.blocks_rollouts(first.kind)
-    is_blocked = is_blocked or (operation.kind is Kind.ADOPTION and first.kind is not Kind.ADOPTION)
+    is_blocked = operation.kind in (OperationKind.REBOOT, OperationKind.ROTATION) and table.blocks_rollouts(first.kind)
+    is_blocked = is_blocked or (operation.kind is OperationKind.ADOPTION and first.kind is not OperationKind.ADOPTION)
     return f"Another operation has to end first. {advice(first, request)}" if is_blocked else ""
 
 
@@ -103,7 +110,7 @@ def advice(operation: Operation, request: Request) -> str:
     return "\n".join(lines)
 
 
-def abandon_command(request: Request, kind: Kind) -> str:
+def abandon_command(request: Request, kind: OperationKind) -> str:
     return command(request, "abandon", kind.value)
 
 
@@ -115,7 +122,7 @@ def history(operation: Operation) -> str:
 def introduction(run: Run, operations: Sequence[Operation]) -> str:
     """Return the message that introduces the operation that this run resumes; "" if there is none."""
     resumed = next((operation for operation in operations if _relation(operation, run.request) is Relation.RESUMES), None)
-    if not resumed or (resumed.kind is Kind.ADOPTION and resumed.paused):  # finishing is its usual next step
+    if not resumed or (resumed.kind is OperationKind.ADOPTION and resumed.paused):  # finishing is its usual next step
         return ""
     has_expired = resumed.command == abandon_command(run.request, resumed.kind)
     return " ".join(filter(None, [describe(resumed), "" if has_expired else "This command continues it.", history(resumed)]))
@@ -132,7 +139,7 @@ def conclude(run: Run, succeeded: bool) -> list[str]:
         if not request.scheduled or run.config["rollout"]["mode"] == "automatic":
             ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
         for operation in ended:
-            if operation.kind is not Kind.ADOPTION:  # its last step ends it
+            if operation.kind is not OperationKind.ADOPTION:  # its last step ends it
                 end(run, operation)
     # The notes from the survey are outdated by now.
     operations = [operation for operation in unfinished(run, notes={}) if not operation.paused]
@@ -158,7 +165,7 @@ class Begin(Step):
 
 
 @dataclass(frozen=True)
-class End(Step):
+class EndOperation(Step):
     """Ends an operation before the end of its run."""
 
     operation: Operation
@@ -170,7 +177,7 @@ class End(Step):
         return Result()
 
 
-def begin(kind: Kind, title: str, resume: str, subject: str = "", data: Data | None = None) -> Begin:
+def begin(kind: OperationKind, title: str, resume: str, subject: str = "", data: Data | None = None) -> Begin:
     """Return the step that records a new operation. ``resume`` is the command that continues the operation."""
     return Begin(f"Record the {title}", Operation(kind, title, resume, subject, data=data or {}))
 
@@ -205,21 +212,21 @@ def _relation(operation: Operation, request: Request) -> Relation:
     """
     Return whether a request resumes an operation, ends it, may run beside it, or is refused.
 
-    The table in ``model.operation`` considers only the workflow. Some workflows can begin several operations, and resume only the
-    one that their arguments name.
+    The table in ``model.runs.operation`` considers only the workflow. Some workflows can begin several operations, and resume
+    only the one that their arguments name.
     """
     relation = table.relation(operation.kind, request.workflow)
     if operation.data.get("partial") and request.workflow in {*table.WHILE_REVERSIBLE} - {Workflow.BACKUP}:
         return Relation.REFUSED
     if relation is not Relation.RESUMES:
         return relation
-    if operation.kind is Kind.RESTORE and (operation.subject != request.token or not operation.data.get("resumable")):
+    if operation.kind is OperationKind.RESTORE and (operation.subject != request.token or not operation.data.get("resumable")):
         return Relation.REFUSED
-    if operation.kind is Kind.KEY_REPLACEMENT and request.overlap and not request.evict:
+    if operation.kind is OperationKind.KEY_REPLACEMENT and request.overlap and not request.evict:
         return Relation.REFUSED
-    if operation.kind is Kind.ROTATION and not (request.overlap and _rotates(request, operation.data.get("names", ()))):
+    if operation.kind is OperationKind.ROTATION and not (request.overlap and _rotates(request, operation.data.get("names", ()))):
         return Relation.BESIDE
-    is_other_eviction = operation.kind is Kind.EVICTION and operation.subject != request.evict
+    is_other_eviction = operation.kind is OperationKind.EVICTION and operation.subject != request.evict
     return Relation.BESIDE if is_other_eviction else relation
 
 
@@ -232,11 +239,11 @@ def _is_ended_by(operation: Operation, request: Request) -> bool:
     return _relation(operation, request) in (Relation.RESUMES, Relation.ENDS)
 
 
-def _notes(run: Run) -> dict[str, restore.Note]:
-    return {node: status.get("restore", {}) for node, status in run.cluster.nodes.items()}
+def _notes(run: Run) -> dict[str, restore.RestoreNote]:
+    return {node: status.get("restore", {}) for node, status in run.cluster.controllers.items()}
 
 
-def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.Note]) -> Iterator[Operation]:
+def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.RestoreNote]) -> Iterator[Operation]:
     plan = restoring.plan(run.config["backups"]["sets"])
     if plan.get("state") == restoring.BEGUN:
         name, controllers = plan["name"], run.config["controllers"]
@@ -244,36 +251,42 @@ def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.
         resumable = not plan.get("abandoned") and plan.get("controllers", controllers) == controllers
         # Only the controllers know whether an expired token can still discard writes, so the workflow asks them.
         is_valid = resumable and (committed or plan.get("committed") or table.is_fresh(plan["at"], time.time()))
-        resume = restoring.command(run.request, plan["source"], name) if is_valid else abandon_command(run.request, Kind.RESTORE)
+        resume = (
+            restoring.command(run.request, plan["source"], name)
+            if is_valid
+            else abandon_command(run.request, OperationKind.RESTORE)
+        )
         title = f"restore {name}"
         if resumable and not is_valid:
             title += " (its confirmation has expired)"
         data: Data = {"resumable": resumable}
-        known = recorded if recorded and recorded.subject == name else Operation(Kind.RESTORE, "", "", name, plan["at"])
+        known = recorded if recorded and recorded.subject == name else Operation(OperationKind.RESTORE, "", "", name, plan["at"])
         yield replace(known, title=title, command=resume, data=data)
     yield from _orphans(run, notes)
 
 
-def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]:
+def _orphans(run: Run, notes: Mapping[str, restore.RestoreNote]) -> Iterator[Operation]:
     """Yield the restores that keep controllers stopped, but have no plan on the master. They can only be abandoned."""
     names = {note["name"] for note in notes.values() if restore.is_held(note)}
     plan = restoring.plan(run.config["backups"]["sets"]) if names else {}
     for name in sorted(names - {plan["name"]} if plan.get("state") == restoring.BEGUN else names):
         nodes = ", ".join(node for node, note in notes.items() if note.get("name") == name and restore.is_held(note))
-        resume = abandon_command(run.request, Kind.RESTORE)
-        yield Operation(Kind.RESTORE, f"restore {name} on {nodes}", resume, name, data={"resumable": False})
+        resume = abandon_command(run.request, OperationKind.RESTORE)
+        yield Operation(OperationKind.RESTORE, f"restore {name} on {nodes}", resume, name, data={"resumable": False})
 
 
 def _adoptions(run: Run) -> Iterator[Operation]:
     """Yield the unfinished adoption that the survey shows. It is ``partial`` while any component is not adopted yet."""
-    statuses = run.cluster.nodes.values()
+    statuses = run.cluster.controllers.values()
     stages = {stage for status in statuses for stage in status.get("adoption", {}).values()}
     is_foreign = any(status.get("foreign") for status in statuses)
-    recorded = next((entry for entry in _load(run) if entry.kind is Kind.ADOPTION), None) if stages or is_foreign else None
+    recorded = (
+        next((entry for entry in _load(run) if entry.kind is OperationKind.ADOPTION), None) if stages or is_foreign else None
+    )
     if stages or recorded:
         data: Data = {"must_finish": "finishing" in stages, "partial": is_foreign or "pending" in stages}
         resume = command(run.request, "adopt", finish=not data["partial"] or None)
-        yield replace(recorded or Operation(Kind.ADOPTION, "adoption", resume, paused=stages == {"adopted"}), data=data)
+        yield replace(recorded or Operation(OperationKind.ADOPTION, "adoption", resume, paused=stages == {"adopted"}), data=data)
 
 
 def _evictions(run: Run) -> Iterator[Operation]:
@@ -281,10 +294,10 @@ def _evictions(run: Run) -> Iterator[Operation]:
     former = cluster.read(run.config["pki"]["directory"]).get("nodes", {}).keys() - run.config["controllers"].keys()
     accepted = minion_keys.known(run.transport.opts).get("minions", former) if former else ()
     for minion in sorted(former - {*accepted}):
-        yield Operation(Kind.EVICTION, f"eviction of {minion}", command(run.request, "evict", minion), minion)
+        yield Operation(OperationKind.EVICTION, f"eviction of {minion}", command(run.request, "evict", minion), minion)
 
 
-def _rotations(run: Run, recorded: Mapping[Kind, Operation]) -> Iterator[Operation]:
+def _rotations(run: Run, recorded: Mapping[OperationKind, Operation]) -> Iterator[Operation]:
     """
     Yield the key replacement and the rotation that the stage files in the PKI directory show.
 
@@ -293,11 +306,13 @@ def _rotations(run: Run, recorded: Mapping[Kind, Operation]) -> Iterator[Operati
     marks = rotation.marks(run.config["pki"]["directory"])
     replaced = [name for name, mark in marks.items() if not mark["overlap"]]
     if replaced:
-        known = recorded.get(Kind.KEY_REPLACEMENT) or Operation(Kind.KEY_REPLACEMENT, "", "", began=_began(marks, replaced))
+        known = recorded.get(OperationKind.KEY_REPLACEMENT) or Operation(
+            OperationKind.KEY_REPLACEMENT, "", "", began=_began(marks, replaced)
+        )
         resume = command(run.request, "rotate_ca", ",".join(replaced), overlap=False)
         yield replace(known, title=f"replacement of {', '.join(replaced)}", command=resume, data={"must_finish": True})
     rotating = [name for name in marks if name not in replaced]
-    known = recorded.get(Kind.ROTATION) or Operation(Kind.ROTATION, "", "")
+    known = recorded.get(OperationKind.ROTATION) or Operation(OperationKind.ROTATION, "", "")
     interrupted = [name for name in known.data.get("names", ()) if name in rotating]
     if names := interrupted or rotating:
         until = known.data.get("until") if interrupted else None
@@ -321,13 +336,13 @@ def _load(run: Run) -> list[Operation]:
     operations = []
     for fields in files.load(_path(run)).get("operations", ()):
         with suppress(KeyError, TypeError, ValueError):
-            operations.append(Operation(**{**fields, "kind": Kind(fields["kind"])}))
+            operations.append(Operation(**{**fields, "kind": OperationKind(fields["kind"])}))
     former = files.load(_path(run, FORMER_REBOOT))
-    if former.get("command") and all(operation.kind is not Kind.REBOOT for operation in operations):
+    if former.get("command") and all(operation.kind is not OperationKind.REBOOT for operation in operations):
         moment, resume = os.path.getmtime(_path(run, FORMER_REBOOT)), former["command"].removesuffix(" confirm=True")
         times = dict.fromkeys([*former.get("boot_ids", ()), *former.get("done", ())], moment)
         data = cast(Data, {**former, "times": times})
-        operations.append(Operation(Kind.REBOOT, "reboot", resume, began=moment, updated=moment, data=data))
+        operations.append(Operation(OperationKind.REBOOT, "reboot", resume, began=moment, updated=moment, data=data))
     return operations
 
 

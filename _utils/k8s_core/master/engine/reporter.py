@@ -12,10 +12,10 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.pki import workers
 from k8s_core.master.report import store, summary, terminal
 from k8s_core.master.report.record import Recorder, describe, word
-from k8s_core.model.nodes import is_runtime_file
-from k8s_core.model.record import Record, label
-from k8s_core.model.request import Request
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.config.node_schema import is_runtime_file
+from k8s_core.model.runs.record import Record, label
+from k8s_core.model.runs.request import Request
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 from k8s_core.system.pki import expiry, tree
 
@@ -159,7 +159,7 @@ class Reporter:
     def finish(self, outcome: Outcome, run: Run) -> None:
         """Complete the record with the outcome, certificate expiry dates and any API outage, and save it."""
         record = self.record
-        surveyed = run.cluster.nodes or run.cluster.unsynced or run.cluster.errors
+        surveyed = run.cluster.controllers or run.cluster.unsynced or run.cluster.errors
         record["nodes"] = [*dict.fromkeys([*(run.config["controllers"] if surveyed else ()), *record["nodes"]])]
         record["certificates"] = {node: expiry.judged(health["certificates"]) for node, health in run.health.items()}
         with suppress(OSError, ValueError):

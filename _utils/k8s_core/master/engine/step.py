@@ -12,14 +12,14 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import links
-from k8s_core.model.backup import Contents
-from k8s_core.model.config import clusters
+from k8s_core.model.backups.backup import Contents
+from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.types import Config
-from k8s_core.model.inventory import Inventory
-from k8s_core.model.operation import Operation
-from k8s_core.model.request import Request
-from k8s_core.model.result import Outcome, Result
-from k8s_core.model.status import ClusterStatus, Health
+from k8s_core.model.controllers.status import ClusterStatus, Health
+from k8s_core.model.nodes.inventory import Inventory
+from k8s_core.model.runs.operation import Operation
+from k8s_core.model.runs.request import Request
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 from k8s_core.system.run import last_line
 

@@ -11,10 +11,12 @@ import salt.utils.minions
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.minions.formula import Formula
-from k8s_core.model import bootstrap
-from k8s_core.model.config import clusters, consistency, normalise, resolve
+from k8s_core.model.config import resolve
+from k8s_core.model.config.parse import clusters, normalise
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import with_overrides
+from k8s_core.model.config.validate import consistency
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.runs.request import with_overrides
 from k8s_core.system import pillar, rendering, schedules
 
 RECORD_DIR = "/var/log/kubernetes_controller"

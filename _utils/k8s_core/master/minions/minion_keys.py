@@ -6,7 +6,7 @@ from typing import Any
 import salt.key
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import messages
+from k8s_core.model.util import messages
 
 Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
 NO_RESPONSE = "kubernetes_controller:controllers:{node}: the minion did not respond"

@@ -6,7 +6,7 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.transport import Transport
-from k8s_core.model.order import Order
+from k8s_core.model.runs.order import Order
 from k8s_core.system.run import last_line
 
 ACTIVITIES = {  # each completes "waiting for NODE to"

@@ -15,7 +15,7 @@ import salt.utils.event
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.minions import minion_keys
-from k8s_core.model.status import PROGRESS
+from k8s_core.model.controllers.status import PROGRESS
 
 log = logging.getLogger(__name__)
 

@@ -5,15 +5,15 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.model.inventory import Node
-from k8s_core.model.nodes import Update
-from k8s_core.model.result import Result
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.runs.result import Result
 
 CONTAINERS_KILLED = "all containers on the node are killed, whatever their budgets"
 
 
 @dataclass(frozen=True)
-class Task:
+class NodeTask:
     """Holds one node of a roll, and how the roll has to treat that node."""
 
     node: Node
@@ -26,7 +26,7 @@ class Task:
         return self.node.name
 
 
-Batch = Sequence[Task]
+Batch = Sequence[NodeTask]
 
 
 def outcome(error: str = "") -> Update:
@@ -61,11 +61,11 @@ class Action:
         """
         return self.name
 
-    def errors(self, run: Run, task: Task) -> Iterable[str]:
+    def errors(self, run: Run, task: NodeTask) -> Iterable[str]:
         """Return the preflight errors that forbid this action on a node."""
         return ()
 
-    def without_drain(self, task: Task) -> str:
+    def without_drain(self, task: NodeTask) -> str:
         """Return what happens to the pods of a node that needs a drain and gets none. It completes "Without a drain,"."""
         return CONTAINERS_KILLED
 

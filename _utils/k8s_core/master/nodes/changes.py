@@ -2,13 +2,14 @@
 
 from typing import NamedTuple
 
-from k8s_core.model import handover, node_health, nodes
-from k8s_core.model.config.releases import minor
-from k8s_core.model.inventory import Inventory, Node, Target
-from k8s_core.model.nodes import Machine
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive.releases import minor
+from k8s_core.model.nodes import handover, node_health, node_reports
+from k8s_core.model.nodes.inventory import Inventory, Node, Target
+from k8s_core.model.nodes.node_reports import Machine
 
 
-class Change(NamedTuple):
+class KubeletChange(NamedTuple):
     """Describes a start or restart of a kubelet that is due."""
 
     node: Node
@@ -29,45 +30,45 @@ class Change(NamedTuple):
         return f"{'start' if self.is_new else 'restart'} ({', '.join(reasons)})"
 
 
-def due(inventory: Inventory) -> list[Change]:
+def due(inventory: Inventory) -> list[KubeletChange]:
     """Return the restarts and starts that are due. In a test run, a machine without modules and without a Node is new."""
     changes = []
     for node in inventory:
         if node.target and node.machine:
             changes.append(_change(node, node.target, node.machine, not inventory.listing_error))
         elif node.target and node.is_unsynced and not (node.api and node.api["release"]):
-            changes.append(Change(node, node.target, ["new node"], is_new=True))
+            changes.append(KubeletChange(node, node.target, ["new node"], is_new=True))
     return [change for change in changes if change.reasons]
 
 
-def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Change:
+def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> KubeletChange:
     """Compare a surveyed machine with its target. The result has no reasons if nothing is due."""
     if machine["foreign"] and node.api:
         drains = (machine["runtime"]["managed"] and target.question["adopts_runtime"]) or handover.needs_drain(target, machine)
-        return Change(
+        return KubeletChange(
             node, target, ["adopted"], node.api["release"], drains=drains or minor(node.api["release"]) != minor(target.release)
         )
     if not machine["installed"]:
-        return Change(node, target, ["new node"], is_new=True)
+        return KubeletChange(node, target, ["new node"], is_new=True)
     # The Node may still have the release of a kubelet that has just been replaced or rolled back.
     releases = machine["releases"] or [*filter(None, [node.api and node.api["release"]])]
     wanted, present = target.fingerprints(machine), machine["files"]
     differing = [name for name in sorted({*wanted, *present}) if wanted.get(name) != present.get(name)]
     if {*releases} - {target.release}:  # the manifest and the units name the release, so they are not listed too
-        differing = ["release", *(name for name in differing if name != nodes.MANIFEST and not name.endswith(".service"))]
+        differing = ["release", *(name for name in differing if name != node_schema.MANIFEST and not name.endswith(".service"))]
     elif len(differing) > 1:
-        differing = [name for name in differing if name != nodes.MANIFEST]
+        differing = [name for name in differing if name != node_schema.MANIFEST]
     reasons = (differing if present else ["set up by hand"]) or _repairs(node, machine, is_listed)
     drains = any(minor(release) != minor(target.release) for release in releases)
-    drains |= target.question["adopts_runtime"] and nodes.RUNTIME_CONFIG in wanted.keys() - present.keys()
+    drains |= target.question["adopts_runtime"] and node_schema.RUNTIME_CONFIG in wanted.keys() - present.keys()
     if present and reasons:
         drains |= kills_containers(target, machine)
-    return Change(node, target, reasons, next(iter(releases), ""), drains=drains)
+    return KubeletChange(node, target, reasons, next(iter(releases), ""), drains=drains)
 
 
 def kills_containers(target: Target, machine: Machine) -> bool:
     """Tell whether running containers would not survive the change to the target, or the rollback after a failed gate."""
-    wanted = nodes.container_settings(target.texts, machine["runtime"]["managed"])
+    wanted = node_reports.container_settings(target.texts, machine["runtime"]["managed"])
     return wanted != machine["container_settings"] or wanted != machine["good_container_settings"]
 
 
@@ -79,7 +80,7 @@ def rollback_drains(machine: Machine) -> bool:
 def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
     """Return the reasons to restart a kubelet whose files are already as declared."""
     problems = node_health.failures(machine["problems"])
-    stuck = [name for name, error in problems.items() if name == nodes.KUBELET or node_health.unit_to_restart(name, error)]
+    stuck = [name for name, error in problems.items() if name == node_schema.KUBELET or node_health.unit_to_restart(name, error)]
     if units := machine["stopped"] or [name for name in stuck if name != node_health.RUNTIME]:
         return [f"{unit} does not run as installed" for unit in units]
     if machine["unfinished"]:

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping
 
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.nodes import jobs
-from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import some
-from k8s_core.model.inventory import Node
-from k8s_core.model.nodes import Update
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.runs.result import Outcome, Result
 
 
 class PluginUpdate(Action):
@@ -64,7 +64,7 @@ def steps(run: Run) -> Iterator[Step]:
     """
     is_watched = not run.request.scheduled
     tasks = [
-        Task(node)
+        NodeTask(node)
         for node in run.nodes
         if node.api and node.machine and node.machine["has_plugin_update"]
         if PluginUpdate.name in node.trials or (is_watched and node.target and node.works)

@@ -11,29 +11,30 @@ from typing import NamedTuple
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.nodes import endpoint, inventory, jobs, registration
-from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import node_health, nodes
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.nodes import Machine, Update
-from k8s_core.model.operation import ROTATIONS
-from k8s_core.model.request import Workflow
-from k8s_core.model.result import Result
+from k8s_core.model.config import node_schema
+from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.node_reports import Machine, Update
+from k8s_core.model.runs.operation import ROTATIONS
+from k8s_core.model.runs.request import Workflow
+from k8s_core.model.runs.result import Result
 from k8s_core.system import pillar
 
 RESCUES = (Workflow.RESTORE, Workflow.EVICT)
 
 
 @dataclass
-class Restart(Action):
+class CredentialUpdate(Action):
     """Gives nodes other CAs or another server, and restarts kubelet and kube-proxy. A change of CAs cannot be rolled back."""
 
     servers: Mapping[str, str] = field(default_factory=dict)  # by node, the URL at which it has to register again
     name = "change of credentials"
 
-    def errors(self, run: Run, task: Task) -> Iterator[str]:
+    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
         if machine := task.node.machine:
             yield from node_health.start_errors(machine["problems"])
             if self.servers.get(task.name, machine["server"]) != machine["server"] and machine["server_error"] and not run.test:
@@ -53,7 +54,7 @@ class Restart(Action):
         for node in (node for node in members if responses[node.name] is True):
             inventory.confirm(run, node, servers.get(node.id, node.notes["server"]), expected[node.id])
             run.stranded.pop(node.name, None)
-            if node.id in servers and node.kind is Kind.MANUAL:
+            if node.id in servers and node.kind is NodeKind.MANUAL:
                 shares.set_server(pki, node.id, servers[node.id])
         errors = {name: "" if response is True else error_of(response) for name, response in responses.items()}
         run.stranded |= {name: error for name, error in errors.items() if name in run.stranded}
@@ -69,7 +70,7 @@ class Restart(Action):
         return Result(message, run.changed, dict.fromkeys(names, "credentials"))
 
 
-class Reconnection(Restart):
+class Reconnection(CredentialUpdate):
     """Gives new credentials to nodes that are cut off from the API, and admits those that had to register again."""
 
     name = "reconnection"
@@ -81,7 +82,7 @@ class Reconnection(Restart):
 def outdated(run: Run, node: Node) -> set[str]:
     """Return the credentials that differ from those which a node last confirmed."""
     pki, confirmed = run.config["pki"], node.notes["credentials"]
-    planned = {name for name in nodes.CREDENTIALS if f"{shares.share(pki, node.id)}/{name}" in run.planned_paths}
+    planned = {name for name in node_schema.CREDENTIALS if f"{shares.share(pki, node.id)}/{name}" in run.planned_paths}
     return planned | {name for name, digest in shares.credentials(pki, node.id).items() if confirmed.get(name) != digest}
 
 
@@ -111,22 +112,24 @@ def due(run: Run, is_deploy: bool) -> Due:
         assert node.machine
         is_missing, names = is_listed and not node.api, outdated(run, node)
         registers = is_missing and (is_by_hand or request.workflow is Workflow.RESTORE) and not node.is_broken
-        if is_missing and (node.kind is Kind.LEAVING or (is_deploy and node.target)):
+        if is_missing and (node.kind is NodeKind.LEAVING or (is_deploy and node.target)):
             continue
         moves = endpoint.must_move(run, node) if is_rescue else is_deploy and _has_lost_server(run, node, node.machine)
         if moves or registers:
             servers[node.name] = inventory.server(run, node) if moves else node.machine["server"]
-        is_suspect = Restart.name in node.trials
-        if node.name not in servers and names.isdisjoint(nodes.AUTHORITIES):
+        is_suspect = CredentialUpdate.name in node.trials
+        if node.name not in servers and names.isdisjoint(node_schema.AUTHORITIES):
             continue
         if is_stolen or node.name in servers or (is_listed and not node.reports and not is_suspect):
-            reconnections.append(Task(node, is_in_service=False, is_optional=True))
+            reconnections.append(NodeTask(node, is_in_service=False, is_optional=True))
         else:
-            restarts.append(Task(node, is_optional=node.is_broken and not is_suspect))
+            restarts.append(NodeTask(node, is_optional=node.is_broken and not is_suspect))
     return Due(
         Roll(Reconnection(servers), reconnections, is_required=False, at_once=is_stolen),
         Roll(
-            Restart(), restarts, is_required=not is_stolen and (is_by_hand or request.workflow in (*ROTATIONS, Workflow.ABANDON))
+            CredentialUpdate(),
+            restarts,
+            is_required=not is_stolen and (is_by_hand or request.workflow in (*ROTATIONS, Workflow.ABANDON)),
         ),
     )
 
@@ -139,7 +142,7 @@ def _has_lost_server(run: Run, node: Node, machine: Machine) -> bool:
     """
     if not machine["is_server_gone"] or machine["server_error"]:
         return False
-    return node.kind is not Kind.MANUAL or shares.server(run.config["pki"], node.name) == inventory.server(run, node)
+    return node.kind is not NodeKind.MANUAL or shares.server(run.config["pki"], node.name) == inventory.server(run, node)
 
 
 def reconnect(run: Run, roll: Roll) -> Iterator[Step]:
@@ -166,15 +169,17 @@ class CheckCredentials(Step):
                 raise FormulaError(f"{error}\nThe Nodes cannot be listed, so both CAs are still trusted. Run this again.")
             # A resumed rotation may be what starts the API again.
             return Result("Not known.", warnings=[f"The Nodes cannot be listed yet, and are checked later: {error}"])
-        members = [node for node in installed(run) if node.reports and (not node.is_broken or Restart.name in node.trials)]
+        members = [
+            node for node in installed(run) if node.reports and (not node.is_broken or CredentialUpdate.name in node.trials)
+        ]
         if self.is_final:
             errors = [(node.name, "It has not confirmed its new credentials.") for node in members if outdated(run, node)]
         else:
-            errors = Roll(Restart(), [Task(node) for node in members]).errors(run)
+            errors = Roll(CredentialUpdate(), [NodeTask(node) for node in members]).errors(run)
         if self.drops:
             errors += [
                 (node.name, node.error)
-                for node in run.nodes.of(Kind.DECLARED, Kind.LEAVING)
+                for node in run.nodes.of(NodeKind.DECLARED, NodeKind.LEAVING)
                 if node.error and node.reports and node.has_files
             ]
         if errors:

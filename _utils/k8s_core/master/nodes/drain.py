@@ -9,13 +9,14 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import override, some
-from k8s_core.model import drain as rules
-from k8s_core.model import messages, nodes
-from k8s_core.model.config import workers
+from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.nodes import NodeObject
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes import drain as rules
+from k8s_core.model.nodes import node_reports
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 
 REPEAT_S = 10  # how often a wait is explained; soon enough to come before the reporter's less specific message
 RECOVERY_S, POLL_S = 30, 1
@@ -24,7 +25,7 @@ WITNESSES = 3  # the number of peers whose Nodes are read again before a drain
 
 def obstacles(run: Run, members: Sequence[Node]) -> dict[str, str]:
     """Return by node why its drain would be refused."""
-    names = [node.name for node in members if node.api and nodes.can_drain(node.api)]
+    names = [node.name for node in members if node.api and node_reports.can_drain(node.api)]
     if not names or {"drain", "unmanaged-pods"} & {*run.config["rollout"]["ignore"]}:
         return {}
     return {
@@ -75,8 +76,8 @@ def uncordon(names: Sequence[str]) -> Step:
 
 def uncordon_leftovers(run: Run, but: Collection[str] = ()) -> Iterator[Step]:
     """Uncordon the nodes that an earlier run has drained, and has not disturbed any further."""
-    left = [node for node in run.nodes if node.cordon == "formula" and not node.trials and node.kind is not Kind.LEAVING]
-    if names := [node.name for node in left if node.name not in but and node.api and nodes.can_drain(node.api)]:
+    left = [node for node in run.nodes if node.cordon == "formula" and not node.trials and node.kind is not NodeKind.LEAVING]
+    if names := [node.name for node in left if node.name not in but and node.api and node_reports.can_drain(node.api)]:
         yield uncordon(names)
 
 
@@ -165,7 +166,7 @@ class Drain(Step):
         names = [name for name in self.names if not run.nodes[name].is_broken]
         while True:
             objects = jobs.listed(run, names) if names else {}
-            able = {name: node for name, node in objects.items() if nodes.can_drain(node)}
+            able = {name: node for name, node in objects.items() if node_reports.can_drain(node)}
             if able.keys() == objects.keys() or give_up():
                 run.stop_if_requested()
                 return able

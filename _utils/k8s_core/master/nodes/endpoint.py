@@ -8,11 +8,12 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import inventory
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import bootstrap, net
-from k8s_core.model.config import workers
+from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config
-from k8s_core.model.inventory import Inventory, Kind, Node
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
+from k8s_core.model.util import net
 
 GUIDE = 'docs/workers.md, "Point workers to another address"'
 
@@ -49,7 +50,7 @@ def move_manual_shares(run: Run) -> None:
     This is for the manual nodes that a restore or an eviction does not reach.
     """
     pki, addresses = run.config["pki"], vacated(run)
-    for node in run.nodes.of(Kind.MANUAL):
+    for node in run.nodes.of(NodeKind.MANUAL):
         if net.host(shares.server(pki, node.name)) in addresses:
             node.notes["server"] = node.notes["server"] or shares.server(pki, node.name)
             shares.set_server(pki, node.name, inventory.server(run, node))
@@ -64,7 +65,7 @@ def note_dependents(run: Run) -> None:
     former, declared = run.cluster.former, {*run.config["controllers"].values()}
     controller_addresses = declared | {address for controller in former.values() for address in controller.addresses}
     hosts = {node.name: _host(run, node) for node in run.nodes if node.has_files and node.id not in former}
-    foreign = [] if run.config["endpoint"]["host"] else [node for node in run.nodes.of(Kind.FOREIGN) if node.reports]
+    foreign = [] if run.config["endpoint"]["host"] else [node for node in run.nodes.of(NodeKind.FOREIGN) if node.reports]
     unknown = [f"maybe {node.name}" for node in foreign if node.api and controller_addresses.isdisjoint(node.api["addresses"])]
     for name, controller in former.items():
         known = [node for node, host in hosts.items() if host in controller.addresses]
@@ -80,7 +81,7 @@ def left_behind(run: Run, addresses: Collection[str]) -> Iterator[str]:
     ]:
         yield f"{some(names)}: still uses the API server of a former controller. See {GUIDE}."
     foreign = [
-        node.name for node in run.nodes.of(Kind.FOREIGN) if node.api and node.api["release"] and not _is_at(node, addresses)
+        node.name for node in run.nodes.of(NodeKind.FOREIGN) if node.api and node.api["release"] and not _is_at(node, addresses)
     ]
     if addresses and foreign and not run.config["endpoint"]["host"]:
         yield f"{some(foreign)}: if its kubeconfig names {some(sorted(addresses))}, change that, and restart its kubelet."

@@ -9,11 +9,14 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import credentials, preflight, unreached
 from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
-from k8s_core.model import causes, node_health, nodes, upgrade
-from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.inventory import Inventory, Kind, Node
-from k8s_core.model.node_health import CHECKS
-from k8s_core.model.status import Dns
+from k8s_core.model.checks import upgrade
+from k8s_core.model.config import node_schema
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.controllers.status import Dns
+from k8s_core.model.nodes import node_health, node_reports
+from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
+from k8s_core.model.nodes.node_health import CHECKS
 
 DESCRIBE = "kubectl describe node {subject}"
 ADDRESS_ADVICE = "Give the machine that address, or declare its present one."
@@ -39,7 +42,7 @@ def of_nodes(run: Run, servers: Collection[str], is_running: bool) -> list[tuple
     """Return the findings, each with the ID of its node. While a run is under way, its unfinished work is not reported."""
     findings, registered = [], [node for node in run.nodes if node.api and node.api["release"]]
     for node in run.nodes:
-        node_findings = [*_of_foreign(run, node)] if node.kind is Kind.FOREIGN else [*_of_own(run, node, servers, is_running)]
+        node_findings = [*_of_foreign(run, node)] if node.kind is NodeKind.FOREIGN else [*_of_own(run, node, servers, is_running)]
         if not is_running and node.api and not node.error:
             node_findings += _of_trials(node)
         findings += [(node.id, finding) for finding in node_findings]  # by minion ID, which the suggested commands need
@@ -55,7 +58,7 @@ def unprobed(inventory: Inventory) -> list[str]:
     return [
         node.name
         for node in inventory
-        if node.api and node.reports and expected[node.kind is Kind.FOREIGN] not in node.api["probes"]
+        if node.api and node.reports and expected[node.kind is NodeKind.FOREIGN] not in node.api["probes"]
     ]
 
 
@@ -130,7 +133,7 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
 
 
 def _not_ready(node: Node, finding: Finding) -> Finding:
-    if node.api and nodes.lacks_only_network(node.api):
+    if node.api and node_reports.lacks_only_network(node.api):
         return Finding(Cause.NO_POD_NETWORK)
     if node.machine or node.is_unsynced:
         return finding
@@ -164,7 +167,7 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
     """Yield the findings about a declared, leaving or manual node."""
     machine = node.machine
     if not node.api:
-        is_running_unregistered = node.kind is Kind.MANUAL and machine and machine["installed"] and not node.is_broken
+        is_running_unregistered = node.kind is NodeKind.MANUAL and machine and machine["installed"] and not node.is_broken
         if node.target and node.error:
             yield _silence(node, " It has no Node.")
         elif node.target or is_running_unregistered:
@@ -172,18 +175,18 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
         return
     is_outdated = not is_running and node.has_files and bool(node.notes["server"]) and bool(credentials.outdated(run, node))
     # The master does not learn of updates to a manual node that it cannot survey.
-    is_outdated = is_outdated and (node.kind is not Kind.MANUAL or bool(machine))
+    is_outdated = is_outdated and (node.kind is not NodeKind.MANUAL or bool(machine))
     checks = of_checks(node)
-    if node.error and node.reports and (node.kind is not Kind.MANUAL or node.notes["server"]):
+    if node.error and node.reports and (node.kind is not NodeKind.MANUAL or node.notes["server"]):
         yield _silence(node, " It has missed its new certificate or CAs." if is_outdated else "")
     elif machine and node.target and not (machine["installed"] or machine["foreign"]):
         checks = {}  # the Node is that of a former installation
         yield Finding(Cause.NODE_MISSING)
     elif is_outdated and machine and not node.is_broken:
-        symptoms = (node_health.READY, node_health.LOGS, nodes.PROXY)
+        symptoms = (node_health.READY, node_health.LOGS, node_schema.PROXY)
         checks = {name: finding for name, finding in checks.items() if name not in symptoms}
         yield Finding(Cause.NODE_CREDENTIALS)
-    elif node.serves and node.cordon == "formula" and node.kind is not Kind.LEAVING and not (node.trials or is_running):
+    elif node.serves and node.cordon == "formula" and node.kind is not NodeKind.LEAVING and not (node.trials or is_running):
         yield Finding(Cause.NODE_CORDONED)
     yield from checks.values()
     if node.is_unsynced and node.target:

@@ -5,19 +5,20 @@ from collections.abc import Collection, Iterator
 from k8s_core.master.engine.step import Report, Run, Step, warning
 from k8s_core.master.nodes import findings, roll, update
 from k8s_core.master.nodes.wording import by_reason, some
-from k8s_core.model import causes, node_health
-from k8s_core.model.causes import Cause
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.node_health import CHECKS, Impact
-from k8s_core.model.request import Workflow
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.causes import Cause
+from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.node_health import CHECKS, Impact
+from k8s_core.model.runs.request import Workflow
+from k8s_core.model.runs.result import Outcome, Result
 
 TITLE = "Check that all nodes were reached"
 
 
 def troubled(run: Run, excluded: Collection[str]) -> list[Node]:
     """Return the declared nodes that fail a check, although their minion has responded or their kubelet reports."""
-    members = [node for node in run.nodes.of(Kind.DECLARED) if node.machine or node.reports]
+    members = [node for node in run.nodes.of(NodeKind.DECLARED) if node.machine or node.reports]
     return [node for node in members if node.failures and node.name not in excluded]
 
 
@@ -27,7 +28,7 @@ def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> 
 
     The nodes in ``registering`` were reported when they were admitted. In a dry run, a real one would mend those in ``changing``.
     """
-    declared = run.nodes.of(Kind.DECLARED)
+    declared = run.nodes.of(NodeKind.DECLARED)
     yield from _problems(run, troubled(run, registering), changing)
     remarks = [*findings.remarks(declared)]
     unknown = {node.name: "not reached." for node in declared if node.error}

@@ -15,13 +15,15 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step, Stopped, error_of
 from k8s_core.master.nodes import drain, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, override, some
-from k8s_core.model import node_gate, node_health, nodes, operation
+from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.inventory import Node
-from k8s_core.model.node_gate import Baseline, Observation
-from k8s_core.model.node_health import LOGS, NEW_POD, SANDBOX, Impact
-from k8s_core.model.nodes import KUBELET, Vitals
-from k8s_core.model.result import Result
+from k8s_core.model.nodes import node_gate, node_health, node_reports
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_gate import Baseline, Observation
+from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX, Impact
+from k8s_core.model.nodes.node_reports import Vitals
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.result import Result
 
 TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
 MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
@@ -58,7 +60,7 @@ def vitals(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
     run.transport.silent -= {node.minion for node in members}  # a patch may have restarted the minion
     return {
         name: cast(Vitals, response)
-        if nodes.has_type(response, Vitals)
+        if node_reports.has_type(response, Vitals)
         else {"boot_id": "", "checks": {KUBELET: error_of(response)}, "sandbox_image": "", "pod_ranges": []}
         for name, response in jobs.call(run, members, jobs.QUESTION_S, "health").items()
     }
@@ -141,7 +143,7 @@ def fail_trials(run: Run, action: str, errors: Mapping[str, str]) -> None:
 
 
 @dataclass
-class Verdict:
+class GateVerdict:
     """Holds the gate's result for one node."""
 
     losses: dict[str, str] = field(default_factory=dict)  # by check, what worked before and fails now
@@ -161,10 +163,10 @@ class Verdict:
         return "; ".join(dict.fromkeys(text.rstrip(".") for text in texts if text))
 
 
-def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_stop: bool = True) -> dict[str, Verdict]:
+def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_stop: bool = True) -> dict[str, GateVerdict]:
     """Wait until the nodes that have a trial of this action work as before, and return the verdict on each node."""
     pending = [node for node in members if action in node.trials]
-    verdicts, began = {node.name: Verdict() for node in pending}, time.monotonic()
+    verdicts, began = {node.name: GateVerdict() for node in pending}, time.monotonic()
     deadline, explained = began + (0 if is_ignored(run) else timeout_s), began
     while pending:
         _judge(run, action, pending, verdicts, deadline - time.monotonic())
@@ -190,7 +192,7 @@ def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_s
     return verdicts
 
 
-def watch(run: Run, action: str, verdicts: dict[str, Verdict], began: float, timeout_s: float) -> None:
+def watch(run: Run, action: str, verdicts: dict[str, GateVerdict], began: float, timeout_s: float) -> None:
     """Check the nodes that have passed a second time, after the probes of their pods have had time to notice a failure."""
     members = [run.nodes[name] for name, verdict in verdicts.items() if not verdict.losses]
     trials = [node.trials[action] for node in members]
@@ -206,7 +208,7 @@ def watch(run: Run, action: str, verdicts: dict[str, Verdict], began: float, tim
         verdicts |= wait(run, action, members, timeout_s, may_stop=False)
 
 
-def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str, Verdict], timeout_s: float) -> None:
+def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str, GateVerdict], timeout_s: float) -> None:
     """Observe the nodes once, compare each with its baseline, and update ``verdicts``."""
     baselines, reports = {node.name: node.trials[action]["baseline"] for node in members}, vitals(run, members)
     testing = [
@@ -237,7 +239,7 @@ def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str
             run.warnings.append(f"{node.name}: the containers of {some(names)} were restarted.")
 
 
-def forget_killed(run: Run, action: str, verdicts: Mapping[str, Verdict]) -> None:
+def forget_killed(run: Run, action: str, verdicts: Mapping[str, GateVerdict]) -> None:
     """Take the pods that can never return out of the baselines, once their loss has been acted on."""
     for name, verdict in verdicts.items():
         for key in verdict.killed:

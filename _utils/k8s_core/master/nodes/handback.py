@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import workers as shares
-from k8s_core.model.config import workers
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.config.derive import workers
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import pillar
 
 
@@ -19,7 +19,7 @@ def due(run: Run) -> list[Node]:
     """Return the undeclared nodes that still run their former kubelet, unless their removal is requested or has begun."""
     return [
         node
-        for node in run.nodes.of(Kind.LEAVING)
+        for node in run.nodes.of(NodeKind.LEAVING)
         if node.machine and (node.machine["foreign"] or node.machine["installed"]) and not node.machine["files"]
         if node.reports and node.cordon != "formula" and node.id not in run.request.remove
     ]
@@ -35,11 +35,11 @@ class HandBack(Step):
     def execute(self, run: Run) -> Result:
         node, pki = self.node, run.config["pki"]
         assert node.machine
-        node.kind = Kind.FOREIGN if node.machine["foreign"] else Kind.MANUAL
+        node.kind = NodeKind.FOREIGN if node.machine["foreign"] else NodeKind.MANUAL
         message, changes = f"{node.name} was never taken over, and keeps its kubelet.", {node.name: node.kind.value}
         if run.test:
             return Result(message, Outcome.PLANNED, changes)
-        if node.kind is Kind.FOREIGN:
+        if node.kind is NodeKind.FOREIGN:
             shares.withdraw(pki, node.id)
             node.has_files = False
         else:

@@ -17,13 +17,14 @@ from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import node_gate, nodes
-from k8s_core.model.config import workers
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import API, ARCHITECTURES, PILLAR
 from k8s_core.model.config.types import Config, Download
-from k8s_core.model.inventory import Inventory, Kind, Node, Target, Trial
-from k8s_core.model.nodes import Machine, NodeObject, Question
-from k8s_core.model.result import Result
+from k8s_core.model.nodes import node_gate, node_reports
+from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind, Target, Trial
+from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
+from k8s_core.model.runs.result import Result
 
 UPDATE = "update"  # the action whose trials release 1.1 noted elsewhere
 SILENT = "The minion does not respond. Check that the machine is up, that salt-minion runs, and that its disk has room."
@@ -78,8 +79,8 @@ def read(run: Run) -> Inventory:
         # Where the pillar contradicts the master's files, the files win. A deploy refuses such a pillar.
         if (name := names.get(worker) or declared[worker].name) in taken and worker not in names:
             continue
-        kind = Kind.DECLARED if worker in declared else Kind.LEAVING if worker in managed else Kind.MANUAL
-        minion = worker if kind is not Kind.MANUAL or worker in accepted else ""
+        kind = NodeKind.DECLARED if worker in declared else NodeKind.LEAVING if worker in managed else NodeKind.MANUAL
+        minion = worker if kind is not NodeKind.MANUAL or worker in accepted else ""
         node = inventory.nodes[name] = Node(name, kind, node_notes.load(directory, name), minion, worker in issued)
         if worker in declared:
             earlier = run.nodes.nodes.get(name)  # its target is reused, because the files of that target are already rendered
@@ -90,7 +91,7 @@ def read(run: Run) -> Inventory:
                 else Target(config, declared[worker]._replace(name=name), wanted, secrets)
             )
         if digest := shares.updating(pki, worker):
-            node.notes["trials"].setdefault(UPDATE, assumed_trial(digest, nodes.KUBELET))
+            node.notes["trials"].setdefault(UPDATE, assumed_trial(digest, node_schema.KUBELET))
     return inventory
 
 
@@ -128,13 +129,13 @@ def add_objects(run: Run, inventory: Inventory, objects: Mapping[str, NodeObject
     directory, inventory.listing_error = run.declaration.record_dir(run.request.cluster), ""
     for name, entry in objects.items():
         if name not in inventory.nodes:
-            inventory.nodes[name] = Node(name, Kind.FOREIGN, node_notes.load(directory, name))
+            inventory.nodes[name] = Node(name, NodeKind.FOREIGN, node_notes.load(directory, name))
         inventory[name].api = entry
 
 
 def list_objects(run: Run, inventory: Inventory) -> None:
     """List and probe the API's Nodes, and add them to the inventory. A failure is stored in ``inventory.listing_error``."""
-    kubelets = [node.name for node in inventory if node.kind is not Kind.FOREIGN]
+    kubelets = [node.name for node in inventory if node.kind is not NodeKind.FOREIGN]
     try:
         add_objects(run, inventory, jobs.listed(run, None, kubelets) if run.config["apiserver"]["enabled"] else {})
     except FormulaError as exc:
@@ -143,10 +144,12 @@ def list_objects(run: Run, inventory: Inventory) -> None:
 
 def find_controllers(run: Run) -> dict[str, Node]:
     """Return the nodes of the controllers by minion, whoever has installed their kubelets. Ignore Nodes that are left over."""
-    active = [node for node in run.nodes if node.kind is Kind.DECLARED or node.reports or node.cordon == "formula" or node.trials]
+    active = [
+        node for node in run.nodes if node.kind is NodeKind.DECLARED or node.reports or node.cordon == "formula" or node.trials
+    ]
     result = {node.id: node for node in active if node.id in run.config["controllers"]}
     for (minion, address), node in itertools.product(run.config["controllers"].items(), active):
-        if minion not in result and node.api and address in node.api["addresses"] and node.kind is not Kind.DECLARED:
+        if minion not in result and node.api and address in node.api["addresses"] and node.kind is not NodeKind.DECLARED:
             # Any kubelet can claim an address, but it does not know another machine's boot id.
             boot = run.transport.call([minion], "k8s_reboot.status").get(minion)
             if node.cordon == "formula" or node.trials or (isinstance(boot, dict) and boot["boot_id"] == node.api["boot_id"]):
@@ -170,7 +173,7 @@ def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief:
     for members in pools.values():
         target = members[0].target  # building a question renders all files of a node, so one node stands for its pool
         settings = target.settings if target else run.config["worker"]
-        socket = target.question["socket"] if target else nodes.CONTAINERD
+        socket = target.question["socket"] if target else node_schema.CONTAINERD
         groups.setdefault((socket, *settings["runtime"].values(), *workers.programs(settings)), []).extend(members)
 
     def ask(members: Sequence[Node], meanwhile: Callable[[], object]) -> None:
@@ -190,10 +193,12 @@ def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief:
 
 def _survey_arguments(
     run: Run, members: Sequence[Node], is_brief: bool
-) -> tuple[Question, dict[str, str], dict[str, list[Download]]]:
+) -> tuple[SurveyRequest, dict[str, str], dict[str, list[Download]]]:
     """Return the question, the other servers and the downloads for nodes that run the same programs."""
     first = next((node.target for node in members if node.target), None)
-    default = Question(server=workers.default_server(run.config), socket=nodes.CONTAINERD, ipv6=False, adopts_runtime=False)
+    default = SurveyRequest(
+        server=workers.default_server(run.config), socket=node_schema.CONTAINERD, ipv6=False, adopts_runtime=False
+    )
     question = first.question if first else default
     if is_brief:
         return question | {"server": ""}, {}, {}
@@ -206,7 +211,7 @@ def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(members) else {}
     for node in members:
         response = responses.get(node.minion)
-        if nodes.has_type(response, Machine):
+        if node_reports.has_type(response, Machine):
             node.machine = cast(Machine, response)
             if node.machine["installed"] and node.has_files:
                 confirm(run, node, node.machine["server"], node.machine["credentials"])

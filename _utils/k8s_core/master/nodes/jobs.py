@@ -10,9 +10,9 @@ from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine.step import Run, error_of
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.inventory import Node
-from k8s_core.model.nodes import NodeObject
-from k8s_core.model.result import Result
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.runs.result import Result
 
 CHUNK = 50  # the most nodes in a job that has arguments for each node, because Salt repeats all arguments in every response
 # Each text completes "waiting for CONTROLLER to".

@@ -13,11 +13,11 @@ from k8s_core.master.nodes import jobs
 from k8s_core.master.pki import material, workers
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import node_notes
-from k8s_core.model import messages, net
-from k8s_core.model.config.workers import default_server
-from k8s_core.model.request import Worker
-from k8s_core.model.result import Result
-from k8s_core.model.status import certificate_identity
+from k8s_core.model.config.derive.workers import default_server
+from k8s_core.model.controllers.status import certificate_identity
+from k8s_core.model.runs.request import WorkerArguments
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages, net
 from k8s_core.system import files, pillar
 from k8s_core.system.pki import issue, kubeconfig
 
@@ -43,7 +43,7 @@ class WorkerStep(Step):
 class CheckName(WorkerStep):
     """Refuses the files of a worker whose name belongs to the working Node of another machine."""
 
-    worker: Worker
+    worker: WorkerArguments
 
     def execute(self, run: Run) -> Result:
         name, entry = self.worker.name, None
@@ -62,7 +62,7 @@ class CheckName(WorkerStep):
 class PrepareWorker(WorkerStep):
     """Writes the files of a manual worker on the master, and prints how to install them."""
 
-    worker: Worker
+    worker: WorkerArguments
 
     def execute(self, run: Run) -> Result:
         name, address, server = self.worker.name, self.worker.address, self.worker.server

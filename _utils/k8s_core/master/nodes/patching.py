@@ -8,11 +8,11 @@ from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine.step import Plan, Report, Run, Step, error_of
 from k8s_core.master.nodes import drain, inventory, jobs, roll
 from k8s_core.master.nodes.action import Action, Batch
-from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, MarkDone, Progress, Reboot, Settle
+from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, RebootProgress, Settle
 from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.state import node_notes
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.result import Result
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.runs.result import Result
 
 
 def check_controllers(run: Run, names: list[str]) -> Iterator[Step]:
@@ -23,8 +23,8 @@ def check_controllers(run: Run, names: list[str]) -> Iterator[Step]:
 
 def machines(run: Run, minions: Iterable[str]) -> dict[str, Node]:
     """Return the inventory entry of each minion. A controller without a kubelet gets a placeholder that has no API object."""
-    known = {node.minion: node for node in run.nodes.of(Kind.DECLARED)} | inventory.find_controllers(run)
-    return {minion: known.get(minion) or Node(minion, Kind.FOREIGN, node_notes.empty(), minion) for minion in minions}
+    known = {node.minion: node for node in run.nodes.of(NodeKind.DECLARED)} | inventory.find_controllers(run)
+    return {minion: known.get(minion) or Node(minion, NodeKind.FOREIGN, node_notes.empty(), minion) for minion in minions}
 
 
 def requiring(run: Run, members: Sequence[Node]) -> set[str]:
@@ -42,7 +42,7 @@ def requiring(run: Run, members: Sequence[Node]) -> set[str]:
 class Patching(Action):
     """Applies the operator's SLS to a machine, and then reboots the machine if a reboot is due."""
 
-    progress: Progress
+    progress: RebootProgress
     reboots: bool = True  # whether the current machine is rebooted; ``draining`` sets it
     name = "reboot"
     is_sequential = True

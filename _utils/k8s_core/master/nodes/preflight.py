@@ -3,12 +3,16 @@
 import re
 from collections.abc import Iterator, Mapping
 
-from k8s_core.model import handover, messages, node_health, nodes
-from k8s_core.model.config import election, fields, registry_advice, runtime, sections
-from k8s_core.model.config.releases import minor
+from k8s_core.model.config import node_schema, sections
+from k8s_core.model.config.advice import registry_advice
+from k8s_core.model.config.derive import election, runtime
+from k8s_core.model.config.derive.releases import minor
+from k8s_core.model.config.parse import fields
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
-from k8s_core.model.inventory import Target
-from k8s_core.model.nodes import Machine, NodeObject
+from k8s_core.model.nodes import handover, node_health, node_reports
+from k8s_core.model.nodes.inventory import Target
+from k8s_core.model.nodes.node_reports import Machine, NodeObject
+from k8s_core.model.util import messages
 
 # The oldest containerd, by the first Kubernetes release that needs it. 1.6 added v1 of the CRI, and 2.0 reports its cgroup
 # driver.
@@ -54,7 +58,7 @@ def errors(target: Target, machine: Machine, objects: Mapping[str, NodeObject], 
         yield from _foreign(target, machine, objects)
     tolerated = machine["tolerated"]
     if machine["swap"] or machine["cgroup_v1"]:
-        tolerated = nodes.tolerated(election.parsed(target.texts["kubelet.yaml"]), target.texts["kubelet.service"])
+        tolerated = node_reports.tolerated(election.parsed(target.texts["kubelet.yaml"]), target.texts["kubelet.service"])
     declared = node_health.of_declaration(target.node.addresses, machine)
     yield from node_health.start_errors(machine["problems"] | declared | node_health.of_start(machine, tolerated))
     if (entry := objects.get(target.node.name)) and _is_of_another_machine(entry, machine):
@@ -100,7 +104,7 @@ def _runtime_errors(target: Target, machine: Machine) -> Iterator[str]:
         return
     if not installed["version"] and not machine["is_debian"]:
         yield "has no container runtime, and the formula installs one only on Debian and Ubuntu. Install containerd."
-    if version.startswith("1.") and re.search(r'^"?version"? *= *[3-9]', target.texts[nodes.RUNTIME_CONFIG], re.M):
+    if version.startswith("1.") and re.search(r'^"?version"? *= *[3-9]', target.texts[node_schema.RUNTIME_CONFIG], re.M):
         yield f"{target.key('containerd', 'version')}: containerd {version} reads only version 2. Write that, or see {GUIDE}."
     yield from (f"{target.key(*path)}: {error}" for path, error in runtime.reference_errors(target.settings, target.secrets))
 

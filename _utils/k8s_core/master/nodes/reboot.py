@@ -11,17 +11,18 @@ from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import drain, jobs
-from k8s_core.model import clock, operation
-from k8s_core.model.operation import Data, Kind, Operation, RebootSelection
-from k8s_core.model.request import Request, command
-from k8s_core.model.result import Outcome, Result
-from k8s_core.model.status import BootStatus
+from k8s_core.model.controllers.status import BootStatus
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.operation import Data, Operation, OperationKind, RebootSelection
+from k8s_core.model.runs.request import Request, command
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import clock
 
 POLL_S, CONTACT_S = 1, 4
 
 
 @dataclass
-class Progress:
+class RebootProgress:
     """Records how far a rolling reboot is. It is stored as the data of the unfinished operation."""
 
     selection: RebootSelection = field(default_factory=lambda: cast(RebootSelection, {}))
@@ -31,12 +32,16 @@ class Progress:
     times: dict[str, float] = field(default_factory=dict)  # when a machine was told to reboot, or was done
 
     @classmethod
-    def of(cls, unfinished: Operation | None) -> "Progress":
+    def of(cls, unfinished: Operation | None) -> "RebootProgress":
         stored: Mapping[str, Any] = unfinished.data if unfinished else {}
         return cls(**{name: stored[name] for name, empty in asdict(cls()).items() if isinstance(stored.get(name), type(empty))})
 
     def save(self, run: Run) -> None:
-        earlier = run.operation or operations.find(run, Kind.REBOOT) or Operation(Kind.REBOOT, "reboot", "", began=time.time())
+        earlier = (
+            run.operation
+            or operations.find(run, OperationKind.REBOOT)
+            or Operation(OperationKind.REBOOT, "reboot", "", began=time.time())
+        )
         # If not, this run only recovers the machine at which the earlier run ended.
         is_resumed = self.selection == selection(run.request)
         run.operation = replace(
@@ -95,11 +100,11 @@ class ApplyOwn(jobs.ApplyOnNodes):
 
 
 @dataclass(frozen=True)
-class NodeStep(Step):
+class RebootStep(Step):
     """Is the base class of the steps that concern one machine of a rolling reboot."""
 
     node: str
-    progress: Progress
+    progress: RebootProgress
     part = "reboot"
 
     def await_boot(self, run: Run) -> bool:
@@ -137,7 +142,7 @@ class NodeStep(Step):
 
 
 @dataclass(frozen=True)
-class Reboot(NodeStep):
+class Reboot(RebootStep):
     """Reboots a machine, and waits until it is back with a new boot ID."""
 
     changes_nodes = True
@@ -171,7 +176,7 @@ class Reboot(NodeStep):
 
 
 @dataclass(frozen=True)
-class Recover(NodeStep):
+class Recover(RebootStep):
     """Waits for the machine at which an earlier run ended, and starts its components if it has not rebooted."""
 
     changes_nodes = True
@@ -183,7 +188,7 @@ class Recover(NodeStep):
 
 
 @dataclass(frozen=True)
-class Restart(Step):
+class StartComponents(Step):
     """Starts the components of the machine at which a reboot is abandoned."""
 
     node: str
@@ -206,7 +211,7 @@ def _start(run: Run, node: str) -> None:
 
 
 @dataclass(frozen=True)
-class Settle(NodeStep):
+class Settle(RebootStep):
     """Waits until a rebooted controller takes requests. Admission and load balancers need a moment after the gate."""
 
     def execute(self, run: Run) -> Result:
@@ -217,7 +222,7 @@ class Settle(NodeStep):
 
 
 @dataclass(frozen=True)
-class MarkDone(NodeStep):
+class MarkDone(RebootStep):
     """Records that a machine is done, so that a resumed reboot skips it."""
 
     def execute(self, run: Run) -> Result:
@@ -232,7 +237,7 @@ class MarkDone(NodeStep):
 class Finish(Step):
     """Summarizes which machines were rebooted, and which were not."""
 
-    progress: Progress
+    progress: RebootProgress
     earlier: dict[str, str]  # the boot IDs of the machines that an earlier run has rebooted
     part = "reboot"
 

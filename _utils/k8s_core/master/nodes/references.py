@@ -5,7 +5,8 @@ from typing import Any
 import salt.utils.data
 
 from k8s_core.master.engine.step import Run
-from k8s_core.model.config import clusters, runtime
+from k8s_core.model.config.derive import runtime
+from k8s_core.model.config.parse import clusters
 
 
 def values(run: Run) -> dict[str, Any]:

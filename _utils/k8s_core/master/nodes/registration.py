@@ -8,15 +8,17 @@ from dataclasses import dataclass
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import drain, gate, jobs
-from k8s_core.master.nodes.action import Action, Batch, Task
+from k8s_core.master.nodes.action import Action, Batch, NodeTask
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import net, node_gate, node_health, nodes
-from k8s_core.model.inventory import Node
-from k8s_core.model.node_gate import Observation
-from k8s_core.model.node_health import CHECKS, Impact
-from k8s_core.model.request import command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.config import node_schema
+from k8s_core.model.nodes import node_gate, node_health, node_reports
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_gate import Observation
+from k8s_core.model.nodes.node_health import CHECKS, Impact
+from k8s_core.model.runs.request import command
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import net
 
 UNTESTED = "no test pod has run there yet"
 CLEARINGS, CLEARING_S = 3, 5  # a pod network may set the former range up again until its own pod has restarted
@@ -27,7 +29,7 @@ def is_unmarked(run: Run, node: Node) -> bool:
     if not (node.target and node.api and node.machine) or node.is_uninitialized:
         return False
     marks = node.target.node.marks
-    return not nodes.has_marks(node.api, marks) or shares.marks(run.config["pki"], node.id) != marks
+    return not node_reports.has_marks(node.api, marks) or shares.marks(run.config["pki"], node.id) != marks
 
 
 def _mark(run: Run, members: Sequence[Node], obstacles: Mapping[str, str]) -> None:
@@ -42,8 +44,8 @@ def _mark(run: Run, members: Sequence[Node], obstacles: Mapping[str, str]) -> No
     for name, declared in marks.items():
         shares.note_marks(pki, run.nodes[name].id, declared)
         if entry := run.nodes[name].api:
-            taints = {*entry["taints"], *declared["taints"], nodes.STARTUP_TAINT}
-            entry["taints"] = sorted(taints if name in obstacles else taints - {nodes.STARTUP_TAINT})
+            taints = {*entry["taints"], *declared["taints"], node_schema.STARTUP_TAINT}
+            entry["taints"] = sorted(taints if name in obstacles else taints - {node_schema.STARTUP_TAINT})
 
 
 @dataclass(frozen=True)
@@ -68,11 +70,11 @@ class Tainting(Action):
     names: Collection[str]
     name, affects_pods = "tainting", False
 
-    def errors(self, run: Run, task: Task) -> Iterator[str]:
+    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
         if not any(drain.spares(run, task.node, self.names)) and "last-worker" not in run.config["rollout"]["ignore"]:
             yield f"with the declared taints, no node would be left for its pods. {override(run, 'last-worker')}"
 
-    def without_drain(self, task: Task) -> str:
+    def without_drain(self, task: NodeTask) -> str:
         return "the taint deletes the pods on the node, whatever their budgets"
 
     def disturb(self, run: Run, batch: Batch) -> Iterable[Step]:
@@ -111,17 +113,19 @@ class Admit(Step):
             obstacles = self._wait(run, members)
         else:
             obstacles = {
-                node.name: node.api["message"] for node in members if node.api and not nodes.lacks_only_network(node.api)
+                node.name: node.api["message"] for node in members if node.api and not node_reports.lacks_only_network(node.api)
             }
         if gate.is_ignored(run):
             run.warnings += by_reason({name: f"{error}. That is ignored, as requested." for name, error in obstacles.items()})
             obstacles = {}
         _mark(run, members, obstacles)
-        if waiting := [node.name for node in members if node.api and nodes.lacks_only_network(node.api)]:
+        if waiting := [node.name for node in members if node.api and node_reports.lacks_only_network(node.api)]:
             run.warnings.append(f"{some(waiting)}: NotReady until a pod network runs there. See docs/workers.md.")
         if not obstacles:
             return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))
-        advice = f"It keeps the taint {nodes.UNINITIALIZED}, and takes no pods. Fix that first. {override(run, 'node-gate')}"
+        advice = (
+            f"It keeps the taint {node_schema.UNINITIALIZED}, and takes no pods. Fix that first. {override(run, 'node-gate')}"
+        )
         text = "\n".join(
             [*(f"{line.rstrip('.')}." for line in by_reason(obstacles)), advice, f"  Next: {command(run.request, 'deploy')}"]
         )
@@ -168,7 +172,7 @@ class Admit(Step):
         idle = {
             name
             for name, observation in observations.items()
-            if nodes.lacks_only_network(observation["node"]) and not _failing_pod(observation)
+            if node_reports.lacks_only_network(observation["node"]) and not _failing_pod(observation)
         }
         return {node.name: obstacles[node.name] for node in members if node.name not in idle}
 
@@ -195,7 +199,7 @@ class CheckReconnected(Step):
             obstacles = {
                 name: error
                 for name, observation in observations.items()
-                if not nodes.lacks_only_network(observation["node"]) and (error := _obstacle(observation))
+                if not node_reports.lacks_only_network(observation["node"]) and (error := _obstacle(observation))
             }
             if obstacles and give_up():
                 text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
@@ -210,7 +214,7 @@ def _failing_pod(observation: Observation) -> str:
 
 def _obstacle(observation: Observation) -> str:
     """Return the first reason why a node cannot run pods; "" if there is none."""
-    if nodes.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
+    if node_reports.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
         return f"it has no pod network, and its pod {pod} does not start"
     # Kubernetes itself keeps pods away for the conditions of a Node. A sandbox is enough, as its image may not run as a pod.
     tolerated = {*node_health.OF_OBJECT, node_health.NEW_POD} - {node_health.READY}

@@ -5,17 +5,17 @@ from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Report, Run, Step, warning
 from k8s_core.master.nodes import drain, handback, inventory, jobs
-from k8s_core.master.nodes.action import Action, Batch, Task
+from k8s_core.master.nodes.action import Action, Batch, NodeTask
 from k8s_core.master.nodes.roll import Errors, Roll
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import globs, messages
-from k8s_core.model.config import workers
+from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.request import command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.runs.request import command
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import globs, messages
 from k8s_core.system import pillar
 
 TITLE = "Remove the nodes that are no longer declared"
@@ -23,7 +23,7 @@ TITLE = "Remove the nodes that are no longer declared"
 
 def _leaving(run: Run) -> list[Node]:
     untouched = handback.due(run)
-    return [node for node in run.nodes.of(Kind.LEAVING) if node not in untouched]
+    return [node for node in run.nodes.of(NodeKind.LEAVING) if node not in untouched]
 
 
 def _undeclared(run: Run) -> list[str]:
@@ -69,7 +69,7 @@ def renamed(run: Run) -> dict[str, Node]:
     unregistered = [node for node in run.nodes if not node.api and node.machine and node.machine["installed"]]
     return {
         former.name: node
-        for former in run.nodes.of(Kind.LEAVING)
+        for former in run.nodes.of(NodeKind.LEAVING)
         for node in unregistered
         if former.error and former.api and node.target and node.target.node.address in former.api["addresses"]
     }
@@ -96,7 +96,7 @@ def rename_errors(run: Run) -> Errors:
 def roll(run: Run, members: Sequence[Node]) -> Roll:
     """Return the roll that drains and removes these nodes."""
     successors = {name: node.minion for name, node in renamed(run).items()}
-    tasks = [Task(node, not node.error or node.name in successors, is_in_service=not node.error) for node in members]
+    tasks = [NodeTask(node, not node.error or node.name in successors, is_in_service=not node.error) for node in members]
     return Roll(Removal(successors, _stranded(run, members)), tasks)
 
 
@@ -121,7 +121,7 @@ class Removal(Action):
     affects_pods = False
     removes = is_sequential = True
 
-    def errors(self, run: Run, task: Task) -> Iterator[str]:
+    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
         if task.name in self.stranded:
             yield self.stranded[task.name]
         if task.node.error and task.node.reports and task.name not in self.successors:

@@ -13,13 +13,13 @@ from k8s_core.master.engine.step import Plan, Report, Run, Step, error_of, warni
 from k8s_core.master.nodes import credentials, inventory, jobs, roll
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import nodes
-from k8s_core.model.config import workers
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.node_health import LOGS
-from k8s_core.model.operation import ROLLOUTS
-from k8s_core.model.request import Workflow, command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.node_health import LOGS
+from k8s_core.model.runs.operation import ROLLOUTS
+from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import pillar
 
 TITLE = "Renew the nodes' certificates"
@@ -36,7 +36,7 @@ def steps(run: Run) -> Iterator[Step]:
         node
         for node in credentials.installed(run)
         if node.name not in run.unrenewed and (node.api or run.nodes.listing_error) and _is_outdated(run, node)
-        if run.request.workflow in ROLLOUTS or credentials.outdated(run, node).isdisjoint(nodes.AUTHORITIES)
+        if run.request.workflow in ROLLOUTS or credentials.outdated(run, node).isdisjoint(node_schema.AUTHORITIES)
     ]
     if not (run.test or run.request.overrule_test) and (
         forbidden := {node.name: roll.FORBIDDEN for node in due if node.machine and node.machine["test"]}
@@ -48,7 +48,7 @@ def steps(run: Run) -> Iterator[Step]:
 
 
 def _is_outdated(run: Run, node: Node) -> bool:
-    return not credentials.outdated(run, node).isdisjoint(nodes.PAIR)
+    return not credentials.outdated(run, node).isdisjoint(node_schema.PAIR)
 
 
 def _is_reached(node: Node) -> bool:
@@ -97,7 +97,7 @@ class RenewNodes(Step):
     def _deliver(self, run: Run) -> dict[str, str]:
         """Install the certificates, and return the error of each node that has not confirmed that."""
         current = {node.id: shares.credentials(run.config["pki"], node.id) for node in self.members}
-        expected = {minion: {name: digests[name] for name in nodes.PAIR} for minion, digests in current.items()}
+        expected = {minion: {name: digests[name] for name in node_schema.PAIR} for minion, digests in current.items()}
         pillar.forget(run.transport.opts, expected)
         timeout_s = run.config["worker"]["ready_timeout_s"]
         responses = jobs.call(run, self.members, jobs.change_s(run), "renew", expected, timeout_s, {})
@@ -132,7 +132,7 @@ def verdict(run: Run) -> Iterator[Step]:
         node.name: run.unrenewed.get(node.name) or node.error or "it has not confirmed its certificate."
         for node in run.nodes
         if node.has_files and _may_run(run, node) and not node.is_broken
-        if (node.machine or node.kind is not Kind.MANUAL) and _is_outdated(run, node)
+        if (node.machine or node.kind is not NodeKind.MANUAL) and _is_outdated(run, node)
     }
     if run.test or not left:
         return

@@ -15,15 +15,15 @@ from dataclasses import dataclass, field, replace
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
 from k8s_core.master.nodes import drain, gate, inventory, jobs
-from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.wording import by_reason, override, some
-from k8s_core.model import node_health
-from k8s_core.model.config import workers
-from k8s_core.model.config.workers import CONTROL_PLANE_TAINT
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.nodes import Update
-from k8s_core.model.request import command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.config.derive import workers
+from k8s_core.model.config.derive.workers import CONTROL_PLANE_TAINT
+from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.runs.request import command
+from k8s_core.model.runs.result import Outcome, Result
 
 PREFLIGHT = "Run the preflight of the nodes"
 FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
@@ -42,7 +42,7 @@ class Roll:
     """Takes nodes through one action, batch by batch."""
 
     action: Action
-    tasks: Sequence[Task]
+    tasks: Sequence[NodeTask]
     is_required: bool = True  # False: the command has another purpose, so what cannot be rolled is left out with a warning
     at_once: bool = False  # only for nodes that run no pod yet, or whose keys were stolen
     batch_size: int = 0  # instead of ``worker:batch_size``
@@ -109,7 +109,7 @@ class Roll:
             ]
         return [*errors, *drain.obstacles(run, draining).items()]
 
-    def _gets_test_pod(self, task: Task) -> bool:
+    def _gets_test_pod(self, task: NodeTask) -> bool:
         """Tell whether a test pod is the proof of a task. A node that is down can be repaired without one."""
         is_watched = task.is_in_service and task.node.serves
         return self.action.affects_pods and not task.is_optional and (is_watched or self.action.starts_nodes)
@@ -122,7 +122,7 @@ class Roll:
         members = [
             node
             for node in members
-            if (node.minion and not node.error) or (self.action.affects_pods and node.error and node.kind is not Kind.LEAVING)
+            if (node.minion and not node.error) or (self.action.affects_pods and node.error and node.kind is not NodeKind.LEAVING)
         ]
         return [node for node in members if node.trials[name]["change"] == self.action.change(node) and not self.at_once]
 
@@ -141,7 +141,7 @@ class Roll:
     def _leaving(self) -> set[str]:
         return {task.name for task in self.tasks} if self.action.removes else set()
 
-    def _position(self, task: Task, is_first_of_pool: bool = False) -> tuple[bool, ...]:
+    def _position(self, task: NodeTask, is_first_of_pool: bool = False) -> tuple[bool, ...]:
         """
         Return the sort key of a task.
 
@@ -163,13 +163,13 @@ class Roll:
             bool(node.machine and node.machine["problems"]),
         )
 
-    def _remaining(self, queue: collections.deque[Task]) -> Iterator[Step]:
+    def _remaining(self, queue: collections.deque[NodeTask]) -> Iterator[Step]:
         if queue:
             yield Plan(f"Continue the {self.action.name} with {queue[0].name}", functools.partial(self._next_batch, queue))
         else:
             yield Plan("Name what the gate has not checked", self._report_unchecked)
 
-    def _take(self, run: Run, queue: collections.deque[Task]) -> list[Task]:
+    def _take(self, run: Run, queue: collections.deque[NodeTask]) -> list[NodeTask]:
         """
         Remove the next batch from the queue, and return it.
 
@@ -191,7 +191,7 @@ class Roll:
             batch.append(queue.popleft())
         return batch
 
-    def _next_batch(self, queue: collections.deque[Task], run: Run) -> Iterator[Step]:
+    def _next_batch(self, queue: collections.deque[NodeTask], run: Run) -> Iterator[Step]:
         action = self.action
         failed = [node.name for node in self.suspects if action.name in node.trials and not gate.is_ignored(run)]
         if failed and not self.is_required and queue[0].name not in failed:
@@ -421,14 +421,14 @@ class PassGate(Step):
             return self.roll.action.name not in failures
         return not failures
 
-    def _halts(self, run: Run, task: Task) -> bool:
+    def _halts(self, run: Run, task: NodeTask) -> bool:
         """Tell whether a node's failure fails the run. A certificate that could not be delivered has harmed nothing."""
         roll = self.roll
         if task.is_optional or (task.node in roll.suspects and not roll.is_required):
             return False
         return roll.action.affects_pods or (roll.action.name in task.node.trials and task.node.minion not in run.transport.silent)
 
-    def _recover(self, run: Run, outcomes: dict[str, Update], verdicts: Mapping[str, gate.Verdict]) -> dict[str, str]:
+    def _recover(self, run: Run, outcomes: dict[str, Update], verdicts: Mapping[str, gate.GateVerdict]) -> dict[str, str]:
         """Check which failed nodes work again, and cordon those that cannot run pods. Return the error of each failed node."""
         action = self.roll.action
         errors = {name: f"{update['error'].rstrip('.')}." for name, update in outcomes.items() if update["error"]}
@@ -440,7 +440,7 @@ class PassGate(Step):
         for node in rolled_back:
             has_killed = node.name in verdicts and bool(verdicts[node.name].killed)
             node.notes["rollback"] = {"change": action.change(node), "error": errors[node.name], "has_killed": has_killed}
-            error = later.get(node.name, gate.Verdict()).error
+            error = later.get(node.name, gate.GateVerdict()).error
             errors[node.name] += f" It was rolled back, but {error}." if error else " It was rolled back."
             if action.rollback_advice and not error:
                 errors[node.name] += f" {action.rollback_advice}"

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping
 
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import changes, update
-from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import some
-from k8s_core.model.inventory import Node
-from k8s_core.model.nodes import Update
-from k8s_core.model.result import Result
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.runs.result import Result
 
 
 class Rollback(Action):
@@ -18,7 +18,7 @@ class Rollback(Action):
     name = "rollback"
     affects_pods = False  # the update that follows tries a test pod
 
-    def without_drain(self, task: Task) -> str:
+    def without_drain(self, task: NodeTask) -> str:
         return update.without_drain(task.node)
 
     def title(self, batch: Batch) -> str:
@@ -32,10 +32,10 @@ class Rollback(Action):
         return Result("Rolled back.", changes={name: "rolled back" for name, result in outcomes.items() if not result["error"]})
 
 
-def roll(updates: Iterable[Task]) -> Roll:
+def roll(updates: Iterable[NodeTask]) -> Roll:
     """Return the roll for those of the nodes that are in the middle of a change of which this master has no baseline."""
     tasks = [
-        Task(task.node, changes.rollback_drains(task.node.machine), is_optional=True)
+        NodeTask(task.node, changes.rollback_drains(task.node.machine), is_optional=True)
         for task in updates
         if task.node.machine and _is_unverified(task.node) and not task.is_optional
     ]

@@ -16,15 +16,16 @@ from k8s_core.master.nodes import jobs, manual
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.master.pki import foreign, rotation
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import clock, net, nodes
-from k8s_core.model.config import workers
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import clock, net
 
 
 def manual_nodes(run: Run) -> list[str]:
     """Return the names of the manual nodes that Salt does not reach."""
-    return [node.name for node in run.nodes.of(Kind.MANUAL) if not (node.machine or node.is_unsynced)]
+    return [node.name for node in run.nodes.of(NodeKind.MANUAL) if not (node.machine or node.is_unsynced)]
 
 
 def foreign_nodes(run: Run, evicted: Collection[str] = ()) -> list[Node]:
@@ -59,7 +60,7 @@ def _instructions(run: Run, manuals: Sequence[str], others: Sequence[Node]) -> s
             foreign.write(pki, node.name, workers.default_server(run.config) if run.request.evict else "")
             lines.append(f"  {script_command(run, node)}")
     if others:
-        annotation = f"{nodes.CONFIRMED_AUTHORITIES}={','.join(foreign.tokens(pki))}"
+        annotation = f"{node_schema.CONFIRMED_AUTHORITIES}={','.join(foreign.tokens(pki))}"
         lines.append(
             "If you update a kubelet yourself (docs/ca-rotation.md), confirm that: "
             f"`kubectl annotate --overwrite node NAME {annotation}`"

@@ -8,21 +8,22 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Plan, Run, Step, error_of
 from k8s_core.master.nodes import gate, inventory, jobs, preflight, registration
-from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, Task, outcome
-from k8s_core.master.nodes.changes import Change, kills_containers
+from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, NodeTask, outcome
+from k8s_core.master.nodes.changes import KubeletChange, kills_containers
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import material
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import displacement, handlers, node_files, node_health, nodes
-from k8s_core.model.config import downloads
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import downloads
 from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
-from k8s_core.model.displacement import Limits
-from k8s_core.model.inventory import Kind, Node, Rollback, Target
-from k8s_core.model.nodes import Update
-from k8s_core.model.request import Workflow
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes import displacement, handlers, node_files, node_health, node_reports
+from k8s_core.model.nodes.displacement import Limits
+from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote, Target
+from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.runs.request import Workflow
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import mirror, pillar
 
 
@@ -34,31 +35,31 @@ class KubeletUpdate(Action):
     A node rolls back by itself if its kubelet does not come back. After other failures, the master tells it to roll back.
     """
 
-    changes: Mapping[str, Change]
+    changes: Mapping[str, KubeletChange]
     servers: Collection[str] | None = None  # the API URLs that already serve before the control plane is changed; None if all do
     is_required: bool = True
     live_texts: Mapping[str, Any] = field(default_factory=dict)  # in a test run, the responses to ``k8s_node.texts``
     name = inventory.UPDATE
     can_roll_back = True
 
-    def tasks(self, run: Run) -> list[Task]:
+    def tasks(self, run: Run) -> list[NodeTask]:
         """Return a task for each change. A node that is already broken does not fail a scheduled run."""
         tasks = []
         for change in self.changes.values():
             node = change.node
             is_optional = run.request.scheduled and (node.is_broken or not node.reports) and self.name not in node.trials
-            tasks.append(Task(node, change.drains, bool(node.api) and not change.is_new, is_optional or not self.is_required))
+            tasks.append(NodeTask(node, change.drains, bool(node.api) and not change.is_new, is_optional or not self.is_required))
         return tasks
 
     def change(self, node: Node) -> str:
         return node.target.digest if node.target else self.name
 
-    def errors(self, run: Run, task: Task) -> Iterator[str]:
+    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
         node, target, machine = task.node, task.node.target, task.node.machine
         if not (target and machine):
             return
         api_serves = self.servers is None or target.question["server"] in self.servers
-        members = [node] if node.api or not machine["foreign"] else run.nodes.of(Kind.FOREIGN)
+        members = [node] if node.api or not machine["foreign"] else run.nodes.of(NodeKind.FOREIGN)
         # A restored Node looks as if it reported, until the controller manager has waited for its kubelet.
         is_stale = run.request.workflow is Workflow.RESTORE and node_health.LOGS in node.failures
         objects = {other.name: other.api for other in members if other.api and not is_stale}
@@ -67,7 +68,7 @@ class KubeletUpdate(Action):
             if row["name"] in machine["downloads"] and (error := mirror.refusal(row)):
                 yield error
 
-    def without_drain(self, task: Task) -> str:
+    def without_drain(self, task: NodeTask) -> str:
         return without_drain(task.node)
 
     def draining(self, run: Run, batch: Batch) -> list[Node]:
@@ -129,13 +130,13 @@ class KubeletUpdate(Action):
         if not run.test and not all(task.is_in_service for task in batch):
             yield Plan("Let pods onto the new nodes", admit)
 
-    def _lines(self, change: Change) -> dict[str, Any]:
+    def _lines(self, change: KubeletChange) -> dict[str, Any]:
         """Return the differences in release and files that a test run shows for a node."""
         live, declared = self.live_texts.get(change.name, {}), change.target.texts
         lines: dict[str, Any] = (
             {"release": {"old": change.release, "new": change.target.release}} if "release" in change.reasons else {}
         )
-        if live and nodes.has_type(live, dict[str, str]):
+        if live and node_reports.has_type(live, dict[str, str]):
             names = [name for name in change.reasons if name in live or name in declared]
             lines["files"] = {name: node_files.difference(name, live.get(name), declared.get(name)) for name in names}
         return lines
@@ -170,17 +171,17 @@ def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[st
         run, members, jobs.change_s(run), function, argument, config["worker"]["ready_timeout_s"], ready, keep, **keywords
     )
     return {
-        name: cast(Update, response) if nodes.has_type(response, Update) else outcome(error_of(response))
+        name: cast(Update, response) if node_reports.has_type(response, Update) else outcome(error_of(response))
         for name, response in responses.items()
     }
 
 
-def _row(change: Change) -> dict[str, Any]:
+def _row(change: KubeletChange) -> dict[str, Any]:
     releases = {"from": {"release": change.release} if change.release else None, "to": {"release": change.target.release}}
-    return {"node": change.name, "component": nodes.KUBELET, "process": change.process, **releases}
+    return {"node": change.name, "component": node_schema.KUBELET, "process": change.process, **releases}
 
 
-def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
+def displaced(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
     """Return by node why the restart with its new settings would push running pods out."""
     relevant = {"kubelet.yaml", "kubelet.service", "adopted", "set up by hand"}
     limits = {}
@@ -193,10 +194,10 @@ def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
     return jobs.ask(run, "displaced", limits) if limits else {}
 
 
-def dropped_runtimes(run: Run, changes: Sequence[Change]) -> dict[str, str]:
+def dropped_runtimes(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
     """Return by node which pods use a runtime that its new file for containerd lacks. A drain would only move that fault."""
     dropped = {
-        change.name: handlers.dropped(machine, change.target.texts[nodes.RUNTIME_CONFIG])
+        change.name: handlers.dropped(machine, change.target.texts[node_schema.RUNTIME_CONFIG])
         for change in changes
         if (machine := change.node.machine) and change.node.api and machine["runtime"]["managed"] and machine["handlers"]
     }
@@ -211,7 +212,7 @@ def dropped_runtimes(run: Run, changes: Sequence[Change]) -> dict[str, str]:
     }
 
 
-def rolled_back(run: Run) -> dict[str, Rollback]:
+def rolled_back(run: Run) -> dict[str, RollbackNote]:
     """
     Return the nodes that have rolled the declared change back.
 
@@ -224,7 +225,7 @@ def rolled_back(run: Run) -> dict[str, Rollback]:
         if node.target and change and change == node.target.digest and not node.target.is_reached(node.machine):
             result[node.name] = node.notes["rollback"]
         elif node.target and node.machine and (error := node.target.failure(node.machine)):
-            result[node.name] = Rollback(change=node.target.digest, error=error, has_killed=False)
+            result[node.name] = RollbackNote(change=node.target.digest, error=error, has_killed=False)
     return result
 
 
@@ -251,7 +252,7 @@ class IssueNodeFiles(PkiStep):
         for node in self.members:
             assert node.target and node.machine
             # The manifest comes first: with it, the SLS `worker` leaves a node alone. A foreign runtime gets no passwords.
-            names = (nodes.MANIFEST, *node.target.fingerprints(node.machine))
+            names = (node_schema.MANIFEST, *node.target.fingerprints(node.machine))
             texts |= {f"{shares.share(pki, node.id)}/{name}": node.target.texts[name] for name in names}
             addresses[node.id], node.has_files = node.target.node.addresses, True
         changes = material.for_nodes(pki, addresses, texts)

@@ -5,22 +5,24 @@ from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.nodes import jobs
-from k8s_core.master.nodes.action import Task
+from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.wording import by_reason, override, some
-from k8s_core.model import masking, node_check, node_files, nodes
-from k8s_core.model.config import election, fields, workers
+from k8s_core.model.config import masking, node_schema
+from k8s_core.model.config.derive import election, workers
+from k8s_core.model.config.parse import fields
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.inventory import Node, Target
-from k8s_core.model.node_check import Complaint
-from k8s_core.model.nodes import Machine
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes import node_check, node_files, node_reports
+from k8s_core.model.nodes.inventory import Node, Target
+from k8s_core.model.nodes.node_check import Complaint
+from k8s_core.model.nodes.node_reports import Machine
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import pillar
 
 TITLE = "Check the files of the nodes"
 LIMIT_S = 300
 
 
-def steps(tasks: Iterable[Task], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
+def steps(tasks: Iterable[NodeTask], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
     """
     Yield the step that validates the new files on one node of each combination of pool, runtime and cgroup version.
 
@@ -46,7 +48,7 @@ def _preview(target: Target) -> dict[str, str]:
             text = go_yaml.dump(
                 {key: value for key, value in document.items() if not node_files.is_private(str(key))}, sort_keys=False
             )
-            command = "".join(f"ExecStart={line}\n" for line in nodes.COMMAND.findall(target.texts[unit]))
+            command = "".join(f"ExecStart={line}\n" for line in node_schema.COMMAND.findall(target.texts[unit]))
             if node_files.public(unit, command) == command and str(masking.redact(text, ())) == text:
                 texts |= {unit: command, name: text}
     return texts
@@ -76,7 +78,7 @@ class CheckFiles(Step):
         errors, warnings = list[tuple[str, str]](), list[tuple[str, str]]()
         is_lenient, can_override = "unknown-fields" in run.config["rollout"]["ignore"], True
         for node, (target, machine) in targets.items():
-            if not nodes.has_type(response := responses[node.name], list[Complaint]):
+            if not node_reports.has_type(response := responses[node.name], list[Complaint]):
                 warnings.append((node.name, f"not checked: its files: {error_of(response)}"))
                 continue
             for complaint in response:
@@ -92,11 +94,11 @@ class CheckFiles(Step):
 
 def _describe(target: Target, machine: Machine, complaint: Complaint) -> str:
     file, path, text = complaint["file"], complaint["path"], complaint["text"].rstrip(".")
-    if file == nodes.RUNTIME_CONFIG:
+    if file == node_schema.RUNTIME_CONFIG:
         program, key = f"containerd {target.runtime_version(machine)}", target.key("containerd", *path)
     elif file == node_check.FLAGS:
         units = [name for name in workers.programs(target.settings) if f"--{''.join(path)}" in target.texts[f"{name}.service"]]
-        name = next(iter(units), nodes.KUBELET)
+        name = next(iter(units), node_schema.KUBELET)
         is_declared = "".join(path) in target.settings["flags"]
         program, key = f"{name} {target.release}", target.key(*([file, *path] if is_declared else ["files", f"{name}.service"]))
     else:

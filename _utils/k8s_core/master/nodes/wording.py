@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping
 
 from k8s_core.master.engine.step import Run
-from k8s_core.model import messages
 from k8s_core.model.config.sections import Override
+from k8s_core.model.util import messages
 
 MAX_NAMES = 10
 

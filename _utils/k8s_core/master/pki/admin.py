@@ -5,10 +5,10 @@ import os
 from cryptography import x509
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import messages, net
 from k8s_core.model.config.types import Config
 from k8s_core.model.pki import contents
-from k8s_core.model.request import User
+from k8s_core.model.runs.request import User
+from k8s_core.model.util import messages, net
 from k8s_core.system import files
 from k8s_core.system.pki import issue, kubeconfig
 

@@ -18,8 +18,8 @@ from collections.abc import Callable, Sequence
 from salt.exceptions import SaltInvocationError
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model import encoding
 from k8s_core.model.pki import pem
+from k8s_core.model.util import encoding
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep

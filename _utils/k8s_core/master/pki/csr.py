@@ -13,10 +13,10 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model.config.grammar.values import NODE_NAME as NAME  # one rule for all objects without a namespace
 from k8s_core.model.config.types import Pki
-from k8s_core.model.config.values import NODE_NAME as NAME  # one rule for all objects without a namespace
+from k8s_core.model.keys.csr import CLIENT, KUBELET, SERVING, USAGE, SigningRequest
 from k8s_core.model.pki import pem
-from k8s_core.model.pki.csr import CLIENT, KUBELET, SERVING, USAGE, Request
 from k8s_core.system.pki import issue
 
 ALWAYS = {"digital signature", "key encipherment"}  # usages that are always allowed, and optional
@@ -24,11 +24,11 @@ NODES, EVERYTHING = "system:nodes", "system:masters"
 DAY_S = 24 * 3600
 
 
-def shaped(response: Any) -> list[Request]:
+def shaped(response: Any) -> list[SigningRequest]:
     """Return the well-formed requests in a controller's response."""
     fields, items = ("name", "signer", "user", "request"), response if isinstance(response, list) else []
     return [
-        cast(Request, item)
+        cast(SigningRequest, item)
         for item in items
         if isinstance(item, dict)
         and all(isinstance(item.get(field), str) for field in fields)
@@ -38,7 +38,7 @@ def shaped(response: Any) -> list[Request]:
     ]
 
 
-def sign(pki: Pki, request: Request) -> str:
+def sign(pki: Pki, request: SigningRequest) -> str:
     """Sign a request, and return the certificate as PEM. Raises FormulaError with the reason if the request is refused."""
     try:
         csr = x509.load_pem_x509_csr(request["request"].encode())
@@ -55,7 +55,7 @@ def sign(pki: Pki, request: Request) -> str:
     return issue.leaf(pki, "signer", csr.subject, csr.public_key(), [USAGE[request["signer"]]], days, names)
 
 
-def refusal(request: Request, subject: x509.Name, names: x509.SubjectAlternativeName | None) -> str:
+def refusal(request: SigningRequest, subject: x509.Name, names: x509.SubjectAlternativeName | None) -> str:
     """Return why a request for this subject and these names must not be signed, or ""."""
     signer, usages = request["signer"], set(map(str, request["usages"]))
     groups = [str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]

@@ -5,11 +5,11 @@ import os
 from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.master.pki import rotation, workers
-from k8s_core.model import messages
-from k8s_core.model.bootstrap import Mark
-from k8s_core.model.config import certificates, runtime
+from k8s_core.model.config.derive import certificates, runtime
 from k8s_core.model.config.types import Config, Pki
+from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.model.pki import pem
+from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 

@@ -8,10 +8,10 @@ import os
 import shlex
 from collections.abc import Iterable
 
-from k8s_core.model import nodes
+from k8s_core.model.config import node_schema
 from k8s_core.model.config.types import Pki
+from k8s_core.model.keys.pairs import paths_of
 from k8s_core.model.pki import contents, pem
-from k8s_core.model.pki.pairs import paths_of
 from k8s_core.system import files
 from k8s_core.system.pki import issue
 
@@ -115,7 +115,7 @@ def write(pki: Pki, node: str, fallback: str = "") -> None:
         "fallback": fallback,
         "authority": base64.b64encode(issue.read_text(paths_of(pki["directory"], "kubernetes")["public"]).encode()).decode(),
         "client": base64.b64encode((certificate + key).encode()).decode(),
-        "confirmation": json.dumps({"metadata": {"annotations": {nodes.CONFIRMED_AUTHORITIES: ",".join(tokens(pki))}}}),
+        "confirmation": json.dumps({"metadata": {"annotations": {node_schema.CONFIRMED_AUTHORITIES: ",".join(tokens(pki))}}}),
     }
     os.makedirs(os.path.dirname(path(pki, node)), mode=0o700, exist_ok=True)
     head = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())

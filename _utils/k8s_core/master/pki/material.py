@@ -19,11 +19,14 @@ from cryptography import x509
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import archive, links, rotation, workers
-from k8s_core.model import arguments, bootstrap, messages, nodes
-from k8s_core.model.bootstrap import Mark
-from k8s_core.model.config import certificates
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
-from k8s_core.model.pki import contents, pem
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.pki import contents, pem, uses
+from k8s_core.model.runs import arguments
+from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints, issue, tree
 
@@ -35,7 +38,7 @@ DIRECTORIES = ("", "authorities", "shared", "admin", "brought", "hosts")
 Done = Literal["made", "reused", "removed"]
 
 
-class Change(NamedTuple):
+class FileChange(NamedTuple):
     """Describes why and how a file is changed."""
 
     why: str
@@ -43,7 +46,7 @@ class Change(NamedTuple):
     undo: archive.Undo | None = None
 
 
-class Step(NamedTuple):
+class FileFix(NamedTuple):
     """Describes a file that is not as declared, and the action that fixes it."""
 
     path: str
@@ -52,7 +55,7 @@ class Step(NamedTuple):
     done: Done = "made"
 
 
-class Pair(NamedTuple):
+class PairPaths(NamedTuple):
     """Holds the paths of a certificate and its key."""
 
     path: str
@@ -61,7 +64,7 @@ class Pair(NamedTuple):
 
 def differences(
     pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None
-) -> dict[str, Change]:
+) -> dict[str, FileChange]:
     """
     Return the changes that are due, by path; {} if all files are as declared. Nothing is written.
 
@@ -78,15 +81,17 @@ def differences(
 
     Raises FormulaError if a CA or a shared key is lost, because the formula never generates a replacement.
     """
-    return {step.path: Change(step.why, step.done) for step in _steps(pki, force, exists, dropped, mark)}
+    return {step.path: FileChange(step.why, step.done) for step in _steps(pki, force, exists, dropped, mark)}
 
 
-def make(pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None) -> dict[str, Change]:
+def make(
+    pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None
+) -> dict[str, FileChange]:
     """Apply the ``differences``. Each file is written atomically, readable only by its owner. Undeclared files are archived."""
     return _take(pki, lambda pki: _steps(pki, force, exists, dropped, mark))
 
 
-def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run: bool = False) -> dict[str, Change]:
+def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run: bool = False) -> dict[str, FileChange]:
     """Make the files that a worker needs to join (``workers.texts``), and return the changes. ``make`` renews them later."""
     try:
         server = server and arguments.https_url(server)
@@ -100,24 +105,24 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
 
 def for_nodes(
     pki: Pki, addresses: Mapping[str, Sequence[str]], texts: Mapping[str, str], dry_run: bool = False
-) -> dict[str, Change]:
+) -> dict[str, FileChange]:
     """Write the host directories of the nodes in ``addresses``, and return the changes. ``texts`` maps paths to contents."""
 
-    def steps(pki: Pki) -> Iterator[Step]:
+    def steps(pki: Pki) -> Iterator[FileFix]:
         yield from _directories(pki, {workers.share(pki, worker) for worker in addresses})
         for path, text in texts.items():
             if not os.path.exists(path) or files.text(path) != text:
-                yield Step(path, "not as declared", functools.partial(files.write, path, text))
+                yield FileFix(path, "not as declared", functools.partial(files.write, path, text))
         for worker, node_addresses in addresses.items():
             for path in sorted(glob.glob(f"{glob.escape(workers.share(pki, worker))}/*")):
-                if path not in texts and nodes.is_runtime_file(os.path.basename(path)):  # it may have a password
-                    yield Step(path, "no longer declared", functools.partial(files.remove, path))
+                if path not in texts and node_schema.is_runtime_file(os.path.basename(path)):  # it may have a password
+                    yield FileFix(path, "no longer declared", functools.partial(files.remove, path))
             sans = [f"DNS:{workers.node_name(pki, worker)}", *(f"IP:{address}" for address in node_addresses)]
             yield from _leaf(pki, workers.certificate(pki, worker, sans), False)
             for delivery in workers.authorities(pki, worker):
                 yield from _delivery(pki, delivery)
 
-    return {step.path: Change(step.why, step.done) for step in steps(pki)} if dry_run else _take(pki, steps)
+    return {step.path: FileChange(step.why, step.done) for step in steps(pki)} if dry_run else _take(pki, steps)
 
 
 @contextlib.contextmanager
@@ -136,14 +141,14 @@ def lend_encryption_keys(pki: Pki, minion: str) -> Iterator[None]:
         yield
 
 
-def _take(pki: Pki, steps: Callable[[Pki], Iterator[Step]]) -> dict[str, Change]:
+def _take(pki: Pki, steps: Callable[[Pki], Iterator[FileFix]]) -> dict[str, FileChange]:
     """Execute the steps while holding the lock of the PKI directory, and return the changes by path."""
-    changes: dict[str, Change] = {}
+    changes: dict[str, FileChange] = {}
     pki = {**pki, "stamp": archive.now()}
     with archive.locked(pki["directory"]):
         archive.sweep(pki["directory"])
         for step in steps(pki):
-            changes[step.path] = Change(step.why, step.done, step.act())
+            changes[step.path] = FileChange(step.why, step.done, step.act())
     return changes
 
 
@@ -166,7 +171,7 @@ def key_names(cfg: Config) -> set[str]:
     return {*certificates.encryption_keys(cfg["encryption"]), *names, *(reference.get(name, name) for name in names)}
 
 
-def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None) -> Iterator[Step]:
+def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None) -> Iterator[FileFix]:
     files.refuse_closed(os.path.join(pki["directory"], name) for name in DIRECTORIES)
     _refuse_if_lost(pki, exists)
     deliveries = [row for row in pki["deliveries"] if row["name"] != bootstrap.FILE]
@@ -197,30 +202,30 @@ def check_sources(deliveries: Iterable[Delivery]) -> None:
         _bundle(_source(delivery), delivery)
 
 
-def _directories(pki: Pki, shares: set[str]) -> Iterator[Step]:
-    yield from (Step(link, "missing", act) for link, act in links.lacking(pki, shares))
+def _directories(pki: Pki, shares: set[str]) -> Iterator[FileFix]:
+    yield from (FileFix(link, "missing", act) for link, act in links.lacking(pki, shares))
     names = [os.path.join(pki["directory"], name).rstrip("/") for name in DIRECTORIES]
     names += sorted(shares | {os.path.dirname(share) for share in shares})
     for path in dict.fromkeys(names):
         if not os.path.isdir(path):
-            yield Step(path, "missing", functools.partial(os.makedirs, path, mode=0o700))
+            yield FileFix(path, "missing", functools.partial(os.makedirs, path, mode=0o700))
         elif os.stat(path).st_mode & 0o077:
-            yield Step(path, "readable by others", functools.partial(os.chmod, path, 0o700))
+            yield FileFix(path, "readable by others", functools.partial(os.chmod, path, 0o700))
 
 
-def _pair(pki: Pki, name: str) -> Iterator[Step]:
+def _pair(pki: Pki, name: str) -> Iterator[FileFix]:
     """Yield the steps that create a CA or the service-account key pair. An interrupted rotation's file changes come first."""
     paths, exchanged = rotation.paths_of(pki["directory"], name), rotation.pending(pki, name)
     for path, why in exchanged.items():
-        yield Step(path, why, lambda: rotation.settle(pki, name))
+        yield FileFix(path, why, lambda: rotation.settle(pki, name))
     key_path, path, is_authority = paths["key"], paths["public"], name != rotation.SERVICE_ACCOUNT
     if not os.path.exists(key_path):
         _refuse_if_known(pki, key_path, half=path)
-        yield Step(key_path, "missing", lambda: files.write(key_path, issue.new_key(pki)))
+        yield FileFix(key_path, "missing", lambda: files.write(key_path, issue.new_key(pki)))
     if not os.path.exists(path):
         if is_authority and path not in exchanged:
             _refuse_if_known(pki, path)
-        yield Step(path, "missing", lambda: files.write(path, issue.public_half(pki, name, key_path)))
+        yield FileFix(path, "missing", lambda: files.write(path, issue.public_half(pki, name, key_path)))
     elif os.path.exists(key_path) and path not in exchanged and not (issue.is_pair if is_authority else _is_half)(key_path, path):
         if is_authority and _is_half(key_path, path):
             raise FormulaError(f"{path}: the certificate of {key_path} is not the first in this file. Put it first.")
@@ -237,21 +242,21 @@ def _is_half(key: str, public: str) -> bool:
     return own[0] in pem.public_keys("".join(block.text for block in contents.blocks(issue.read_text(public))))
 
 
-def _encryption(pki: Pki) -> Iterator[Step]:
+def _encryption(pki: Pki) -> Iterator[FileFix]:
     if not pki["encryption"]["managed"]:
         return
     for name in pki["encryption_keys"]:
         path = f"{pki['directory']}/shared/{name}"
         if not os.path.exists(path):
             _refuse_if_known(pki, path)
-            yield Step(path, "missing", functools.partial(_write_secret, path))
+            yield FileFix(path, "missing", functools.partial(_write_secret, path))
 
 
 def _write_secret(path: str) -> None:
     files.write(path, base64.b64encode(secrets.token_bytes(32)).decode())
 
 
-def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[Step]:
+def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[FileFix]:
     """
     Yield the steps that issue or renew a leaf certificate.
 
@@ -265,26 +270,28 @@ def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[Step]:
     reusable = former(pki, row) if redeclared else None
     if reusable:
         if reusable.key != key_path:
-            yield Step(key_path, AGAIN, lambda: _take_back(pki, reusable.key, key_path, issue.read_text(reusable.key)), "reused")
+            yield FileFix(
+                key_path, AGAIN, lambda: _take_back(pki, reusable.key, key_path, issue.read_text(reusable.key)), "reused"
+            )
         text = issue.pem_of(issue.read_certificate(reusable.path)) + _chain(pki, row)
-        yield Step(path, AGAIN, lambda: _take_back(pki, reusable.path, path, text), "reused")
+        yield FileFix(path, AGAIN, lambda: _take_back(pki, reusable.path, path, text), "reused")
         return
     put = _put_in_place if redeclared else _replace
     reason = _leaf_fault(pki, row) or ("renewal requested" if force else None)
     if reason:
         issue.refuse_if_expired(pki, row["authority"])
     if not os.path.exists(key_path):
-        yield Step(key_path, "missing", lambda: put(pki, key_path, issue.new_key(pki)))
+        yield FileFix(key_path, "missing", lambda: put(pki, key_path, issue.new_key(pki)))
     elif reason and (not os.path.exists(path) or issue.is_pair(key_path, path)):  # else an interrupted run has replaced the key
-        yield Step(key_path, reason, lambda: put(pki, key_path, issue.new_key(pki)))
+        yield FileFix(key_path, reason, lambda: put(pki, key_path, issue.new_key(pki)))
     if reason:
-        yield Step(path, reason, lambda: put(pki, path, issue.leaf_certificate(pki, row) + _chain(pki, row)))
+        yield FileFix(path, reason, lambda: put(pki, path, issue.leaf_certificate(pki, row) + _chain(pki, row)))
     elif issue.read_text(path).partition(END)[2] != _chain(pki, row):
         text = issue.pem_of(issue.read_certificate(path)) + _chain(pki, row)
-        yield Step(path, "the chain after it differs", lambda: files.write(path, text))
+        yield FileFix(path, "the chain after it differs", lambda: files.write(path, text))
 
 
-def former(pki: Pki, row: Certificate) -> Pair | None:
+def former(pki: Pki, row: Certificate) -> PairPaths | None:
     """Return a withdrawn certificate and key that are still valid for ``row``, or None."""
     keys = archive.withdrawn(pki["directory"], row["key"])
     if os.path.exists(row["key"]):  # an interrupted run may have moved only the key back
@@ -293,7 +300,7 @@ def former(pki: Pki, row: Certificate) -> Pair | None:
         for key in keys:
             with suppress(FormulaError, OSError):  # if no withdrawn pair is readable, a new one is issued
                 if not _leaf_fault(pki, {**row, "path": path, "key": key}):
-                    return Pair(path, key)
+                    return PairPaths(path, key)
     return None
 
 
@@ -317,7 +324,7 @@ def _chain(pki: Pki, row: Certificate) -> str:
     return issue.read_text(path) if path else ""
 
 
-def _cluster(pki: Pki, mark: Mark | None) -> Iterator[Step]:
+def _cluster(pki: Pki, mark: Mark | None) -> Iterator[FileFix]:
     """Yield the steps that write the cluster mark for the master and all controllers. It says whether the cluster exists."""
     if not mark:
         return
@@ -326,9 +333,9 @@ def _cluster(pki: Pki, mark: Mark | None) -> Iterator[Step]:
     for path in [own, *(row["target"] for row in pki["deliveries"] if row["name"] == bootstrap.FILE)]:
         if not os.path.exists(path):
             put = functools.partial(files.write if path == own else functools.partial(_put_in_place, pki), path, text)
-            yield Step(path, "missing", put)
+            yield FileFix(path, "missing", put)
         elif issue.read_text(path) != text:
-            yield Step(path, f"the cluster is {mark['state']}", functools.partial(_replace_mark, path, text))
+            yield FileFix(path, f"the cluster is {mark['state']}", functools.partial(_replace_mark, path, text))
 
 
 def _replace_mark(path: str, text: str) -> archive.Undo | None:
@@ -350,7 +357,7 @@ def _source(row: Delivery) -> str:
     return source
 
 
-def _delivery(pki: Pki, row: Delivery) -> Iterator[Step]:
+def _delivery(pki: Pki, row: Delivery) -> Iterator[FileFix]:
     """
     Yield a step that copies a file to a host directory, if it is missing or differs there.
 
@@ -359,15 +366,15 @@ def _delivery(pki: Pki, row: Delivery) -> Iterator[Step]:
     source = _source(row)
     text = _bundle(source, row)
     if not text or not os.path.exists(row["target"]):
-        yield Step(row["target"], "missing", lambda: _put_in_place(pki, row["target"], _bundle(source, row)))
+        yield FileFix(row["target"], "missing", lambda: _put_in_place(pki, row["target"], _bundle(source, row)))
     elif text != issue.read_text(row["target"]):
         # The host directory may have the last copy of the previous version.
         brought = source.startswith(f"{pki['directory']}/brought/")
         write = functools.partial(_replace, pki) if brought else files.write
-        yield Step(row["target"], f"differs from {source}", functools.partial(write, row["target"], text))
+        yield FileFix(row["target"], f"differs from {source}", functools.partial(write, row["target"], text))
 
 
-def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
+def _undeclared(pki: Pki, dropped: bool) -> Iterator[FileFix]:
     """
     Yield the steps that remove undeclared files from the host directories, and all files of former controllers.
 
@@ -381,13 +388,13 @@ def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
         if path in declared or os.path.basename(path) in pki["by_hand"] or not os.path.isfile(path):
             continue
         if dropped or os.path.dirname(path) not in host_directories or "-----BEGIN " in files.text(path):
-            yield Step(path, REMOVED, functools.partial(_put_in_place, pki, path, None), "removed")
+            yield FileFix(path, REMOVED, functools.partial(_put_in_place, pki, path, None), "removed")
 
 
 def read(path: str, row: Delivery) -> str:
     """Read a source file, and return only the kinds of content that ``row`` may deliver. Raises FormulaError."""
     kinds = tuple(row.get("kinds", ()))
-    text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM" if kinds else "")
+    text = issue.read_text(path, "the key in base64" if uses.SECRET in kinds else "PEM" if kinds else "")
     try:
         return contents.select(text, kinds)
     except FormulaError as exc:
@@ -396,8 +403,8 @@ def read(path: str, row: Delivery) -> str:
 
 def misplaced_keys(pki: Pki) -> list[str]:
     """Return warnings about private keys in source files and delivered files that should have only public content."""
-    rows = [row for row in pki["deliveries"] if {*row.get("kinds", ())} - {certificates.SECRET}]
-    rows = [row for row in rows if certificates.PRIVATE_KEY not in row["kinds"]]
+    rows = [row for row in pki["deliveries"] if {*row.get("kinds", ())} - {uses.SECRET}]
+    rows = [row for row in rows if uses.PRIVATE_KEY not in row["kinds"]]
     sources = {path for row in rows for path in row["sources"] if contents.has_private_key(files.text(path))}
     targets = [row["target"] for row in rows]
     targets += [f"{workers.share(pki, worker)}/{name}" for worker in workers.names(pki) for name in ("ca.crt", "client-ca.crt")]

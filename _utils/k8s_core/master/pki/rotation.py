@@ -2,8 +2,7 @@
 Rotates a CA or the service-account key in the master's files.
 
 A rotation has three stages: ``trust`` the new pair, ``sign`` with it, and ``drop`` the former pair. Each stage changes files on
-the master, and a rollout follows. A stage file beside the pair records the current stage. In the code, a stage is a ``Step``, and
-the stage file is the ``mark``.
+the master, and a rollout follows. A stage file beside the pair records the current stage. The code calls it the ``mark``.
 
 Without overlap, the files pass through all stages at once. One rollout follows, which stops all components, so the old and the
 new pair are never trusted at the same time.
@@ -19,31 +18,31 @@ import yaml
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.pki import archive
-from k8s_core.model import encoding
 from k8s_core.model.config.types import Pki
+from k8s_core.model.keys.pairs import SERVICE_ACCOUNT, Paths, managed, paths_of
 from k8s_core.model.pki import pem
-from k8s_core.model.pki.pairs import SERVICE_ACCOUNT, Paths, managed, paths_of
+from k8s_core.model.util import encoding
 from k8s_core.system import files
 from k8s_core.system.pki import issue
 
 __all__ = ["SERVICE_ACCOUNT", "managed", "paths_of"]  # the master uses these through this module, too
 
-Step = Literal["trust", "sign", "drop", "end"]  # "end" removes the stage file
-STEPS: tuple[Step, ...] = ("trust", "sign", "drop")
+RotationStage = Literal["trust", "sign", "drop", "end"]  # "end" removes the stage file
+STEPS: tuple[RotationStage, ...] = ("trust", "sign", "drop")
 DESCRIPTIONS = {
     "trust": "the new one is trusted too, and the old one still signs",
     "sign": "the new one signs, and the old one is still trusted",
     "drop": "the old one is no longer trusted",
 }
-Changes = dict[str, dict[str, Step | None]]  # {name: {"old": step or None, "new": step}}
+Changes = dict[str, dict[str, RotationStage | None]]  # {name: {"old": step or None, "new": step}}
 Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the action
 
 
-class Plan(TypedDict, total=False):
+class RotationPlan(TypedDict, total=False):
     """Describes what is left to do in a rotation."""
 
     names: list[str]
-    steps: list[Step]
+    steps: list[RotationStage]
     begins: bool
     waited: bool  # with overlap only: ``wait`` was called, or the rotation has reached ``drop``
     fault: str  # why nothing can be done, or ""
@@ -55,7 +54,7 @@ def plan(
     until: str | None = None,
     overlap: bool = True,
     rewound: Mapping[str, str] | None = None,
-) -> Plan:
+) -> RotationPlan:
     """
     Return what is left to do in a rotation.
 
@@ -90,7 +89,7 @@ def plan(
         return {"names": names, "steps": ["drop", "end"], "begins": not begun, "fault": ""}
     marks = [{"step": rewound[name]} if rewound and name in rewound else mark for name, mark in zip(names, marks, strict=True)]
     first = min(_number(mark["step"]) or 1 for mark in marks)
-    steps: tuple[Step, ...] = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
+    steps: tuple[RotationStage, ...] = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
     begins, waited = any(not mark["step"] for mark in marks), all("waited" in mark or mark["step"] == "drop" for mark in marks)
     return {"names": names, "steps": list(steps), "begins": begins, "waited": waited, "fault": ""}
 
@@ -131,7 +130,7 @@ def cancel(pki: Pki, name: str) -> None:
         os.unlink(paths["mark"])
 
 
-def describe(name: str, step: Step) -> str:
+def describe(name: str, step: RotationStage) -> str:
     """Return a sentence on the current stage of the rotation of a CA, or of ``service-account``."""
     what = "service-account key" if name == SERVICE_ACCOUNT else f"{name} CA"
     if step == "end":
@@ -139,7 +138,7 @@ def describe(name: str, step: Step) -> str:
     return f"{what}: step {_number(step)} of {len(STEPS)}, {step}: {DESCRIPTIONS[step]}."
 
 
-def differences(pki: Pki, names: list[str], step: Step) -> Changes:
+def differences(pki: Pki, names: list[str], step: RotationStage) -> Changes:
     """Return the rotations that have not reached ``step``."""
     changes = {}
     for name in names:
@@ -149,7 +148,7 @@ def differences(pki: Pki, names: list[str], step: Step) -> Changes:
     return changes
 
 
-def advance(pki: Pki, names: list[str], step: Step) -> Changes:
+def advance(pki: Pki, names: list[str], step: RotationStage) -> Changes:
     """
     Advance rotations to the stage ``step``, and return the ``differences``.
 
@@ -187,7 +186,7 @@ def noted(pki: Pki, name: str, fact: str) -> Any:
     return (_mark(pki["directory"], name) or {}).get(fact)
 
 
-def signing(directory: str) -> dict[str, Step]:
+def signing(directory: str) -> dict[str, RotationStage]:
     """Return the stage, ``sign`` or ``drop``, of each rotation with overlap whose new pair already signs."""
     marks = {name: _mark(directory, name) for name in _under_way(directory)}
     return {name: mark["step"] for name, mark in marks.items() if mark and mark["overlap"] and mark["step"] != "trust"}
@@ -203,7 +202,7 @@ def halves(pki: Pki, name: str) -> list[str]:
     return list(newest.values()) or [paths["public"]]
 
 
-def rewind(pki: Pki, name: str, step: Step, former: str) -> None:
+def rewind(pki: Pki, name: str, step: RotationStage, former: str) -> None:
     """
     Return the files of a rotation to the stage ``trust`` or ``sign``.
 
@@ -281,7 +280,7 @@ def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Change
     for name, change in changes.items():
         if name not in begun and change["old"] in STEPS[1:]:
             settle(pki, name)
-            for step in get_args(Step)[_number(change["old"]) :]:
+            for step in get_args(RotationStage)[_number(change["old"]) :]:
                 advance(pki, [name], step)
         with archive.locked(pki["directory"]):
             remaining = STEPS[max(0, _number(_step(pki["directory"], name)) - 1) :]
@@ -319,7 +318,7 @@ def chain(pki: Pki, name: str) -> str | None:
     raise _lost(paths["cross"])
 
 
-def _write_mark(pki: Pki, name: str, step: Step, overlap: bool = True) -> None:
+def _write_mark(pki: Pki, name: str, step: RotationStage, overlap: bool = True) -> None:
     now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
     begun = (_mark(pki["directory"], name) or {"begun": now})["begun"]
     mark = {"step": step, "since": now, "begun": begun} | ({} if overlap else {"overlap": False})
@@ -347,7 +346,7 @@ def _moves(pki: Pki, name: str) -> Moves:
             yield paths["former"], "no longer trusted", lambda: _drop(pki, paths)
 
 
-def _guessed(paths: Paths) -> Step:
+def _guessed(paths: Paths) -> RotationStage:
     """Infer the stage of a rotation from the pair's files, without the stage file."""
     if os.path.exists(paths["next_key"]):
         return "trust"
@@ -452,7 +451,7 @@ def _mark(directory: str, name: str) -> dict[str, Any] | None:
     return {"since": "?", "begun": "?", "overlap": True, **mark}
 
 
-def _step(directory: str, name: str) -> Step | None:
+def _step(directory: str, name: str) -> RotationStage | None:
     mark = _mark(directory, name)
     return mark["step"] if mark else None
 
@@ -461,7 +460,7 @@ def _number(step: str | None) -> int:
     return STEPS.index(step) + 1 if step in STEPS else 0
 
 
-def _refuse(pki: Pki, name: str, old: str | None, step: Step) -> None:
+def _refuse(pki: Pki, name: str, old: str | None, step: RotationStage) -> None:
     """Raise FormulaError if ``step`` cannot follow ``old``, because a stage would be skipped or a required file is missing."""
     paths = paths_of(pki["directory"], name)
     if name not in managed(pki):

@@ -8,7 +8,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import csr
 from k8s_core.model.config.types import Config
-from k8s_core.model.pki.csr import Request
+from k8s_core.model.keys.csr import SigningRequest
 
 PLACE = "kubernetes_controller:pki:authorities:signer"
 
@@ -34,7 +34,7 @@ def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
     raise FormulaError(f"No API server responded. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
 
 
-def _answer(transport: Transport, cfg: Config, node: str, request: Request, test: bool) -> Answered:
+def _answer(transport: Transport, cfg: Config, node: str, request: SigningRequest, test: bool) -> Answered:
     certificate = refusal = ""
     try:
         certificate = csr.sign(cfg["pki"], request)

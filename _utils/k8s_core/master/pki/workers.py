@@ -13,15 +13,17 @@ from collections.abc import Collection, Mapping
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, links, rotation
-from k8s_core.model import net, nodes
-from k8s_core.model.config import node_errors
-from k8s_core.model.config import workers as declaration
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers as declaration
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
+from k8s_core.model.config.validate import node_errors
+from k8s_core.model.nodes import node_reports
 from k8s_core.model.pki import pem
+from k8s_core.model.util import net
 from k8s_core.system import files
 from k8s_core.system.pki import issue, tree
 
-KEY = nodes.SHARE  # the pillar key under which file_tree serves these files
+KEY = node_schema.SHARE  # the pillar key under which file_tree serves these files
 MARKS = "marks.json"  # in the host directory of a declared node: the labels and taints that its Node last got
 UPDATING = "updating"  # written by release 1.1 if a node stopped responding during a change; names the target generation
 
@@ -100,7 +102,7 @@ def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]
 
 def node_name(pki: Pki, worker: str) -> str:
     """Return the name of the Node that a minion's files are for."""
-    return str(files.load(f"{share(pki, worker)}/{nodes.MANIFEST}").get("name", worker))
+    return str(files.load(f"{share(pki, worker)}/{node_schema.MANIFEST}").get("name", worker))
 
 
 def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
@@ -126,18 +128,18 @@ def names(pki: Pki) -> list[str]:
 
 def managed(pki: Pki) -> list[str]:
     """Return the nodes that a rollout has set up, whether or not they are still declared."""
-    return _having(pki, nodes.MANIFEST)
+    return _having(pki, node_schema.MANIFEST)
 
 
 def was_removed(pki: Pki, worker: str) -> bool:
     """Tell whether the archive has the files of a node that rollouts managed."""
-    return bool(archive.listed(pki["directory"], f"{tree.HOSTS}/{worker}/{KEY}/{nodes.MANIFEST}"))
+    return bool(archive.listed(pki["directory"], f"{tree.HOSTS}/{worker}/{KEY}/{node_schema.MANIFEST}"))
 
 
 def former_names(pki: Pki, worker: str) -> list[str]:
     """Return the names of the Nodes that a minion has or had files for."""
-    pattern = f"{glob.escape(pki['directory'])}/kept/*/{tree.HOSTS}/{glob.escape(worker)}/{KEY}/{nodes.MANIFEST}"
-    paths = [f"{share(pki, worker)}/{nodes.MANIFEST}", *sorted(glob.glob(pattern), reverse=True)]
+    pattern = f"{glob.escape(pki['directory'])}/kept/*/{tree.HOSTS}/{glob.escape(worker)}/{KEY}/{node_schema.MANIFEST}"
+    paths = [f"{share(pki, worker)}/{node_schema.MANIFEST}", *sorted(glob.glob(pattern), reverse=True)]
     return [name for path in paths if (name := files.load(path).get("name"))]
 
 
@@ -154,10 +156,10 @@ def _having(pki: Pki, file: str) -> list[str]:
 
 def credentials(pki: Pki, worker: str) -> dict[str, str]:
     """Return the fingerprints of a node's certificate, key and CAs."""
-    return nodes.fingerprints({name: files.text(f"{share(pki, worker)}/{name}") for name in nodes.CREDENTIALS}, True)
+    return node_reports.fingerprints({name: files.text(f"{share(pki, worker)}/{name}") for name in node_schema.CREDENTIALS}, True)
 
 
-def marks(pki: Pki, worker: str) -> nodes.Marks:
+def marks(pki: Pki, worker: str) -> node_schema.Marks:
     """
     Return the labels and taints that the formula last applied to a Node.
 
@@ -177,14 +179,14 @@ def forget_update(pki: Pki, worker: str) -> None:
     files.remove(f"{share(pki, worker)}/{UPDATING}")
 
 
-def note_marks(pki: Pki, worker: str, given: nodes.Marks) -> None:
+def note_marks(pki: Pki, worker: str, given: node_schema.Marks) -> None:
     """Record the labels and taints that the formula has applied to a Node."""
     files.write(f"{share(pki, worker)}/{MARKS}", json.dumps(given) + "\n")
 
 
 def server(pki: Pki, worker: str) -> str:
     """Return the API's URL in a node's files on the master. The node may not have installed them yet."""
-    return nodes.server_of(files.text(f"{share(pki, worker)}/bootstrap.kubeconfig"))
+    return node_schema.server_of(files.text(f"{share(pki, worker)}/bootstrap.kubeconfig"))
 
 
 def set_server(pki: Pki, worker: str, url: str) -> None:
@@ -201,9 +203,12 @@ def make_manual(pki: Pki, worker: str, contents: Mapping[str, str]) -> None:
     """
     directory = share(pki, worker)
     with archive.locked(pki["directory"]):
-        for name in contents.keys() - {*nodes.CREDENTIALS}:
+        for name in contents.keys() - {*node_schema.CREDENTIALS}:
             files.write(f"{directory}/{name}", contents[name])
-        for name in [*({*os.listdir(directory)} - {*contents, *nodes.CREDENTIALS, nodes.MANIFEST}), nodes.MANIFEST]:
+        for name in [
+            *({*os.listdir(directory)} - {*contents, *node_schema.CREDENTIALS, node_schema.MANIFEST}),
+            node_schema.MANIFEST,
+        ]:
             files.remove(f"{directory}/{name}")
 
 

@@ -8,7 +8,7 @@ import yaml
 from k8s_core.model.adoption import changes, keys, leftovers, proposal
 from k8s_core.model.adoption.inspection import Inspection, named_paths, origin
 from k8s_core.model.adoption.ledger import Entries
-from k8s_core.model.adoption.leftovers import Verdict
+from k8s_core.model.adoption.leftovers import LeftoverVerdict
 from k8s_core.model.adoption.proposal import Proposal
 from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.formats import go_yaml
@@ -86,7 +86,7 @@ def _section(title: str, lines: Sequence[str]) -> str:
     return "\n".join([title, *(f"  * {line}" for line in lines)]) if lines else ""
 
 
-def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[Verdict], has_etcd: bool) -> str:
+def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[LeftoverVerdict], has_etcd: bool) -> str:
     """Describe the former installer's files that stay on the controllers when the adoption is finished."""
     lines = leftovers.listing(verdicts)
     if lines:

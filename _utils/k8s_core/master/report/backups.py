@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from k8s_core.errors import suppress
 from k8s_core.master.report import terminal
-from k8s_core.model import backup, clock
-from k8s_core.model.backup import Copy
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import Copy
+from k8s_core.model.util import clock
 
 HEADINGS = ("NAME", "AGE", "SIZE", "REVISION", "RELEASE", "KEYS", "PROVEN", "WHERE")
 

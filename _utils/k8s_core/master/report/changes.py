@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from k8s_core.model.record import TableRow
+from k8s_core.model.runs.record import TableRow
 
 HIDDEN = ("process", "generation")  # not in the diff: the heading shows the first, and the second has only digests
 
 
-class Change(NamedTuple):
+class ComponentChange(NamedTuple):
     """Describes a change of a component that is the same on one or more machines."""
 
     component: str
@@ -17,14 +17,14 @@ class Change(NamedTuple):
     nodes: list[str]
 
 
-def grouped(rows: Iterable[TableRow]) -> list[Change]:
+def grouped(rows: Iterable[TableRow]) -> list[ComponentChange]:
     """Return the changes in a record's rows, in their order. Identical changes on several machines are merged."""
     nodes: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
     for row in rows:
         process, diff = str(row.get("process") or ""), tuple(lines(row.get("changes")))
         if process or diff:
             nodes.setdefault((str(row["component"]), process, diff), []).append(str(row["node"]))
-    return [Change(*key, names) for key, names in nodes.items()]
+    return [ComponentChange(*key, names) for key, names in nodes.items()]
 
 
 def lines(changes: object) -> Iterator[str]:

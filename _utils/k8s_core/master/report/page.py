@@ -13,7 +13,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.report import changes, summary
 from k8s_core.master.report.record import describe
 from k8s_core.model.formats.html import Html, element
-from k8s_core.model.record import Progress, Record, TableRow
+from k8s_core.model.runs.record import ProgressEvent, Record, TableRow
 from k8s_core.system import files
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
@@ -112,7 +112,7 @@ def _failures(data: Record) -> Iterable[Html]:
 
 def _time_line(data: Record) -> Iterable[Html]:
     """Yield the timeline, with a lane for each machine and component that reported progress, sorted by ``_interrupted``."""
-    lanes: dict[tuple[str, str], list[Progress]] = {}
+    lanes: dict[tuple[str, str], list[ProgressEvent]] = {}
     for event in data.get("progress", []):
         for component in event["component"].split(", "):
             lanes.setdefault((event["node"], component), []).append(event)
@@ -152,12 +152,12 @@ def _marks(end: float) -> Iterable[Html]:
             yield element("span", text, style=f"left:{100 * after / end:.2f}%")
 
 
-def _interrupted(progress: list[Progress]) -> float:
+def _interrupted(progress: list[ProgressEvent]) -> float:
     """Return when a component's change first went beyond preparation: it waited for the lock, restarted or failed."""
     return min((event["after_s"] for event in progress if STEPS.get(event["step"], "ready") != "ready"), default=float("inf"))
 
 
-def _stretches(progress: list[Progress], end: float, old_serves: bool = False) -> Iterable[tuple[str, float, float, str]]:
+def _stretches(progress: list[ProgressEvent], end: float, old_serves: bool = False) -> Iterable[tuple[str, float, float, str]]:
     """
     Yield the kind, start, stop and text of each segment of a lane. A segment lasts until the next event, or until ``end``.
 

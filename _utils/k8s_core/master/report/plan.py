@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterable
 
 from k8s_core.master.report import changes, summary
-from k8s_core.model import masking
-from k8s_core.model import request as requests
-from k8s_core.model.record import UNKNOWN, Record, TableRow
-from k8s_core.model.request import Request
+from k8s_core.model.config import masking
+from k8s_core.model.runs import request as requests
+from k8s_core.model.runs.record import UNKNOWN, Record, TableRow
+from k8s_core.model.runs.request import Request
 
 NOTHING, REFUSED, CHANGES = 0, 1, 2  # exit statuses, for pipelines
 DEPLOY = "salt-run k8s_rollout.deploy"

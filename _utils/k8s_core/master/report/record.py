@@ -5,11 +5,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any, cast
 
 from k8s_core.errors import suppress
-from k8s_core.model import clock, impact
-from k8s_core.model import result as responses
+from k8s_core.model.checks import impact
 from k8s_core.model.config.schema import ORDER
-from k8s_core.model.record import FACTS, RETCODES, UNKNOWN, Message, Record, Status, TableRow, label
-from k8s_core.model.result import Outcome, Result, Tag
+from k8s_core.model.runs import result as responses
+from k8s_core.model.runs.record import FACTS, RETCODES, UNKNOWN, Message, Record, Status, TableRow, label
+from k8s_core.model.runs.result import Outcome, Result, Tag
+from k8s_core.model.util import clock
 
 SUCCESSES = ("new serving", "defragmented")  # results of a row
 WITHOUT_ROW = ("room", "migrate")  # steps that are about the data, and change no component

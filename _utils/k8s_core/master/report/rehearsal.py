@@ -1,8 +1,8 @@
 """Renders the final report of ``k8s_rollout.rehearse``."""
 
 from k8s_core.master.report import summary
-from k8s_core.model import impact
-from k8s_core.model.record import Record
+from k8s_core.model.checks import impact
+from k8s_core.model.runs.record import Record
 
 LIMITS = (
     "Not checked in a sandbox: webhooks, admission policies, connections to kubelets and aggregated APIs, and changes of the "

@@ -4,11 +4,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.master.report import summary, terminal
-from k8s_core.model import backup, causes, clock, messages, tasks
-from k8s_core.model.backup import Copy
-from k8s_core.model.causes import Problem
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import Copy
 from k8s_core.model.config.schema import API
-from k8s_core.model.status import Diagnosis, Overview
+from k8s_core.model.controllers import causes, tasks
+from k8s_core.model.controllers.causes import Problem
+from k8s_core.model.controllers.status import Diagnosis, Overview
+from k8s_core.model.util import clock, messages
 
 COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTROLLER MANAGER", "kube-scheduler": "SCHEDULER"}
 

@@ -10,8 +10,8 @@ from typing import cast
 
 from k8s_core.errors import suppress
 from k8s_core.master.report import summary
-from k8s_core.model import clock
-from k8s_core.model.record import Record
+from k8s_core.model.runs.record import Record
+from k8s_core.model.util import clock
 from k8s_core.system import files
 
 NO_ROLLOUT = ("preparation", "backup", "drill", "extraction", "survey", "kubeconfig")  # runs that change no controller

@@ -7,8 +7,8 @@ from typing import Any, Literal
 
 from k8s_core.errors import log_ignored
 from k8s_core.master.report import terminal
-from k8s_core.model import clock, messages
-from k8s_core.model.record import UNKNOWN, Message, Record, TableRow, label
+from k8s_core.model.runs.record import UNKNOWN, Message, Record, TableRow, label
+from k8s_core.model.util import clock, messages
 from k8s_core.system.pki import expiry
 
 HEADINGS = ("node", "component", "from", "to", "took", "downtime", "result")

@@ -5,10 +5,10 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import bootstrap
-from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.types import Config, Pki
-from k8s_core.model.status import same_data
+from k8s_core.model.controllers.status import same_data
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.system import files
 
 RENEW_S = 120  # an unused permission to bootstrap is renewed when it is this old

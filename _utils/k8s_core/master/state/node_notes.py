@@ -4,8 +4,8 @@ import json
 import os
 from typing import cast
 
-from k8s_core.model import nodes
-from k8s_core.model.inventory import Notes
+from k8s_core.model.nodes import node_reports
+from k8s_core.model.nodes.inventory import Notes
 from k8s_core.system import files
 
 DIRECTORY = "nodes.d"
@@ -22,7 +22,7 @@ def exist(record_dir: str) -> bool:
 
 def load(record_dir: str, name: str) -> Notes:
     stored = files.load(_path(record_dir, name))
-    return cast(Notes, stored) if nodes.has_type(stored, Notes) else empty()
+    return cast(Notes, stored) if node_reports.has_type(stored, Notes) else empty()
 
 
 def save(record_dir: str, name: str, notes: Notes) -> None:

@@ -13,8 +13,9 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final, Literal, TypedDict, cast
 
-from k8s_core.model import clock, operation, request
-from k8s_core.model.request import Request
+from k8s_core.model.runs import operation, request
+from k8s_core.model.runs.request import Request
+from k8s_core.model.util import clock
 from k8s_core.system import files
 
 PLAN = "restore.json"
@@ -23,7 +24,7 @@ BEGUN: Final = "begun"
 DONE: Final = "done"
 
 
-class Plan(TypedDict, total=False):
+class RestorePlan(TypedDict, total=False):
     """Holds the content of restore.json. Earlier releases wrote fewer fields."""
 
     name: str  # also the token that confirms the restore
@@ -55,12 +56,12 @@ class Plan(TypedDict, total=False):
     ended: float
 
 
-def plan(directory: str) -> Plan:
+def plan(directory: str) -> RestorePlan:
     """Return the plan of the last restore; {} without one."""
-    return cast(Plan, files.load(os.path.join(directory, PLAN)))
+    return cast(RestorePlan, files.load(os.path.join(directory, PLAN)))
 
 
-def write(directory: str, restore: Plan) -> None:
+def write(directory: str, restore: RestorePlan) -> None:
     files.write(os.path.join(directory, PLAN), json.dumps(restore, indent=1, sort_keys=True) + "\n")
 
 
@@ -107,7 +108,9 @@ def command(wanted: Request, source: Mapping[str, str], confirm: str = "") -> st
     return request.command(wanted, "restore", *words, **keywords, confirm=confirm)
 
 
-def refusal(restore: Plan, wanted: Request, source: Mapping[str, str], confirm: str, controllers: Mapping[str, str]) -> str:
+def refusal(
+    restore: RestorePlan, wanted: Request, source: Mapping[str, str], confirm: str, controllers: Mapping[str, str]
+) -> str:
     """
     Return why this confirmation of a restore is refused, or "".
 
@@ -128,13 +131,13 @@ def refusal(restore: Plan, wanted: Request, source: Mapping[str, str], confirm: 
     return ""
 
 
-def unfinished(restore: Plan, wanted: Request) -> str:
+def unfinished(restore: RestorePlan, wanted: Request) -> str:
     """Return the error that names an unfinished restore and the command that continues it."""
     resume = command(wanted, restore["source"], restore["name"])
     return f"The restore {restore['name']} has begun and is not complete.\n  Next: {resume}"
 
 
-def question(restore: Plan, wanted: Request, controllers: Mapping[str, str], notes: list[str]) -> str:
+def question(restore: RestorePlan, wanted: Request, controllers: Mapping[str, str], notes: list[str]) -> str:
     """Return the text of the preview, which ends with the command that confirms the restore."""
     tried = "was not tried, as no controller has all components live at its declared address"
     if restore.get("untried"):
@@ -178,7 +181,7 @@ def _by_kind(counts: dict[str, int], most: int = 6) -> str:
     return ", ".join(parts)
 
 
-def ended(restore: Plan, wanted: Request, earlier: bool = False) -> str:
+def ended(restore: RestorePlan, wanted: Request, earlier: bool = False) -> str:
     """Return the final message of a restore, once all members have the data. With ``earlier``, a previous run restored it."""
     undo = f"The previous data are kept.\n  To undo the restore: {command(wanted, {'former': restore['name']})}"
     if earlier:

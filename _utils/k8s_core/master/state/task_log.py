@@ -19,10 +19,11 @@ from k8s_core.master.minions import orders
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
-from k8s_core.model import messages, tasks
-from k8s_core.model.record import Record
-from k8s_core.model.request import Request, Workflow, command
-from k8s_core.model.tasks import Task
+from k8s_core.model.controllers import tasks
+from k8s_core.model.controllers.tasks import Task
+from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.request import Request, Workflow, command
+from k8s_core.model.util import messages
 from k8s_core.system import calendar, files
 
 log = logging.getLogger(__name__)

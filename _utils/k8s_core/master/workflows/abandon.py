@@ -8,11 +8,11 @@ from k8s_core.master.engine import hold, operations
 from k8s_core.master.engine.abandonment import CONSEQUENCES, Forget
 from k8s_core.master.engine.step import Plan, Run, Step, answer, question, refusal
 from k8s_core.master.nodes import patching
-from k8s_core.master.nodes.reboot import Progress, Restart
+from k8s_core.master.nodes.reboot import RebootProgress, StartComponents
 from k8s_core.master.workflows import adopt, deploy, pending, restore
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind, Operation
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.request import Request, Workflow
 
 TITLE = "Check the unfinished operation"
 
@@ -37,31 +37,33 @@ def _choose(run: Run) -> Iterator[Step]:
 
 def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Iterator[Step]:
     config, request = run.config, run.request
-    if operation.kind is Kind.RESTORE:
+    if operation.kind is OperationKind.RESTORE:
         yield from restore.abandon(run, operation.subject)
     elif operation.data.get("must_finish"):
         reason = "Its new keys are in use already, so abandoning it would cut clients off or trust replaced keys again."
-        reason = "The CA keys may have left the controllers already." if operation.kind is Kind.ADOPTION else reason
+        reason = "The CA keys may have left the controllers already." if operation.kind is OperationKind.ADOPTION else reason
         reason = "A restore has changed the controllers." if operation.data.get("restored") else reason
         yield refusal(TITLE, f"{reason} It can only be finished. {operations.advice(operation, request)}")
     elif error := operations.blocked(operation, unfinished, request):
         yield refusal(TITLE, error)
     else:
-        if operation.kind is Kind.ROTATION:
+        if operation.kind is OperationKind.ROTATION:
             yield from (Survey(pending=True), pending.check(config, is_rotation=True))
-        revert_steps = [*adopt.give_back(run)] if operation.kind is Kind.ADOPTION else []
+        revert_steps = [*adopt.give_back(run)] if operation.kind is OperationKind.ADOPTION else []
         if request.is_preview:
             story = [operations.describe(operation), operations.history(operation)]
             yield question(TITLE, "\n".join(filter(None, [*story, CONSEQUENCES[operation.kind]])))
             return
         yield from revert_steps
-        if operation.kind is Kind.REBOOT:
-            yield from (Restart(f"Start the components on {node}", node) for node in Progress.of(operation).interrupted)
+        if operation.kind is OperationKind.REBOOT:
+            yield from (
+                StartComponents(f"Start the components on {node}", node) for node in RebootProgress.of(operation).interrupted
+            )
             yield Plan("Release the drained nodes", patching.release)
-        if operation.kind is Kind.ROTATION:
+        if operation.kind is OperationKind.ROTATION:
             yield CancelRotation("Archive the new keys", operation.data["names"])
         yield Forget(f"Abandon the {operation.title}", operation)
-        if operation.kind is Kind.ROTATION:
+        if operation.kind is OperationKind.ROTATION:
             yield from deploy.rollout(config)
             yield Plan("Release the hold on scheduled rollouts", _release_hold)
 

@@ -16,17 +16,18 @@ from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import adoption as report
 from k8s_core.master.workflows import deploy, pending, refusals
-from k8s_core.model import messages
 from k8s_core.model.adoption import proposal
 from k8s_core.model.adoption.ledger import Entries
 from k8s_core.model.adoption.proposal import Proposal
-from k8s_core.model.config import certificates, sections
+from k8s_core.model.config import sections
+from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.schema import API, API_CLIENTS, PILLAR
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Request, command
-from k8s_core.model.result import Result
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Request, command
+from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages
 
 TITLE = "Check the adoption"
 REHEARSAL = "rehearsal"  # for ``until``
@@ -81,7 +82,7 @@ def _argument_error(config: Config, request: Request) -> str:
 
 def _stages(cluster: ClusterStatus) -> dict[str, Mapping[str, str]]:
     """Return the adoption stage of each component, by controller."""
-    return {node: status["adoption"] for node, status in cluster.nodes.items() if status.get("adoption")}
+    return {node: status["adoption"] for node, status in cluster.controllers.items() if status.get("adoption")}
 
 
 def _adopt(run: Run) -> Iterator[Step]:
@@ -89,7 +90,7 @@ def _adopt(run: Run) -> Iterator[Step]:
     if any("finishing" in components.values() for components in stages.values()):
         yield refusal(TITLE, f"The adoption is being finished.\n  Next: {command(request, 'adopt', finish=True)}")
         return
-    if (operation := operations.find(run, Kind.ADOPTION)) and operation.paused and not operations.is_partial(run):
+    if (operation := operations.find(run, OperationKind.ADOPTION)) and operation.paused and not operations.is_partial(run):
         yield steps.AwaitFinish("Keep the way back")
         return
     inspections, defaults = predecessors.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
@@ -113,7 +114,7 @@ def _adopt(run: Run) -> Iterator[Step]:
         plan = f"The master imports the keys and takes a backup. After a rehearsal, it adopts {', then '.join(inspections)}."
         yield question(TITLE, f"{changes}\n\n{plan}")
         return
-    yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt"))
+    yield operations.begin(OperationKind.ADOPTION, "adoption", command(request, "adopt"))
     yield steps.ImportKeys("Import the cluster's keys", texts)
     yield from (steps.MarkAdoption(), IssueCertificates(), AwaitCertificates())
     yield from _take_over(config, request, stages)
@@ -162,10 +163,12 @@ def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[st
 
 def _finish(run: Run) -> Iterator[Step]:
     config, request, stages = run.config, run.request, _stages(run.cluster)
-    if not stages and not operations.find(run, Kind.ADOPTION):
+    if not stages and not operations.find(run, OperationKind.ADOPTION):
         yield answer(TITLE, "No adoption is unfinished.")
     elif left := [
-        node for node, status in run.cluster.nodes.items() if status.get("foreign") or "pending" in stages.get(node, {}).values()
+        node
+        for node, status in run.cluster.controllers.items()
+        if status.get("foreign") or "pending" in stages.get(node, {}).values()
     ]:
         yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
     else:
@@ -193,7 +196,7 @@ def _end(run: Run, nodes: list[str]) -> Iterator[Step]:
     }
     yield steps.MarkAdoption()  # in case an earlier release began the adoption
     yield BackUpFirst()  # it includes the CA keys, of which the master has the only copy afterwards
-    yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
+    yield operations.begin(OperationKind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
     if verdicts and not steps.is_archived(pki):  # until now, the controllers could sign these themselves
         yield leftovers.ApproveLeftovers("Record the certificates that stay", verdicts)
     yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
@@ -212,7 +215,7 @@ def give_back(run: Run) -> Iterator[Step]:
         raise FormulaError("\n".join([*run.cluster.errors, "If a controller is gone for good, remove it from the pillar first."]))
     if errors := survey.grouped(steps.ask(run, [*stages], "obstacles")):
         raise FormulaError("\n".join([*errors, "Nothing was changed."]))
-    yield operations.begin(Kind.ADOPTION, "adoption", operations.abandon_command(run.request, Kind.ADOPTION))
+    yield operations.begin(OperationKind.ADOPTION, "adoption", operations.abandon_command(run.request, OperationKind.ADOPTION))
     for node in reversed([*stages]):
         yield Apply(f"Give {node} back", [node], ["revert"], options(run.config))
     yield steps.WithdrawShares("Take the keys out of the controllers' pillar")

@@ -15,12 +15,13 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, refusal, warning
 from k8s_core.master.pki import material, shared
 from k8s_core.master.workflows import deploy, pending
-from k8s_core.model.config import placeholders, schema
+from k8s_core.model.config import schema
+from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.types import Config
-from k8s_core.model.encryption import configuration
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Options, Request, command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.keys import configuration
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Options, Request, command
+from k8s_core.model.runs.result import Outcome, Result
 
 ISSUER, FINISH = "service-account-issuer", "Finish the rotation"
 STAGES = {"add": "Add the new key", "promote": "Encrypt with the new key", "drop": "Drop the old key"}
@@ -37,7 +38,7 @@ def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
 def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Iterator[Step]:
     if issuers:
         yield BackUpFirst()
-        yield operations.begin(Kind.ISSUER, "rotation of the issuer", command(request, "rotate_issuer"))
+        yield operations.begin(OperationKind.ISSUER, "rotation of the issuer", command(request, "rotate_issuer"))
         yield from _api_servers(
             "Accept the new issuer", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}}
         )
@@ -92,7 +93,7 @@ def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any])
         return
     if plan["steps"]:
         yield BackUpFirst()
-        yield operations.begin(Kind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
+        yield operations.begin(OperationKind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
     yield from (IssueCertificates(), AwaitCertificates(), *deploy.refresh_backup_keys(config))
     if plan["notes"]:
         yield warning("Check for reused keys", *plan["notes"])

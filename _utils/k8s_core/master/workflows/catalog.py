@@ -18,39 +18,39 @@ from k8s_core.master.workflows import (
     rotate,
     upgrade,
 )
-from k8s_core.model.request import Workflow
+from k8s_core.model.runs.request import Workflow
 
 
-class Entry(NamedTuple):
+class CatalogEntry(NamedTuple):
     steps: Steps
     noun: str  # what a run of the workflow is called, in messages and in the record's ``what``
 
 
 WORKFLOWS = {
-    Workflow.DEPLOY: Entry(deploy.deploy, "rollout"),
-    Workflow.REHEARSE: Entry(rehearse.rehearse, "rehearsal"),
-    Workflow.RENEW: Entry(deploy.renew, "renewal"),
-    Workflow.CONTROLLERS: Entry(deploy.controllers, "survey"),
-    Workflow.PKI: Entry(deploy.pki, "preparation"),
-    Workflow.ROTATE_CA: Entry(rotate.rotate_ca, "rotation"),
-    Workflow.ROTATE_SERVICE_ACCOUNT: Entry(rotate.rotate_service_account, "rotation"),
-    Workflow.ROTATE_ISSUER: Entry(apiserver.rotate_issuer, "rotation"),
-    Workflow.ROTATE_ENCRYPTION: Entry(apiserver.rotate_encryption, "rotation"),
-    Workflow.EVICT: Entry(evict.evict, "eviction"),
-    Workflow.BACKUP: Entry(maintenance.backup, "backup"),
-    Workflow.BACKUPS: Entry(maintenance.backups, "listing"),
-    Workflow.DRILL: Entry(maintenance.drill, "drill"),
-    Workflow.EXTRACT: Entry(maintenance.extract, "extraction"),
-    Workflow.RESTORE: Entry(restore.restore, "restore"),
-    Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
-    Workflow.WORKER: Entry(maintenance.worker, "preparation"),
-    Workflow.STATUS: Entry(repair.status, "status"),
-    Workflow.REPAIR: Entry(repair.repair, "repair"),
-    Workflow.ABANDON: Entry(abandon.abandon, "abandonment"),
-    Workflow.ADOPT: Entry(adopt.adopt, "adoption"),
-    Workflow.RENEW_LEFTOVERS: Entry(leftovers.renew_leftovers, "renewal of leftovers"),
-    Workflow.REBOOT: Entry(reboot.reboot, "reboot"),
-    Workflow.MIGRATE: Entry(upgrade.migrate, "migration"),
-    Workflow.SUPPORT: Entry(repair.support, "support archive"),
-    Workflow.KUBECONFIG: Entry(maintenance.kubeconfig, "kubeconfig"),
+    Workflow.DEPLOY: CatalogEntry(deploy.deploy, "rollout"),
+    Workflow.REHEARSE: CatalogEntry(rehearse.rehearse, "rehearsal"),
+    Workflow.RENEW: CatalogEntry(deploy.renew, "renewal"),
+    Workflow.CONTROLLERS: CatalogEntry(deploy.controllers, "survey"),
+    Workflow.PKI: CatalogEntry(deploy.pki, "preparation"),
+    Workflow.ROTATE_CA: CatalogEntry(rotate.rotate_ca, "rotation"),
+    Workflow.ROTATE_SERVICE_ACCOUNT: CatalogEntry(rotate.rotate_service_account, "rotation"),
+    Workflow.ROTATE_ISSUER: CatalogEntry(apiserver.rotate_issuer, "rotation"),
+    Workflow.ROTATE_ENCRYPTION: CatalogEntry(apiserver.rotate_encryption, "rotation"),
+    Workflow.EVICT: CatalogEntry(evict.evict, "eviction"),
+    Workflow.BACKUP: CatalogEntry(maintenance.backup, "backup"),
+    Workflow.BACKUPS: CatalogEntry(maintenance.backups, "listing"),
+    Workflow.DRILL: CatalogEntry(maintenance.drill, "drill"),
+    Workflow.EXTRACT: CatalogEntry(maintenance.extract, "extraction"),
+    Workflow.RESTORE: CatalogEntry(restore.restore, "restore"),
+    Workflow.DEFRAGMENT: CatalogEntry(maintenance.defragment, "defragmentation"),
+    Workflow.WORKER: CatalogEntry(maintenance.worker, "preparation"),
+    Workflow.STATUS: CatalogEntry(repair.status, "status"),
+    Workflow.REPAIR: CatalogEntry(repair.repair, "repair"),
+    Workflow.ABANDON: CatalogEntry(abandon.abandon, "abandonment"),
+    Workflow.ADOPT: CatalogEntry(adopt.adopt, "adoption"),
+    Workflow.RENEW_LEFTOVERS: CatalogEntry(leftovers.renew_leftovers, "renewal of leftovers"),
+    Workflow.REBOOT: CatalogEntry(reboot.reboot, "reboot"),
+    Workflow.MIGRATE: CatalogEntry(upgrade.migrate, "migration"),
+    Workflow.SUPPORT: CatalogEntry(repair.support, "support archive"),
+    Workflow.KUBECONFIG: CatalogEntry(maintenance.kubeconfig, "kubeconfig"),
 }

@@ -15,10 +15,10 @@ from k8s_core.master.state import cluster as cluster_state
 from k8s_core.master.workflows import kubelets, leftovers, refusals, renewal, upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import RESTART_LOCK, Options, Request, Workflow, command
-from k8s_core.model.result import Result
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import RESTART_LOCK, Options, Request, Workflow, command
+from k8s_core.model.runs.result import Result
 
 HEALTH, VERDICT = "Check the health of the cluster", "Name what is left on the nodes"
 NAMES = {
@@ -60,7 +60,7 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         # An enclosing workflow records its own operation, and takes its own backup if it replaces a member itself.
         changed = eviction.changed_controllers(cluster.state, config["controllers"])
         back_up = not nested or bool(changed) and not run.backed_up
-        begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
+        begin = None if nested else operations.begin(OperationKind.MEMBERS, "change of members", command(run.request, "deploy"))
         yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
         if not nested and planning.mode(config, scheduled) == "automatic":
             yield Plan("Finish the change of members", _end_change_of_members)
@@ -92,8 +92,8 @@ def _end_change_of_members(run: Run) -> list[Step]:
 
     If the operation stayed open after a node's failure, it would block other commands.
     """
-    operation = None if run.test else operations.find(run, Kind.MEMBERS)
-    return [operations.End("Record the end of the change of members", operation)] if operation else []
+    operation = None if run.test else operations.find(run, OperationKind.MEMBERS)
+    return [operations.EndOperation("Record the end of the change of members", operation)] if operation else []
 
 
 def controllers(config: Config, request: Request) -> Iterator[Step]:
@@ -141,7 +141,7 @@ def node_steps(
 def _joining(cluster: ClusterStatus) -> list[str]:
     """Return the new controllers of an existing cluster that have no API server yet."""
     known = cluster.state.get("nodes")
-    return [node for node, status in cluster.nodes.items() if known and node not in known and API not in status["live"]]
+    return [node for node, status in cluster.controllers.items() if known and node not in known and API not in status["live"]]
 
 
 def _changes(
@@ -171,8 +171,8 @@ def _changes(
         yield Apply("Remove the lost etcd members", [membership.keeper], ["members"], common)
     for phase in plan.phases if plan.serving else ():
         for node in phase.nodes:
-            if node in nodes and node not in plan.converged and planning.needs(cluster.nodes.get(node), phase.sls):
-                due = [NAMES[sls] for sls in phase.sls if sls in NAMES and planning.needs(cluster.nodes.get(node), [sls])]
+            if node in nodes and node not in plan.converged and planning.needs(cluster.controllers.get(node), phase.sls):
+                due = [NAMES[sls] for sls in phase.sls if sls in NAMES and planning.needs(cluster.controllers.get(node), [sls])]
                 title = f"Update {' and '.join(due) or 'objects and host settings'} on {node}"
                 yield Apply(title, [node], phase.sls, for_etcd if phase.sls == ["etcd"] else common)
     if plan.newcomers and not waiting:
@@ -202,7 +202,7 @@ def _departures(plan: RolloutPlan, common: Options) -> list[Step]:
 
 
 def _up_to_date(cluster: ClusterStatus) -> Step:
-    live = next(iter(cluster.nodes.values()))["live"]
+    live = next(iter(cluster.controllers.values()))["live"]
     releases = ", ".join(f"{label} {live[name]}" for name, label in ((API, "Kubernetes"), ("etcd", "etcd")) if live.get(name))
-    subject = "The controller is" if len(cluster.nodes) == 1 else f"{len(cluster.nodes)} controllers are"
+    subject = "The controller is" if len(cluster.controllers) == 1 else f"{len(cluster.controllers)} controllers are"
     return answer(HEALTH, f"{subject} up to date and healthy ({releases}).")

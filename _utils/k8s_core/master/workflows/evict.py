@@ -23,9 +23,9 @@ from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import cluster
 from k8s_core.master.workflows import deploy, kubelets, leftovers, pending
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import RESTART_LOCK, Request, command, with_overrides
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import RESTART_LOCK, Request, command, with_overrides
 
 # The checks that the operator's confirmation overrides: other controllers do not know the new keys, and clients of the former
 # keys are cut off.
@@ -55,7 +55,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
         yield from obstacle
         return
     resume = command(request, "evict", minion, since=request.since)
-    yield operations.begin(Kind.EVICTION, f"eviction of {minion}", resume, minion)
+    yield operations.begin(OperationKind.EVICTION, f"eviction of {minion}", resume, minion)
     yield RejectMinion(f"Reject the Salt key of {minion}", minion)  # first, so that no other failure prevents it
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, leaving=keys.leaving)
@@ -77,7 +77,7 @@ def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
             pending.check(config, is_rotation=True),
             BackUpFirst(required=False),
             # The keys and the command are read from the rotation's stage files.
-            operations.begin(Kind.KEY_REPLACEMENT, "replacement of keys", ""),
+            operations.begin(OperationKind.KEY_REPLACEMENT, "replacement of keys", ""),
             *replacement_steps(config, keys),
             Plan("Bring the nodes along", kubelets.bring_along),
         ]
@@ -130,7 +130,10 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     known, stolen = eviction.had(pki, minion)
     names = stolen or rotation.exchanged(pki["directory"])
     plan = rotation.plan(pki, names, overlap=False) if names else None
-    leaving = [minion, *(operation.subject for operation in operations.unfinished(run) if operation.kind is Kind.EVICTION)]
+    leaving = [
+        minion,
+        *(operation.subject for operation in operations.unfinished(run) if operation.kind is OperationKind.EVICTION),
+    ]
     error = eviction.refusal(minion, controllers, cluster.read(pki["directory"]), known, leaving) or (
         plan["fault"] if plan else ""
     )
@@ -166,7 +169,7 @@ def _obstacles(config: Config, title: str, request: Request, keys: Replacement) 
 def _ask(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
     """Yield the request for confirmation, which also names the foreign nodes that would be cut off."""
     text = keys.question
-    if {*keys.names} & {*AUTHORITIES} and any(status["health"]["serving"] for status in run.cluster.nodes.values()):
+    if {*keys.names} & {*AUTHORITIES} and any(status["health"]["serving"] for status in run.cluster.controllers.values()):
         run.nodes = inventory.read(run)
         inventory.list_objects(run, run.nodes)
         if names := [node.name for node in unreached.foreign_nodes(run, [*keys.leaving, *keys.addresses])]:

@@ -27,8 +27,8 @@ from k8s_core.master.nodes import (
     update,
     validation,
 )
-from k8s_core.master.nodes.action import Task
-from k8s_core.master.nodes.changes import Change
+from k8s_core.master.nodes.action import NodeTask
+from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.nodes.roll import Errors, Roll
@@ -37,12 +37,14 @@ from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import handover, nodes, upgrade
-from k8s_core.model.config import workers
+from k8s_core.model.checks import upgrade
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import API, PILLAR
-from k8s_core.model.inventory import Kind, Node
-from k8s_core.model.request import Workflow, command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes import handover
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.result import Outcome, Result
 
 
 def check_declaration(run: Run) -> Iterator[Step]:
@@ -80,7 +82,7 @@ def check_first(run: Run) -> Iterator[Step]:
     config, cluster = run.config, run.cluster
     plan = planning.rollout(config, cluster)
     is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
-    is_repair = is_repair or any(status.get("stopped") for status in cluster.nodes.values())
+    is_repair = is_repair or any(status.get("stopped") for status in cluster.controllers.values())
     is_converged = len(plan.converged) == len(config["controllers"])
     if is_repair or run.request.is_renewal or "nodes" in config["rollout"]["ignore"] or is_converged:
         return
@@ -112,7 +114,7 @@ def remove_from_controllers(leaving: Sequence[str]) -> Step:
 
 
 def _departure(run: Run, leaving: Collection[str]) -> Roll:
-    return removal.roll(run, [node for node in run.nodes.of(Kind.LEAVING) if node.id in leaving and not node.error])
+    return removal.roll(run, [node for node in run.nodes.of(NodeKind.LEAVING) if node.id in leaving and not node.error])
 
 
 def _exist(run: Run) -> bool:
@@ -149,7 +151,7 @@ def _keep_connected(run: Run) -> Iterator[Step]:
     """Yield the steps that update only the nodes' credentials."""
     due = credentials.due(run, is_deploy=False)
     yield from credentials.reconnect(run, due.reconnections)
-    if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(Kind.MANUAL):
+    if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(NodeKind.MANUAL):
         yield roll.Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares)
     yield Plan("Update the nodes' CAs", due.restarts.steps)
 
@@ -183,7 +185,7 @@ def bring_along(run: Run) -> Iterator[Step]:
     The operation is ended first, so that a failure of these steps does not leave it unfinished.
     """
     if run.operation and any(node.minion for node in run.nodes):
-        yield operations.End("Record the end of the operation", run.operation)
+        yield operations.EndOperation("Record the end of the operation", run.operation)
     if run.request.workflow in credentials.RESCUES:
         yield Plan("Install the missing kubelets", _install_missing)
     yield Plan("Check that the nodes are back", _require_connected)
@@ -194,7 +196,7 @@ def _require_connected(run: Run) -> Iterator[Step]:
     if run.stranded and not run.test:
         advice = f"The control plane is done, but these nodes do not work. Fix that.\n  Next: {deploy}"
         yield refusal(title, "\n".join([*by_reason(run.stranded), advice]))
-    elif names := [node.name for node in run.nodes.of(Kind.DECLARED) if node.error]:
+    elif names := [node.name for node in run.nodes.of(NodeKind.DECLARED) if node.error]:
         text = f"{some(names)}: may be cut off until it responds and gets a rollout. Next: `{deploy}`"
         yield Report(title, Result("See the warning.", warnings=[text], pending=f"has reached all nodes but {some(names)}"))
 
@@ -214,12 +216,12 @@ def _edited(run: Run) -> dict[str, str]:
     """Return why a renewal leaves the nodes alone on which somebody has edited a file."""
     return {
         node.name: f"a renewal does not replace {', '.join(node.machine['edited'])}, which was edited on the machine"
-        for node in run.nodes.of(Kind.DECLARED)
+        for node in run.nodes.of(NodeKind.DECLARED)
         if run.request.is_renewal and node.machine and node.machine["edited"]
     }
 
 
-def _changes(run: Run, excluded: Collection[str]) -> tuple[list[Change], list[str], Errors]:
+def _changes(run: Run, excluded: Collection[str]) -> tuple[list[KubeletChange], list[str], Errors]:
     """Return the changes that are due, the nodes whose new taints need a drain, and the errors in the declaration itself."""
     due, rollbacks = [change for change in changes.due(run.nodes) if change.name not in excluded], update.rolled_back(run)
     displaced, tainted, errors = update.displaced(run, due), update.displaced_by_taints(run), removal.rename_errors(run)
@@ -257,9 +259,9 @@ def _plan(run: Run, is_early: bool = False) -> _Work:
     due = [change for change in due if change.name not in postponed]
     # Until the control plane is as declared, an endpoint may not exist yet, unless some node already reaches it.
     is_final = not (run.test or is_early) or all(
-        run.cluster.nodes.get(name, {}).get("converged") for name in run.config["controllers"]
+        run.cluster.controllers.get(name, {}).get("converged") for name in run.config["controllers"]
     )
-    surveyed = [node for node in run.nodes.of(Kind.DECLARED) if node.machine]
+    surveyed = [node for node in run.nodes.of(NodeKind.DECLARED) if node.machine]
     servers = (
         None
         if is_final
@@ -271,11 +273,13 @@ def _plan(run: Run, is_early: bool = False) -> _Work:
     installation = _installation(run, update.Installation({change.name: change for change in due if change.is_new}, servers))
     updates = Roll(restarts, restarts.tasks(run))
     tainting = Roll(
-        registration.Tainting(tainted), [Task(run.nodes[name], drains=True) for name in tainted if name not in postponed]
+        registration.Tainting(tainted), [NodeTask(run.nodes[name], drains=True) for name in tainted if name not in postponed]
     )
     changing = {change.name for change in due}
     others = [
-        Task(node, is_in_service=False, is_optional=scheduled) for node in surveyed if _lacks(node) and node.name not in changing
+        NodeTask(node, is_in_service=False, is_optional=scheduled)
+        for node in surveyed
+        if _lacks(node) and node.name not in changing
     ]
     rolls = (installation, updates, tainting, Roll(restarts, others), removal.roll(run, removal.confirmed(run)))
     errors = [error for node_roll in rolls for error in node_roll.errors(run)]
@@ -407,7 +411,7 @@ def _name_replaced_edits(run: Run, work: _Work) -> Iterator[Step]:
     verb = "would replace" if run.test else "replaces"
     edits = [(task.name, path) for task in work.updates.tasks if task.node.machine for path in task.node.machine["edited"]]
     if lines := by_reason(
-        (name, f"{path} was edited on the machine. Its update {verb} it, and keeps a copy as {path}{nodes.EDITED}.")
+        (name, f"{path} was edited on the machine. Its update {verb} it, and keeps a copy as {path}{node_schema.EDITED}.")
         for name, path in edits
     ):
         yield warning("Name the edited files", *lines)
@@ -441,7 +445,7 @@ def _refresh_backup_keys(run: Run) -> Iterator[Step]:
 
 
 def _check_manual_workers(run: Run) -> Iterator[Step]:
-    if run.cluster.has_workers and not run.cluster.unsynced and any(not node.machine for node in run.nodes.of(Kind.MANUAL)):
+    if run.cluster.has_workers and not run.cluster.unsynced and any(not node.machine for node in run.nodes.of(NodeKind.MANUAL)):
         yield RenewWorkers()
 
 

@@ -13,11 +13,11 @@ from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, refusal
 from k8s_core.master.nodes.wording import override
 from k8s_core.master.report import summary
 from k8s_core.model.adoption import keys
-from k8s_core.model.adoption.leftovers import Verdict, listing, token
+from k8s_core.model.adoption.leftovers import LeftoverVerdict, listing, token
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Request, command
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Request, command
+from k8s_core.model.runs.result import Outcome, Result
 
 TITLE = "Check the former installer's certificates"
 COPIES = "Copies of these files, as in Secrets or home directories, are not renewed."
@@ -31,13 +31,13 @@ def renew_leftovers(config: Config, request: Request) -> Iterator[Step]:
 
 def _on_request(run: Run) -> Iterator[Step]:
     pki, request = run.config["pki"], run.request
-    if adoption := operations.find(run, Kind.ADOPTION):
+    if adoption := operations.find(run, OperationKind.ADOPTION):
         yield refusal(TITLE, operations.advice(adoption, request))
         return
     if not steps.was_adopted(pki):
         yield answer(TITLE, "The master has no record of an adoption, so it renews no other installer's certificates.")
         return
-    if (rotation := operations.find(run, Kind.ROTATION)) and not rotation.paused:  # some servers may lack the new CA
+    if (rotation := operations.find(run, OperationKind.ROTATION)) and not rotation.paused:  # some servers may lack the new CA
         yield refusal(TITLE, operations.advice(rotation, request))
         return
     verdicts, errors = leftovers.survey(run)
@@ -58,14 +58,14 @@ def _on_request(run: Run) -> Iterator[Step]:
     yield Plan(TITLE, lambda run: _conclude(run, due))
 
 
-def _question(request: Request, unknown: Sequence[Verdict]) -> Step:
+def _question(request: Request, unknown: Sequence[LeftoverVerdict]) -> Step:
     confirmation = command(request, "renew_leftovers", confirm=token(unknown), force=request.force or None)
     lines = ["confirm: this token does not match the current list."] if request.token else []
     lines += ["The master would sign these identities whenever they are due. Delete the files that you do not know or need."]
     return Report(TITLE, Result("\n".join([*lines, *listing(unknown), f"  Next: {confirmation}"]), Outcome.UNCONFIRMED))
 
 
-def _conclude(run: Run, renewed: Sequence[Verdict]) -> Iterator[Step]:
+def _conclude(run: Run, renewed: Sequence[LeftoverVerdict]) -> Iterator[Step]:
     verdicts, errors = leftovers.survey(run)
     if texts := [*errors, *_restarts(verdicts)]:
         yield warning(TITLE, *texts)
@@ -89,7 +89,7 @@ def renewal(config: Config) -> Iterator[Step]:
     """Run ``upkeep`` as a part of a renewal, except after an interrupted rotation, when some servers may lack the new CA."""
 
     def expand(run: Run) -> Iterator[Step]:
-        if not (rotation := operations.find(run, Kind.ROTATION)) or rotation.paused:
+        if not (rotation := operations.find(run, OperationKind.ROTATION)) or rotation.paused:
             yield from upkeep(config)
 
     if _applies(config, keys.AUTHORITIES):
@@ -121,11 +121,11 @@ def _applies(config: Config, authorities: Collection[str]) -> bool:
     return bool({*authorities} & {*keys.AUTHORITIES}) and steps.was_adopted(config["pki"])
 
 
-def _renewals(due: Sequence[Verdict], required: bool) -> Iterator[Step]:
+def _renewals(due: Sequence[LeftoverVerdict], required: bool) -> Iterator[Step]:
     for node in dict.fromkeys(verdict.node for verdict in due):
         verdicts = [verdict for verdict in due if verdict.node == node]
         yield leftovers.RenewLeftovers(f"Renew the former installer's certificates on {node}", node, verdicts, required)
 
 
-def _restarts(verdicts: Sequence[Verdict]) -> list[str]:
+def _restarts(verdicts: Sequence[LeftoverVerdict]) -> list[str]:
     return [f"{node}: {finding.explain(node)}" for node, finding in leftovers.holders(verdicts)]

@@ -12,8 +12,8 @@ from k8s_core.master.engine.step import Plan, Step, refusal
 from k8s_core.master.nodes.manual import CheckName, PrepareWorker
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import RESTART_LOCK, Request
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.request import RESTART_LOCK, Request
 
 
 def backup(config: Config, request: Request) -> Iterator[Step]:
@@ -75,4 +75,4 @@ def kubeconfig(config: Config, request: Request) -> Iterator[Step]:
     assert request.user
     user = replace(request.user, groups=tuple(dict.fromkeys(request.user.groups)))
     title, errors = "Write the kubeconfig", [*access.name_errors(config, user)]
-    yield refusal(title, "\n".join([*errors, "Nothing was written."])) if errors else access.WriteKubeconfig(title, user)
+    yield refusal(title, "\n".join([*errors, "Nothing was written."])) if errors else access.WriteUserKubeconfig(title, user)

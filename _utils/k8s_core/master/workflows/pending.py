@@ -15,10 +15,10 @@ from k8s_core.master.engine.step import Plan, Run, Step, error_of, refusal, warn
 from k8s_core.master.pki import eviction, material, shared
 from k8s_core.master.state import restoring
 from k8s_core.master.workflows import refusals
-from k8s_core.model import operation
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import command
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.request import command
 
 TITLE = "Check for pending pillar changes"
 MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
@@ -47,12 +47,12 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
             yield refusal(TITLE, _refusal(run, changes))
         else:
             expected = [*own, *(MEMBER_FLAGS if leaving else ())]
-            settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.nodes.items()}
+            settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.controllers.items()}
             yield from _notice([*changes, *survey.grouped(settings)])
             yield from refusals.of_rollout(run)
-            if errors := survey.grouped({node: status.get("untrusted", []) for node, status in run.cluster.nodes.items()}):
+            if errors := survey.grouped({node: status.get("untrusted", []) for node, status in run.cluster.controllers.items()}):
                 yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
-            nodes = [node for node, status in run.cluster.nodes.items() if releases or settings[node] or not status["live"]]
+            nodes = [node for node, status in run.cluster.controllers.items() if releases or settings[node] or not status["live"]]
             yield from _preflight(run, nodes, is_rotation)
 
     return Plan(TITLE, expand)
@@ -97,7 +97,7 @@ def _notice(changes: list[str]) -> Iterator[Step]:
 
 def _releases(config: Config, cluster: ClusterStatus) -> Iterator[str]:
     for name, target in planning.target_releases(config, cluster).items():
-        if others := {release for status in cluster.nodes.values() if (release := status["live"].get(name))} - {target}:
+        if others := {release for status in cluster.controllers.values() if (release := status["live"].get(name))} - {target}:
             yield f"{'etcd' if name == 'etcd' else 'Kubernetes'} goes from {' and '.join(sorted(others))} to {target}"
 
 

@@ -10,14 +10,15 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Run, Step, question, refusal, warning
 from k8s_core.master.nodes import drain, inventory, patching, roll
 from k8s_core.master.nodes import reboot as steps
-from k8s_core.master.nodes.action import Task
-from k8s_core.master.nodes.reboot import Finish, MarkDone, Progress, Recover, Settle
+from k8s_core.master.nodes.action import NodeTask
+from k8s_core.master.nodes.reboot import Finish, MarkDone, RebootProgress, Recover, Settle
 from k8s_core.master.nodes.wording import some
-from k8s_core.model import globs, messages, node_health
 from k8s_core.model.config.types import Config
-from k8s_core.model.inventory import Node
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Request
+from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Request
+from k8s_core.model.util import globs, messages
 
 
 def reboot(config: Config, request: Request) -> Iterator[Step]:
@@ -39,7 +40,7 @@ def _named(run: Run) -> list[str]:
 
 
 def _begin(run: Run) -> Iterator[Step]:
-    earlier, controllers = Progress.of(operations.find(run, Kind.REBOOT)), list(run.config["controllers"])
+    earlier, controllers = RebootProgress.of(operations.find(run, OperationKind.REBOOT)), list(run.config["controllers"])
     machines = _machines(run.config)
     earlier.nodes = [node for node in earlier.nodes if node in machines]
     interrupted = earlier.interrupted
@@ -55,7 +56,7 @@ def _begin(run: Run) -> Iterator[Step]:
     yield Plan("Plan the order", functools.partial(_roll, earlier))
 
 
-def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
+def _roll(earlier: RebootProgress, run: Run) -> Iterator[Step]:
     """Resume the earlier reboot if it is recent and has the same arguments. Otherwise start over."""
     request, selection = run.request, steps.selection(run.request)
     controllers, selected = run.config["controllers"], _named(run) or _machines(run.config)
@@ -65,9 +66,9 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
         again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
         progress = replace(earlier, done=[node for node in earlier.done if node not in again])
     else:
-        leaders = [node for node, status in run.cluster.nodes.items() if status.get("member", {}).get("leads")]
+        leaders = [node for node, status in run.cluster.controllers.items() if status.get("member", {}).get("leads")]
         nodes = sorted(dict.fromkeys(selected), key=lambda node: (node not in controllers, node in leaders))
-        progress, again = Progress(selection, nodes), []
+        progress, again = RebootProgress(selection, nodes), []
         if earlier.nodes:
             reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
             done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
@@ -76,7 +77,7 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     yield from _steps(run, progress, earlier.interrupted, again)
 
 
-def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str]) -> Iterator[Step]:
+def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: list[str]) -> Iterator[Step]:
     rebooted, members = dict(progress.boot_ids), patching.machines(run, [*progress.nodes, *interrupted])
     action = patching.Patching(progress)
     for node in (members[minion] for minion in interrupted if any(other.is_ready for other in run.nodes)):
@@ -88,7 +89,7 @@ def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str
         if (minion in again or minion not in rebooted) and not members[minion].error
     }
     required = patching.requiring(run, [node for node in due.values() if node.api])
-    reboots = roll.Roll(action, [Task(node, drains=minion in required) for minion, node in due.items()])
+    reboots = roll.Roll(action, [NodeTask(node, drains=minion in required) for minion, node in due.items()])
     errors = [(minion, members[minion].error) for minion in _named(run) if members[minion].error]
     if not run.request.confirm and interrupted:  # that machine may be down, and only a confirmed run waits for it
         yield question("Confirm the reboot", _question(run, progress, again, members))
@@ -108,7 +109,7 @@ def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str
         yield Finish("Finish the reboot", progress, rebooted)
 
 
-def _question(run: Run, progress: Progress, again: list[str], members: dict[str, Node]) -> str:
+def _question(run: Run, progress: RebootProgress, again: list[str], members: dict[str, Node]) -> str:
     """Return the preview of the reboot that the operator is asked to confirm."""
     wanted, count = run.request.reboot, len(run.config["controllers"])
     nodes = [node for node in progress.remaining if node in again or node not in progress.boot_ids]

@@ -15,11 +15,11 @@ from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import admin, eviction
 from k8s_core.master.workflows import upgrade
-from k8s_core.model.bootstrap import FOUNDED, Mark
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Workflow, command
+from k8s_core.model.etcd.bootstrap import FOUNDED, Mark
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Workflow, command
 
 ADOPTION, ENDPOINT = "Check the adoption", "Check the workers' endpoint"
 NODES_FOLLOW = (
@@ -57,7 +57,9 @@ def _of_departures(run: Run, scheduled: bool) -> Iterator[Step]:
 
 def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:
     config, cluster = run.config, run.cluster
-    foreign = [f"{node}: {status['foreign'][API]}" for node, status in cluster.nodes.items() if API in status.get("foreign", {})]
+    foreign = [
+        f"{node}: {status['foreign'][API]}" for node, status in cluster.controllers.items() if API in status.get("foreign", {})
+    ]
     if foreign and not config["rollout"]["adopt"] and (is_restore or cluster.state.get("state") != FOUNDED):
         # The preflight would refuse it, too, but only after the master has handed out keys or replaced the data.
         yield refusal("Check for another control plane", f"{foreign[0]}\nNothing was changed.")
@@ -77,9 +79,9 @@ def changes_adopted_controllers(run: Run) -> bool:
 
 
 def _is_reversible(run: Run) -> bool:
-    if not any("adopted" in status.get("adoption", {}).values() for status in run.cluster.nodes.values()):
+    if not any("adopted" in status.get("adoption", {}).values() for status in run.cluster.controllers.values()):
         return False
-    adoption = operations.find(run, Kind.ADOPTION)
+    adoption = operations.find(run, OperationKind.ADOPTION)
     return not (adoption and adoption.data.get("restored"))
 
 

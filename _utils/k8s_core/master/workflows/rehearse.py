@@ -6,10 +6,10 @@ from dataclasses import replace
 from k8s_core.master.controllers.steps import Apply, Survey, options
 from k8s_core.master.engine.step import Plan, Run, Step, refusal, warning
 from k8s_core.master.workflows import kubelets, refusals
-from k8s_core.model.config import normalise
+from k8s_core.model.config.parse import normalise
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import OVERRIDABLE, Request, command
+from k8s_core.model.runs.request import OVERRIDABLE, Request, command
 
 TITLE = "Run preflight and rehearsal"
 NOT_REHEARSED = {"controllers", "workers"} | OVERRIDABLE - {"rollout"}  # no sandbox shows what these sections do
@@ -29,7 +29,7 @@ def rehearse(config: Config, request: Request) -> Iterator[Step]:
 
 
 def _on_controllers(run: Run) -> Iterator[Step]:
-    config, statuses = run.config, run.cluster.nodes
+    config, statuses = run.config, run.cluster.controllers
     nodes = [node for node, status in statuses.items() if API in status["live"]]
     if run.cluster.unsynced:
         return

@@ -9,9 +9,9 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Run, Step, warning
 from k8s_core.master.pki import links
 from k8s_core.master.workflows import kubelets, leftovers
-from k8s_core.model.bootstrap import FOUNDED
-from k8s_core.model.config import workers
-from k8s_core.model.status import NodeStatus
+from k8s_core.model.config.derive import workers
+from k8s_core.model.controllers.status import ControllerStatus
+from k8s_core.model.etcd.bootstrap import FOUNDED
 from k8s_core.system.pki import expiry
 
 TITLE = "Renew the certificates alone"
@@ -39,7 +39,7 @@ def _steps(run: Run) -> Iterator[Step]:
     """
     if not _may_renew(run):
         return
-    nodes = [node for node, status in run.cluster.nodes.items() if _is_expiring(status)]
+    nodes = [node for node, status in run.cluster.controllers.items() if _is_expiring(status)]
     if not (nodes or run.request.is_renewal):
         return
     links.refuse_foreign(run.config["pki"], workers.declared(run.config))
@@ -47,7 +47,7 @@ def _steps(run: Run) -> Iterator[Step]:
         yield warning(
             TITLE, f"Certificates of {', '.join(nodes)} expire soon. Their renewal does not wait for the failed change."
         )
-    if absent := [node for node in run.config["controllers"] if node not in run.cluster.nodes]:
+    if absent := [node for node in run.config["controllers"] if node not in run.cluster.controllers]:
         yield warning(TITLE, f"The certificates that are due are renewed all the same, except on {', '.join(absent)}.")
     yield from (IssueCertificates(provisional=True), AwaitCertificates(excluded=absent))
     if run.config["admin"]["kubeconfig"]:
@@ -59,7 +59,7 @@ def _steps(run: Run) -> Iterator[Step]:
 
 
 def _may_renew(run: Run) -> bool:
-    statuses = run.cluster.nodes.values()
+    statuses = run.cluster.controllers.values()
     if run.cluster.state.get("state") != FOUNDED or not statuses:
         return False
     if any(status["test"] for status in statuses) and not run.request.overrule_test:
@@ -70,6 +70,6 @@ def _may_renew(run: Run) -> bool:
     return False
 
 
-def _is_expiring(status: NodeStatus) -> bool:
+def _is_expiring(status: ControllerStatus) -> bool:
     days = (expiry.days_left(facts) for files in status["health"]["certificates"].values() for facts in files.values())
     return any(left is not None and left <= expiry.URGENT_DAYS for left in days)

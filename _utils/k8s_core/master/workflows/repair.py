@@ -10,11 +10,11 @@ from k8s_core.master.diagnosis.support import WriteArchive
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Step, answer, question, refusal
 from k8s_core.master.workflows import deploy, pending
-from k8s_core.model import causes
-from k8s_core.model.causes import Cause, Problem
 from k8s_core.model.config.types import Config
-from k8s_core.model.operation import Kind, Operation
-from k8s_core.model.request import Request, command
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.causes import Cause, Problem
+from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.request import Request, command
 
 SAFE = "Check that the repair is safe"
 
@@ -26,7 +26,8 @@ def status(config: Config, request: Request) -> Iterator[Step]:
 def repair(config: Config, request: Request) -> Iterator[Step]:
     yield from (Survey(pending=True), Diagnose())
     yield Plan(
-        "Repair the cluster", lambda run: repairs(config, request, run.cluster.problems, operations.find(run, Kind.REPAIR))
+        "Repair the cluster",
+        lambda run: repairs(config, request, run.cluster.problems, operations.find(run, OperationKind.REPAIR)),
     )
 
 
@@ -66,7 +67,7 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem], earli
         yield pending.check(config)
         if members:
             yield BackUpFirst(required=False)
-        yield operations.begin(Kind.REPAIR, "repair", command(request, "repair"))
+        yield operations.begin(OperationKind.REPAIR, "repair", command(request, "repair"))
         yield from moves
         yield from (Repair(f"Restore the RBAC defaults through {node}", node, "restart_apiserver") for node in servers)
         if not request.test:

@@ -12,13 +12,14 @@ from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, questio
 from k8s_core.master.minions import orders
 from k8s_core.master.state import restoring
 from k8s_core.master.workflows import deploy, kubelets, pending, refusals
-from k8s_core.model import clock, operation
-from k8s_core.model import restore as notes
+from k8s_core.model.backups import restore as notes
 from k8s_core.model.config.types import Config
 from k8s_core.model.etcd.quorum import quorum
-from k8s_core.model.operation import Kind
-from k8s_core.model.request import Options, Request
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Options, Request
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import clock
 
 CONFIRMED, RESTORED = "Check the confirmation", "Restore etcd"
 
@@ -49,7 +50,7 @@ def restore(config: Config, request: Request) -> Iterator[Step]:
 
 
 def _preparation(config: Config, request: Request, token: str) -> Iterator[Step]:
-    yield operations.begin(Kind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
+    yield operations.begin(OperationKind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
     yield steps.AdoptKeys("Import the backup's keys if the master has none", token)
     yield from (IssueCertificates(), AwaitCertificates())
 
@@ -95,7 +96,7 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     yield steps.FinishRestore("Finish the restore", name)
 
 
-def _expired(run: Run, plan: restoring.Plan, states: steps.States) -> str:
+def _expired(run: Run, plan: restoring.RestorePlan, states: steps.States) -> str:
     """
     Return an error if the token of a restore that has begun has expired; "" otherwise.
 

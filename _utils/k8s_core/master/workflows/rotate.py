@@ -20,11 +20,11 @@ from k8s_core.master.pki import rotation
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.workflows import deploy, evict, leftovers, pending
 from k8s_core.model.config.types import Config, Pki
-from k8s_core.model.operation import Kind
+from k8s_core.model.controllers.status import ROTATED_KINDS, TrustReport, trust_fingerprint
+from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
 from k8s_core.model.pki import pem
-from k8s_core.model.pki.pairs import SERVICE_ACCOUNT
-from k8s_core.model.request import Request
-from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Request
 from k8s_core.system import files
 
 STAGES = {
@@ -40,7 +40,7 @@ class Rotation:
     """Holds what is left to do in a rotation."""
 
     names: Sequence[str]
-    stages: Sequence[rotation.Step]  # an interrupted rotation begins with the stage at which the master's files are
+    stages: Sequence[rotation.RotationStage]  # an interrupted rotation begins with the stage at which the master's files are
     begins: bool = False
     waited: bool = False  # an earlier run has paused for workers that are not minions
     rewinds: Sequence[RewindRotation] = ()
@@ -88,7 +88,7 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
         yield answer("Show the rotation's stage", " ".join(todo.status.values()))
         return
     # The operation's title and command are derived from the rotation's stage files.
-    yield operations.begin(Kind.ROTATION, "rotation", "", data={"names": list(todo.names), "until": request.until})
+    yield operations.begin(OperationKind.ROTATION, "rotation", "", data={"names": list(todo.names), "until": request.until})
     yield from _stages(config, request, todo, ("trust", "sign"))
     if "sign" in todo.stages and todo.affects_nodes and not request.test:
         yield from (SurveyNodes(), Plan("Drop the old keys", lambda run: _await_nodes(run, request, todo)))
@@ -96,7 +96,7 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
         yield from (*_check_pods(request, todo, pause=not request.until), *_stages(config, request, todo, ("drop", "end")))
 
 
-def _stages(config: Config, request: Request, todo: Rotation, wanted: Sequence[rotation.Step]) -> Iterator[Step]:
+def _stages(config: Config, request: Request, todo: Rotation, wanted: Sequence[rotation.RotationStage]) -> Iterator[Step]:
     for stage in (stage for stage in wanted if stage in todo.stages and not (stage == "end" and request.test)):
         if stage == "end" and todo.affects_nodes:
             if "sign" not in todo.stages:
@@ -142,7 +142,7 @@ def inspect(run: Run, request: Request) -> Rotation:
     """
     pki = run.config["pki"]
     signing = rotation.signing(pki["directory"])
-    responses = run.transport.call(run.cluster.nodes if signing else (), "k8s_controller.trust")
+    responses = run.transport.call(run.cluster.controllers if signing else (), "k8s_controller.trust")
     reports = [cast(TrustReport, report) for report in responses.values() if isinstance(report, dict)]
     rewinds = [step for name, stage in signing.items() if (step := rewind(pki, name, stage, reports))]
     plan = rotation.plan(pki, request.authority, request.until, rewound={step.name: step.stage for step in rewinds})

@@ -7,11 +7,11 @@ from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.controllers.upgrade import MigrateObjects, api_releases
 from k8s_core.master.engine.step import Plan, Step, answer, refusal
-from k8s_core.model.config.releases import minor
+from k8s_core.model.config.derive.releases import minor
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import Request, command
-from k8s_core.model.status import ClusterStatus
+from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.request import Request, command
 
 
 def migrate(config: Config, request: Request) -> Iterator[Step]:
@@ -27,7 +27,7 @@ def _migrate(cluster: ClusterStatus, request: Request) -> Iterator[Step]:
     Different releases may disagree on storage versions, and an API server that is down may come back with another release.
     """
     title, releases = "Check the API servers", api_releases(cluster)
-    if down := [node for node, status in cluster.nodes.items() if not status["health"]["serving"]]:
+    if down := [node for node, status in cluster.controllers.items() if not status["health"]["serving"]]:
         yield refusal(title, f"{', '.join(down)}: the API server is not ready.\n  Next: {command(request, 'status')}")
     elif len({*releases.values()}) > 1:
         listed = ", ".join(f"{node} has {release}" for node, release in releases.items())
@@ -36,7 +36,7 @@ def _migrate(cluster: ClusterStatus, request: Request) -> Iterator[Step]:
         )
     elif not cluster.unsynced:
         yield BackUpFirst()
-        yield MigrateObjects(node=next(iter(cluster.nodes)))
+        yield MigrateObjects(node=next(iter(cluster.controllers)))
 
 
 def changes_minor(config: Config, cluster: ClusterStatus, scheduled: bool) -> bool:

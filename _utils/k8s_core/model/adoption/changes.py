@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator
 
 from k8s_core.model.adoption import outdated, settings
-from k8s_core.model.config import flags
 from k8s_core.model.config.components import FIRST_START
+from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.schema import API_CLIENTS, SCHEDULER
 from k8s_core.model.config.types import Component, Settings
 

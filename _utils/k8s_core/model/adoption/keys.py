@@ -12,11 +12,11 @@ from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.adoption.inspection import Inspection, document, on_host
-from k8s_core.model.config import values
-from k8s_core.model.config.certificates import PUBLIC_KEY
+from k8s_core.model.config.grammar import values
 from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
-from k8s_core.model.encryption import configuration
+from k8s_core.model.keys import configuration
 from k8s_core.model.pki import contents, pem
+from k8s_core.model.pki.uses import PUBLIC_KEY
 
 AUTHORITIES = ("kubernetes", "front-proxy", "etcd")
 ENCRYPTION = "encryption-provider-config"

@@ -3,12 +3,12 @@
 import collections
 from collections.abc import Collection, Iterable, Mapping
 
-from k8s_core.model import messages, net
 from k8s_core.model.adoption.inspection import Inspection, Kubelet
 from k8s_core.model.adoption.keys import Files
 from k8s_core.model.adoption.ledger import Entries, Ledger
 from k8s_core.model.config.schema import API, MANAGER
 from k8s_core.model.pki import pem
+from k8s_core.model.util import messages, net
 
 MANIFESTS, DNS, DOMAIN = (("worker", "files", "kubelet.yaml", key) for key in ("staticPodPath", "clusterDNS", "clusterDomain"))
 REPOINT_PROXY = (

@@ -25,7 +25,7 @@ COMPONENT = "leftovers"  # in the place of a component's name, in the status and
 
 
 @dataclass(frozen=True)
-class Verdict:
+class LeftoverVerdict:
     """Describes a leftover that depends on one of the cluster's CAs, and whether it needs a renewal."""
 
     node: str
@@ -57,7 +57,7 @@ class Verdict:
         return f"{verb} on {self.until}"
 
 
-def judge(node: str, files: Iterable[Leftover], authorities: Authorities) -> list[Verdict]:
+def judge(node: str, files: Iterable[Leftover], authorities: Authorities) -> list[LeftoverVerdict]:
     """Return a verdict on each leftover that a controller reports. Malformed entries and files of unrelated CAs are skipped."""
     verdicts = {}
     for file in files:
@@ -68,7 +68,7 @@ def judge(node: str, files: Iterable[Leftover], authorities: Authorities) -> lis
     return [*verdicts.values()]
 
 
-def _judge(node: str, file: Leftover, authorities: Authorities) -> Verdict | None:
+def _judge(node: str, file: Leftover, authorities: Authorities) -> LeftoverVerdict | None:
     # One CA may have served for everything, until a rotation gave each purpose its own.
     names = sorted(authorities, key=lambda name: (name == "kubernetes" or name not in file["path"], name != "kubernetes"))
     owners = {key: name for name in reversed(names) for ca in authorities[name] for key in pem.authorities(ca)}
@@ -78,7 +78,7 @@ def _judge(node: str, file: Leftover, authorities: Authorities) -> Verdict | Non
     defect = "trusts a former CA" if bundle else ""
     if not file["certificate"]:
         name = next(filter(None, trusted.values()), "")
-        return Verdict(node, file, name, None, "", bundle, defect, False) if name else None
+        return LeftoverVerdict(node, file, name, None, "", bundle, defect, False) if name else None
     leaf = pem.certificates(file["certificate"])[0]
     issuers = ((name, ca) for name in names for ca in authorities[name] if pem.signed(leaf, pem.certificates(ca)[0]))
     name, issuer = next(issuers, ("", ""))
@@ -91,7 +91,7 @@ def _judge(node: str, file: Leftover, authorities: Authorities) -> Verdict | Non
     purposes = [f"{name} CA", *usages(leaf), *(str(san.value) for san in alternative_names(leaf))]
     identity = ascii(f"{leaf.subject.rfc4514_string()} ({', '.join(purposes)})")[1:-1]
     can_last_longer = leaf.not_valid_after_utc < pem.certificates(issuer)[0].not_valid_after_utc
-    return Verdict(node, file, name, leaf, identity, bundle, defect, can_last_longer)
+    return LeftoverVerdict(node, file, name, leaf, identity, bundle, defect, can_last_longer)
 
 
 def usages(certificate: x509.Certificate) -> list[Usage]:
@@ -106,7 +106,7 @@ def alternative_names(certificate: x509.Certificate) -> list[x509.GeneralName]:
     return [san for san in sans if isinstance(san, (x509.DNSName, x509.IPAddress))]
 
 
-def token(verdicts: Iterable[Verdict]) -> str:
+def token(verdicts: Iterable[LeftoverVerdict]) -> str:
     """
     Return the token with which the operator confirms exactly these identities.
 
@@ -116,9 +116,9 @@ def token(verdicts: Iterable[Verdict]) -> str:
     return "k" + hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:32]
 
 
-def listing(verdicts: Iterable[Verdict]) -> list[str]:
+def listing(verdicts: Iterable[LeftoverVerdict]) -> list[str]:
     """Return a line for each path and identity of a certificate, with the controllers that have it."""
-    groups: dict[tuple[str, str], list[Verdict]] = {}
+    groups: dict[tuple[str, str], list[LeftoverVerdict]] = {}
     for verdict in (verdict for verdict in verdicts if verdict.certificate):
         groups.setdefault((verdict.path, verdict.identity), []).append(verdict)
     return [

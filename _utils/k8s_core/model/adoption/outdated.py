@@ -1,8 +1,8 @@
 """This module advises how to upgrade a release that is too old to adopt, and translates etcd's experimental flags."""
 
 from k8s_core.model.adoption.inspection import Predecessor
-from k8s_core.model.config import flags as flag_kinds
-from k8s_core.model.config import releases
+from k8s_core.model.config.derive import releases
+from k8s_core.model.config.grammar import flags as flag_kinds
 from k8s_core.model.config.types import Settings
 
 EXPERIMENTAL = "experimental-"

@@ -15,7 +15,7 @@ from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.adoption.ledger import Ledger, Offer
 from k8s_core.model.config.schema import listed
 from k8s_core.model.formats import systemd
-from k8s_core.model.paths import holds
+from k8s_core.model.util.paths import holds
 
 # A pattern matches a field and everything below it, or with `=` only one value. `container` is the component's container.
 HARMLESS = (

@@ -9,18 +9,23 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from k8s_core.errors import ConfigError, FormulaError
-from k8s_core.model import guarantees, messages, net
 from k8s_core.model.adoption import directives, keys, kubelets, leftovers, outdated, pod_fields
 from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Files, Material
 from k8s_core.model.adoption.ledger import Entries, Ledger, Offer
-from k8s_core.model.adoption.settings import RETENTION, Section, retention
-from k8s_core.model.config import certificates, flags, placeholders, predictions, resolve
-from k8s_core.model.config import notes as pillar_notes
+from k8s_core.model.adoption.settings import RETENTION, SectionBuilder, retention
+from k8s_core.model.checks import guarantees
+from k8s_core.model.config import resolve
+from k8s_core.model.config.advice import notes as pillar_notes
+from k8s_core.model.config.derive import certificates
+from k8s_core.model.config.grammar import flags
+from k8s_core.model.config.grammar.values import CLUSTER_NAME
+from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
-from k8s_core.model.config.types import NodeConfig
-from k8s_core.model.config.values import CLUSTER_NAME
+from k8s_core.model.config.types import ControllerConfig
+from k8s_core.model.config.validate import predictions
 from k8s_core.model.pki import pem
+from k8s_core.model.util import messages, net
 
 SERVICE_CIDR = "10.0.0.0/24"  # the default of --service-cluster-ip-range
 # Captures the cluster's domain. Many certificates also have kubernetes.default.svc.cluster, but "cluster" is not the domain.
@@ -147,7 +152,7 @@ def address(files: Files) -> str:
     return next((str(ip) for ip in map(net.parse_ip, candidates) if ip and not ip.is_unspecified and not ip.is_loopback), "")
 
 
-def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], node: str, own_address: str) -> NodeConfig:
+def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], node: str, own_address: str) -> ControllerConfig:
     """Resolve a pillar into a controller's configuration, without contacting the controller. Raises ConfigError."""
     pins = pillar.get("binaries", {}).get("checksums", {}).values()
     arch = next((arch for pin in pins if isinstance(pin, dict) for arch in pin), "amd64")
@@ -289,7 +294,7 @@ def _declare(
     for name, default in config["components"].items():
         predecessor = files.inspection["components"][name]
         texts, large, shared = files.inspection["files"], files.inspection["large"], _shared(cluster_files)
-        section = Section(predecessor, default, defaults[default["key"]], texts, large, constant[name], shared)
+        section = SectionBuilder(predecessor, default, defaults[default["key"]], texts, large, constant[name], shared)
         section.carry()
         own = (
             directives.account(predecessor, default, replaced) if predecessor["unit"] else pod_fields.account(predecessor, texts)
@@ -331,7 +336,7 @@ def _constant(files: Mapping[str, Files]) -> dict[str, set[str]]:
     }
 
 
-def _expiring(files: Files, material: Material, config: NodeConfig) -> Iterator[str]:
+def _expiring(files: Files, material: Material, config: ControllerConfig) -> Iterator[str]:
     """Yield a note for each certificate that stays in use, and that nothing renews."""
     for name, row in config["pki"]["certificates"].items():
         is_used = f"{name}.crt" in certificates.used(config) and f"{name}.crt" in material
@@ -385,7 +390,7 @@ def _trust(files: Files, material: Material, defaults: Mapping[str, Any]) -> Ent
     return entries
 
 
-def _certificates(node: str, files: Files, material: Material, config: NodeConfig) -> Entries:
+def _certificates(node: str, files: Files, material: Material, config: ControllerConfig) -> Entries:
     """
     Return the entries with which new certificates keep the names that clients verify and the users that servers know.
 

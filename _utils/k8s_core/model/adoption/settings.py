@@ -8,17 +8,20 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import guarantees, masking
 from k8s_core.model.adoption import inspection, keys, outdated
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.adoption.ledger import Entries
-from k8s_core.model.config import consistency, flags, placeholders
+from k8s_core.model.checks import guarantees
+from k8s_core.model.config import masking
 from k8s_core.model.config.components import FIRST_START
-from k8s_core.model.config.predictions import PRIVILEGED_PORTS
+from k8s_core.model.config.grammar import flags
+from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
 from k8s_core.model.config.types import Component
+from k8s_core.model.config.validate import consistency
+from k8s_core.model.config.validate.predictions import PRIVILEGED_PORTS
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.paths import holds
+from k8s_core.model.util.paths import holds
 
 # Flags whose files replace a default one. The formula makes all its other files itself.
 DOCUMENTS = {"audit-policy-file": "audit-policy.yaml", "authentication-config": "authentication.yaml"}
@@ -56,7 +59,7 @@ DEPTH = 3  # how many levels of references between files are followed
 
 
 @dataclass(repr=False)
-class Section:
+class SectionBuilder:
     """
     Builds one component's section of the pillar from what the former installer runs on one controller.
 

@@ -4,14 +4,18 @@ import re
 from collections.abc import Mapping
 from typing import Any, cast
 
-from k8s_core.model.config import certificates, consistency, election, flags, placeholders, sections, values, work
+from k8s_core.model.config import sections
+from k8s_core.model.config.derive import certificates, election
+from k8s_core.model.config.grammar import flags, values
+from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, ComponentKey, ComponentName, listed
-from k8s_core.model.config.sections import ComponentRollout, Declared, File, Probe, Unit
+from k8s_core.model.config.sections import ComponentRollout, Declared, DeclaredFile, Probe, Unit
 from k8s_core.model.config.types import Common, Component, Components, InRehearsal, Instance, Settings
+from k8s_core.model.config.validate import consistency, work
 from k8s_core.model.formats import systemd
-from k8s_core.model.paths import holds
+from k8s_core.model.util.paths import holds
 
-# An etcd member without data reads its variables from this file at its first start (node/etcd/members.py writes it).
+# An etcd member without data reads its variables from this file at its first start (machine/etcd/members.py writes it).
 FIRST_START_FILE = "/run/kubernetes-controller-first-start.env"
 # Only a member without data reads these flags (https://etcd.io/docs/v3.6/op-guide/configuration/), so they are not part of a
 # generation. NEVER_EMPTY makes such a member exit, unless FIRST_START_FILE allows it to start.
@@ -135,7 +139,7 @@ def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> 
     return rendered, errors
 
 
-def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, File]:
+def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, DeclaredFile]:
     """Return a component's files with placeholders filled in, except the signer's files that controllers do not receive."""
     files = {}
     for name, declared in cfg[key]["files"].items():
@@ -227,7 +231,7 @@ def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: st
     return filled, errors
 
 
-def _probe(probe: Probe, name: str, settings: Settings, files: Mapping[str, File], live: str) -> Probe:
+def _probe(probe: Probe, name: str, settings: Settings, files: Mapping[str, DeclaredFile], live: str) -> Probe:
     """Return the gate's probe. Unless the operator names a lease, derive it from the flags and the configuration file."""
     if probe.get("lease") != "{lease}":
         return probe

@@ -7,12 +7,16 @@ Its functions do no I/O. Everything else in the formula reads only what ``resolv
 from typing import Any, cast, overload
 
 from k8s_core.errors import ConfigError
-from k8s_core.model import net
-from k8s_core.model.config import certificates, components, consistency, downloads, merge, normalise, notes, releases, schedule
+from k8s_core.model.config import components
+from k8s_core.model.config.advice import notes
+from k8s_core.model.config.derive import certificates, downloads, releases, schedule
+from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Declared, PkiSettings, Shared
-from k8s_core.model.config.types import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
+from k8s_core.model.config.types import Admin, Components, Config, ControllerConfig, ControllerFacts, OperatorNotes, Pki, PkiRun
+from k8s_core.model.config.validate import consistency
 from k8s_core.model.formats import systemd
+from k8s_core.model.util import net
 
 # The order of a rollout over serving controllers: API servers first, as Kubernetes' version skew policy requires.
 PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]
@@ -23,10 +27,10 @@ AFTER = {"kube-apiserver": "etcd", "kube-controller-manager": "kube-apiserver", 
 @overload
 def resolve(defaults: dict[str, Any], pillar: Any, node: None = None, master_id: str | None = None) -> Config: ...
 @overload
-def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any], master_id: str | None = None) -> NodeConfig: ...
+def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any], master_id: str | None = None) -> ControllerConfig: ...
 def resolve(
     defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None, master_id: str | None = None
-) -> Config | NodeConfig:
+) -> Config | ControllerConfig:
     """
     Merge ``pillar`` over ``defaults``, validate the result, and return the configuration for ``node``.
 
@@ -92,12 +96,12 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
     cfg["unsaid"] = releases.unsaid(pillar)
 
 
-def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> NodeConfig:
+def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> ControllerConfig:
     """Return the configuration with a controller's components, downloads and backup files added."""
     return {
         **cfg,
-        **NodeNotes(),  # empty; mypy wants to see optional keys
-        "node": cast(Node, {**node, "address": cfg["controllers"][node["id"]]}),
+        **OperatorNotes(),  # empty; mypy wants to see optional keys
+        "node": cast(ControllerFacts, {**node, "address": cfg["controllers"][node["id"]]}),
         "components": local,
         "after": {name: AFTER[name] for name in local if AFTER.get(name) in local},
         "downloads": downloads.rows(cfg, node["arch"], local),

@@ -9,13 +9,12 @@ in ``consistency``. The values are plain dictionaries, because they pass through
 
 from typing import Annotated, Any, Literal, TypedDict, get_args
 
-from k8s_core.model.config import compounds, kinds, node_values, values
-from k8s_core.model.config.flags import Flags
-from k8s_core.model.config.kinds import Entry, Many, Section, Table
-from k8s_core.model.config.recipients import recipients
-from k8s_core.model.config.schema import API, CONTROL_PLANE, MANAGER, SCHEDULER, ComponentKey
-from k8s_core.model.config.table import section
-from k8s_core.model.config.values import (
+from k8s_core.model.config.grammar import compounds, kinds, node_values, values
+from k8s_core.model.config.grammar.flags import Flags
+from k8s_core.model.config.grammar.kinds import Many, Section, Table, TableEntry
+from k8s_core.model.config.grammar.recipients import recipients
+from k8s_core.model.config.grammar.table import section
+from k8s_core.model.config.grammar.values import (
     choice,
     days,
     directory,
@@ -27,6 +26,7 @@ from k8s_core.model.config.values import (
     timeout,
     whole_seconds,
 )
+from k8s_core.model.config.schema import API, CONTROL_PLANE, MANAGER, SCHEDULER, ComponentKey
 
 Mode = Literal["automatic", "manual", "renewals"]
 Override = Literal[
@@ -99,7 +99,7 @@ class Preflight(TypedDict):
     min_available_memory_mib: Annotated[int, mebibytes, 1024]
 
 
-class Lock(TypedDict):
+class LockSettings(TypedDict):
     key: Annotated[str, values.etcd_key, "/kubernetes_controller/turn"]  #: The lock's key in etcd.
     timeout_s: Annotated[float, timeout, 900]  #: How long a controller waits for the lock.
     #: How long it takes for the lock to expire if its holder loses the connection to etcd.
@@ -172,7 +172,7 @@ class ComponentRollout(TypedDict):
     #: How many generations to keep of each component, including the live and the good one.
     keep_generations: Annotated[int, number(least=1), 5]
     preflight: Preflight  #: Limits for the checks that run before anything is changed (docs/preflight.md).
-    turn: Lock  #: The restart lock in etcd. Only the controller that holds it may restart a serving component.
+    turn: LockSettings  #: The restart lock in etcd. Only the controller that holds it may restart a serving component.
     rehearsal: Rehearsal  #: The rehearsal, which tests a change in a sandbox beside the live components (docs/rehearsal.md).
     gate: Gate  #: The gate, which is the health check after a component starts, reloads or restarts.
     snapshots: Snapshots  #: The etcd snapshots that each controller takes before it changes to another release.
@@ -234,10 +234,10 @@ class EncryptionRule(TypedDict):
 
 
 RULE = section(EncryptionRule, compounds.Rule, required=("resources", "providers"))
-KUBECONFIG = section(Kubeconfig, Entry, required=("server", "user", "authority", "certificate", "key"))
+KUBECONFIG = section(Kubeconfig, TableEntry, required=("server", "user", "authority", "certificate", "key"))
 
 
-class File(TypedDict, total=False):
+class DeclaredFile(TypedDict, total=False):
     """
     Describes a file of a generation.
 
@@ -260,7 +260,7 @@ class File(TypedDict, total=False):
     fits: Annotated[str, values.material]
 
 
-class Pair(TypedDict, total=False):
+class DeclaredPair(TypedDict, total=False):
     key: str  #: The entry of `files` that has the certificate's private key.
     authority: str  #: The entry of `files` that has the CA which signed the certificate.
     usage: Usage  #: The extended key usage that the certificate must allow.
@@ -275,8 +275,8 @@ class Probe(TypedDict, total=False):
     by_flags: bool  # in a component: the lease was derived from the flags
 
 
-FILE = section(File, Entry, sources=("pki", "yaml", "text", "config", "encryption", "kubeconfig", "pillar"))
-PAIR = section(Pair, Entry)
+FILE = section(DeclaredFile, TableEntry, sources=("pki", "yaml", "text", "config", "encryption", "kubeconfig", "pillar"))
+PAIR = section(DeclaredPair, TableEntry)
 SERVER_PROBE, LEADER_PROBE = section(Probe, without=["lease", "by_flags"]), section(Probe, without=["by_flags"])
 
 
@@ -289,10 +289,10 @@ class ComponentSection(TypedDict):
     #: as `k=v`, and `null` removes a flag. A change restarts the component.
     settings: Annotated[dict[str, Any], Flags()]
     #: The component's configuration files, certificates and keys, by file name. Flags refer to them as `{live}/NAME`.
-    files: Annotated[dict[str, File], Table(FILE, values.generation_file)]
+    files: Annotated[dict[str, DeclaredFile], Table(FILE, values.generation_file)]
     #: The certificates in `files` that the preflight checks for their key, CA, usage, names and expiry. A change restarts
     #: nothing.
-    pairs: Annotated[dict[str, Pair], Table(PAIR)]
+    pairs: Annotated[dict[str, DeclaredPair], Table(PAIR)]
     #: The directories that the component may write to, as `path: mode`. The component's account owns these directories and the
     #: component's own files in them. A new path restarts the component.
     directories: Annotated[dict[str, str], Table(values.mode)]
@@ -430,7 +430,7 @@ DeclaredCertificate = TypedDict(  # ``for`` is a keyword
     },
     total=False,
 )
-CERTIFICATE = section(DeclaredCertificate, Entry, required=("authority", "usage", "common_name"))
+CERTIFICATE = section(DeclaredCertificate, TableEntry, required=("authority", "usage", "common_name"))
 
 
 class DeclaredPki(PkiSettings):
@@ -446,7 +446,7 @@ class DeclaredAdmin(TypedDict):
     server: Annotated[str, optional(values.https_url("https://10.8.0.101:6443")), ""]
 
 
-class Runtime(TypedDict):
+class RuntimeSettings(TypedDict):
     #: The containerd release, 2.2 or newer, which the formula downloads together with runc. Empty: use the distribution's
     #: package. A change of the minor release drains the node.
     release: Annotated[str, optional(values.release), ""]
@@ -497,7 +497,7 @@ class NodeSettings(TypedDict):
     files: Annotated[dict[str, str | dict[str, Any]], Table(compounds.content, values.worker_file)]
     #: Additional command-line flags of the kubelet, written like a component's `settings`.
     flags: Annotated[dict[str, Any], Flags(), {}]
-    runtime: Runtime  #: Which containerd the nodes run, and where it is downloaded from (docs/runtime.md).
+    runtime: RuntimeSettings  #: Which containerd the nodes run, and where it is downloaded from (docs/runtime.md).
     #: The content of `/etc/containerd/config.toml`, as YAML or as TOML text, on nodes whose containerd the formula manages. It
     #: takes the placeholders of `files`. A change restarts containerd. Pods keep running, unless the setting needs a drain
     #: (docs/node-changes.md).
@@ -524,7 +524,7 @@ KEEP_TAINT = "A controller's entry there needs `pool: controllers` to keep its t
 IN_POOLS = dict.fromkeys(("labels", "taints"), f"Write it into an entry of `pools` or `workers`. {KEEP_TAINT}")
 
 
-class Worker(NodeSettings):
+class WorkerSettings(NodeSettings):
     #: `true`: each controller also runs a kubelet and kube-proxy, so that API servers can reach Services. A taint keeps ordinary
     #: pods off these Nodes.
     on_controllers: Annotated[bool, False]
@@ -548,7 +548,7 @@ class Worker(NodeSettings):
     install_timeout_s: Annotated[float, timeout, 3600]
 
 
-IN_WORKER = dict.fromkeys(Worker.__annotations__, "It is the same for all pools. Write it below `worker`")
+IN_WORKER = dict.fromkeys(WorkerSettings.__annotations__, "It is the same for all pools. Write it below `worker`")
 POOL = section(
     Pool,
     node_values.PoolSection,
@@ -601,7 +601,7 @@ class Shared(TypedDict):
     cluster: Cluster  #: The cluster's name, DNS domain and address ranges.
     #: The load balancer or shared address at which clients reach the API (docs/endpoint.md). It is written into kubeconfigs and
     #: into the API servers' certificates, which they reload without a restart.
-    endpoint: Annotated[Endpoint, section(Endpoint, compounds.Endpoint)]
+    endpoint: Annotated[Endpoint, section(Endpoint, compounds.EndpointParser)]
     binaries: Binaries  #: Where Kubernetes' binaries are downloaded from, and how they are verified (docs/air-gap.md).
     #: The checks, timeouts and overrides of a rollout. Pass a key that is marked "for one run only" on the command line, instead
     #: of storing it in the pillar (docs/overrides.md).
@@ -624,7 +624,7 @@ class Shared(TypedDict):
     workers: Annotated[dict[str, DeclaredWorker], Table(WORKER), {}]
     #: Settings for all nodes, that is, all machines that run a kubelet (docs/workers.md). The machines themselves are listed in
     #: `workers`.
-    worker: Annotated[Worker, section(Worker, elsewhere=IN_FILES | IN_POOLS)]
+    worker: Annotated[WorkerSettings, section(WorkerSettings, elsewhere=IN_FILES | IN_POOLS)]
     #: Named groups of nodes, each with labels, taints, and settings that are merged over `worker`. The nodes that
     #: `worker:on_controllers` adds are in the pool `controllers`.
     pools: Annotated[dict[str, Pool], Table(POOL, node_values.pool), {}]

@@ -4,8 +4,8 @@ from typing import Any, TypedDict
 
 from k8s_core.model.config import sections
 from k8s_core.model.config.schema import ComponentKey, ComponentName
-from k8s_core.model.config.sections import File, Mode, Override, Pair, Probe, Unit, Usage
-from k8s_core.model.job import Job
+from k8s_core.model.config.sections import DeclaredFile, DeclaredPair, Mode, Override, Probe, Unit, Usage
+from k8s_core.model.util.job import Job
 
 Settings = dict[str, Any]  # flags by name: each a str, and a list of str for the few that Kubernetes repeats
 Components = dict[str, "Component"]  # by name: kube-apiserver, kube-controller-manager, kube-scheduler, etcd
@@ -37,7 +37,7 @@ class Instance(InRehearsal):
     port: int
 
 
-class NodePki(TypedDict):
+class ControllerPki(TypedDict):
     """Tells a controller where to find its certificates."""
 
     pillar: str
@@ -54,7 +54,7 @@ class Common(sections.ComponentRollout):
     etcdctl: str
     neighbours: dict[str, str]  # the other controllers: minion id to address
     log_dir: str
-    pki: NodePki
+    pki: ControllerPki
 
 
 class Component(Instance, Common):
@@ -70,8 +70,8 @@ class Component(Instance, Common):
     probe: Probe
     settings: Settings
     joined: list[str]  # flags whose list was joined into one value; the preflight checks that the binary splits it
-    files: dict[str, File]  # of a generation, by name
-    pairs: dict[str, Pair]  # certificates, with what they must be fit for
+    files: dict[str, DeclaredFile]  # of a generation, by name
+    pairs: dict[str, DeclaredPair]  # certificates, with what they must be fit for
     directories: dict[str, str]  # what the component writes to, with modes
     unit: Unit
     own_options: dict[str, str]  # the unit options that the operator sets: SECTION:OPTION to its pillar key
@@ -181,7 +181,7 @@ class Config(sections.Shared):
     components: Components  # empty
 
 
-class Node(TypedDict):
+class ControllerFacts(TypedDict):
     """Holds the facts of a controller."""
 
     id: str
@@ -190,16 +190,16 @@ class Node(TypedDict):
     address: str  # the declared one
 
 
-class NodeNotes(TypedDict, total=False):
+class OperatorNotes(TypedDict, total=False):
     """Holds the notes for the operator, which ``resolve`` and ``system.pillar`` add."""
 
     notes: list[str]
 
 
-class NodeConfig(sections.Declared, NodeNotes):
+class ControllerConfig(sections.Declared, OperatorNotes):
     """Holds the configuration of one controller."""
 
-    node: Node
+    node: ControllerFacts
     components: Components
     after: dict[str, str]  # by component: the one that must serve before it starts
     downloads: list[Download]

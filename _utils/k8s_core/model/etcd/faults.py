@@ -1,24 +1,24 @@
 """
-This module finds the faults of etcd's members and of their data in a ``Survey``.
+This module finds the faults of etcd's members and of their data in a ``MemberSurvey``.
 
 Members are matched to controllers by their peer address, because a newly added member has no name until it starts.
 """
 
 import collections
 
-from k8s_core.model import net
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.transition import addresses
-from k8s_core.model.etcd.types import Answer, Answers, Look, Me, Member, Survey
+from k8s_core.model.etcd.types import Answers, Look, Me, Member, MemberResponse, MemberSurvey
+from k8s_core.model.util import net
 
 PAGE = "docs/controllers.md"
 REPAIR = "`salt-run k8s_rollout.repair` does that."
 DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook-etcd.md, "The members of etcd differ").'
 
 
-def unwell(controllers: dict[str, str], cluster: Survey) -> dict[str, str | None]:
+def unwell(controllers: dict[str, str], cluster: MemberSurvey) -> dict[str, str | None]:
     """Map an error for each unhealthy member to the member's minion. The errors may be transient, as after a restart."""
     if cluster["members"] is None:
         reasons = "; ".join(f"{url}: {response['reason']}" for url, response in cluster["asked"].items() if response["reason"])
@@ -81,7 +81,7 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
     return f"{error}not to this controller's member ({listed['id']}, which etcd lists at {urls}): {advice}."
 
 
-def data_faults(survey: Survey) -> list[str]:
+def data_faults(survey: MemberSurvey) -> list[str]:
     """Return an error if the members form several clusters or hold different data, or if one has the address of another."""
     clusters: dict[str, list[str]] = {}
     hashes: dict[str, list[str]] = {}
@@ -173,7 +173,7 @@ def _not_compared(responses: Answers) -> list[str]:
     ]
 
 
-def _strangers(cluster: Survey) -> list[str]:
+def _strangers(cluster: MemberSurvey) -> list[str]:
     """Return an error for each host where the member that responds is not the one that etcd lists."""
     listed: dict[str | None, list[str]] = {}
     errors = []
@@ -204,7 +204,7 @@ def describe(members: list[Member]) -> str:
     )
 
 
-def others_have_quorum(etcd: Component, cluster: Survey) -> bool:
+def others_have_quorum(etcd: Component, cluster: MemberSurvey) -> bool:
     """Tell whether the other members alone form a quorum and agree on their data. An alarm about the local member is ignored."""
     voters = [member for member in cluster["members"] or [] if not member["learner"]]
     others = [member for member in voters if etcd["address"] not in transition.addresses(member)]
@@ -214,6 +214,6 @@ def others_have_quorum(etcd: Component, cluster: Survey) -> bool:
     return max(agreeing.values(), default=0) >= quorum(len(voters))
 
 
-def _is_corrupt(response: Answer) -> bool:
+def _is_corrupt(response: MemberResponse) -> bool:
     """Tell whether the alarm CORRUPT, which may be about another member, is all that is wrong with a member."""
     return {"alarm:CORRUPT" in error for error in response.get("errors", ())} == {True}

@@ -4,11 +4,11 @@ import posixpath
 from collections.abc import Collection
 from typing import TypedDict
 
-from k8s_core.model import bootstrap, messages, net
-from k8s_core.model.bootstrap import Mark
-from k8s_core.model.etcd import faults, transition
-from k8s_core.model.etcd.transition import Change
-from k8s_core.model.etcd.types import Answer, FirstStart, Me, State, Survey
+from k8s_core.model.etcd import bootstrap, faults, transition
+from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.etcd.transition import MembershipChange
+from k8s_core.model.etcd.types import FirstStart, Me, MemberResponse, MemberSurvey, State
+from k8s_core.model.util import messages, net
 
 FOUNDING_S = 900  # members without data may bootstrap a cluster for this long after the master allowed it
 # A member in these states may belong to an existing cluster, even if none returns a member list.
@@ -54,7 +54,7 @@ def unclaimed(declared: str, data: LocalData, adopt: bool) -> str | None:
 
 
 def decide(
-    me: Me, mark: Mark, cluster: Survey | None, now: float, has_master: bool = True, confirmed: bool = False
+    me: Me, mark: Mark, cluster: MemberSurvey | None, now: float, has_master: bool = True, confirmed: bool = False
 ) -> FirstStart:
     """
     Decide how a member without data may start. ``cluster`` is None if no member could be queried.
@@ -74,7 +74,7 @@ def decide(
     return FirstStart(state="new", initial_cluster=me["initial_cluster"])
 
 
-def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
+def _exists(me: Me, mark: Mark, cluster: MemberSurvey | None) -> str | None:
     """Return the refusal to bootstrap a cluster that is known to exist, as a clause that follows a comma."""
     if mark.get("state") != bootstrap.FOUNDED:
         return None
@@ -108,7 +108,7 @@ def forbidden(me: Me, mark: Mark, now: float) -> str | None:
     return None
 
 
-def _may_exist(me: Me, initial: Collection[str], cluster: Survey | None) -> str | None:
+def _may_exist(me: Me, initial: Collection[str], cluster: MemberSurvey | None) -> str | None:
     """Return the evidence of a cluster that exists and cannot be queried, as a clause that follows a comma."""
     strange = {
         minion: address
@@ -137,7 +137,7 @@ def _others(me: Me) -> dict[str, str]:
     return {minion: address for minion, address in me["controllers"].items() if minion != me["id"]}
 
 
-def _join(me: Me, cluster: Survey) -> FirstStart:
+def _join(me: Me, cluster: MemberSurvey) -> FirstStart:
     """Decide what has to change before this controller can join a running cluster, and as which member it starts."""
     members, no_data = cluster["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
     if "members" not in me["ignore"] and transition.are_others(members, me["controllers"], me["known"]):
@@ -171,14 +171,14 @@ def _join(me: Me, cluster: Survey) -> FirstStart:
     return FirstStart(state="existing", before=before)
 
 
-def _cleared(step: Change) -> Change | None:
+def _cleared(step: MembershipChange) -> MembershipChange | None:
     """Return the change that another controller's member needs before a new member can join, or None."""
     if step.how == "add" and step.member:
         return step._replace(how="remove")
     return step if step.how in ("remove", "vote") else None
 
 
-def _silence(others: dict[str, str], cluster: Survey | None) -> str:
+def _silence(others: dict[str, str], cluster: MemberSurvey | None) -> str:
     """Return why some controllers did not respond, in brackets, or ""."""
     reasons = [
         f"{minion}: {response['reason'] or response['state']}"
@@ -188,9 +188,9 @@ def _silence(others: dict[str, str], cluster: Survey | None) -> str:
     return f" ({'; '.join(reasons)})" if reasons else ""
 
 
-def _state(address: str, cluster: Survey | None) -> State | None:
+def _state(address: str, cluster: MemberSurvey | None) -> State | None:
     return next((response["state"] for response in _responses(address, cluster)), None)
 
 
-def _responses(address: str, cluster: Survey | None) -> list[Answer]:
+def _responses(address: str, cluster: MemberSurvey | None) -> list[MemberResponse]:
     return [response for url, response in cluster["asked"].items() if net.host(url) == address] if cluster else []

@@ -7,9 +7,9 @@ A member that is neither in the pillar nor in the cluster mark is called a stran
 from collections.abc import Collection, Mapping
 from typing import Literal, NamedTuple
 
-from k8s_core.model import net
 from k8s_core.model.etcd.quorum import quorum
-from k8s_core.model.etcd.types import Answer, Answers, Member, State, Survey
+from k8s_core.model.etcd.types import Answers, Member, MemberResponse, MemberSurvey, State
+from k8s_core.model.util import net
 
 GONE = (State.REFUSES, State.SILENT)  # nothing listens on the port. Anything that does listen may be a slow member.
 Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion
@@ -21,7 +21,7 @@ COPY = (
 )
 
 
-class Change(NamedTuple):
+class MembershipChange(NamedTuple):
     """
     Describes a change of membership. ``str`` gives its message, such as ``controller-4 has to join (it is declared)``.
 
@@ -43,7 +43,9 @@ class Change(NamedTuple):
         return f"{actions.get(self.how, f'member {self.member} of {self.minion} has to leave')} ({self.reason})"
 
 
-def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: Collection[str] = ()) -> list[Change]:
+def changes(
+    controllers: Mapping[str, str], survey: MemberSurvey, known: Known, lost: Collection[str] = ()
+) -> list[MembershipChange]:
     """
     Return the changes that lead from the members to the declared ``controllers`` (addresses by minion), in order.
 
@@ -51,10 +53,10 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
     first, because etcd accepts no new member while it lists them. Undeclared members that respond are needed until the end, so
     they are removed last, and the leader last of all.
     """
-    gone: list[Change] = []
-    present: list[Change] = []
-    waiting: list[Change] = []
-    leaving: list[tuple[bool, Change]] = []
+    gone: list[MembershipChange] = []
+    present: list[MembershipChange] = []
+    waiting: list[MembershipChange] = []
+    leaving: list[tuple[bool, MembershipChange]] = []
     joined = set()
     for member in survey["members"] or []:
         minion, silent = whose(member, controllers, known), is_gone(member, survey["asked"])
@@ -62,23 +64,23 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
             continue
         if minion not in controllers:
             if silent:
-                gone.append(Change("remove", minion, member["id"], "not declared any more, and does not respond"))
+                gone.append(MembershipChange("remove", minion, member["id"], "not declared any more, and does not respond"))
                 continue
             leads = (heard_of(member, survey["asked"]) or {}).get("leads", False)
-            leaving.append((leads, Change("release", minion, member["id"], "not declared any more")))
+            leaving.append((leads, MembershipChange("release", minion, member["id"], "not declared any more")))
         elif silent and member["started"] and minion in lost:
-            gone.append(Change("remove", minion, member["id"], "its data are lost"))
+            gone.append(MembershipChange("remove", minion, member["id"], "its data are lost"))
         else:
             joined.add(minion)
             if not member["started"]:
-                waiting.append(Change("add", minion, member["id"], "it was added, and has not started yet"))
+                waiting.append(MembershipChange("add", minion, member["id"], "it was added, and has not started yet"))
             elif controllers[minion] not in addresses(member) and addresses(member) & {*known.get(minion, ())}:
-                present.append(Change("move", minion, member["id"], f"to {controllers[minion]}"))
+                present.append(MembershipChange("move", minion, member["id"], f"to {controllers[minion]}"))
             elif member["learner"]:
-                present.append(Change("vote", minion, member["id"], "it is declared"))
+                present.append(MembershipChange("vote", minion, member["id"], "it is declared"))
     replaced = {change.minion for change in gone}
     added = [
-        Change("add", minion, "", "to replace its previous member" if minion in replaced else "it is declared")
+        MembershipChange("add", minion, "", "to replace its previous member" if minion in replaced else "it is declared")
         for minion in controllers
         if minion not in joined
     ]
@@ -86,7 +88,7 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
     return [*gone, *present, *waiting, *added, *(change for _, change in leaving)]
 
 
-def hindrance(change: Change, survey: Survey) -> str | None:
+def hindrance(change: MembershipChange, survey: MemberSurvey) -> str | None:
     """
     Return why a change must not be made now, as a clause that follows a colon, or None.
 
@@ -127,7 +129,7 @@ def addresses(member: Member) -> set[str | None]:
     return {net.host(url) for url in member["peer_urls"]}
 
 
-def heard_of(member: Member, responses: Answers) -> Answer | None:
+def heard_of(member: Member, responses: Answers) -> MemberResponse | None:
     """Return a member's response, by its ID or at one of its URLs."""
     by_id = next((response for response in responses.values() if response.get("member") == member["id"]), None)
     places = {net.place(url) for url in member["client_urls"]}
@@ -139,7 +141,7 @@ def _unwell(member: Member, responses: Answers) -> str:
     return "" if response.get("healthy") else f"{member['name'] or member['id']}: {response['reason'] or response.get('state')}"
 
 
-def interruption_risks(cluster: Survey, mine: Collection[str]) -> list[str]:
+def interruption_risks(cluster: MemberSurvey, mine: Collection[str]) -> list[str]:
     """
     Return an error if etcd would lose its quorum without this controller's member. ``mine`` holds that member's ID, if any.
 

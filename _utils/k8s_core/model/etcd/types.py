@@ -20,7 +20,7 @@ class State(str, enum.Enum):
     __str__ = str.__str__
 
 
-class Answer(TypedDict, total=False):
+class MemberResponse(TypedDict, total=False):
     """Holds the status of a member. A member that does not respond has only ``state`` and ``reason``."""
 
     state: State
@@ -46,7 +46,7 @@ class Position(TypedDict):
     applied: int
 
 
-Answers = dict[str, Answer]  # by URL
+Answers = dict[str, MemberResponse]  # by URL
 Look = dict[str, Position]  # one sample of the positions of all voting members, by URL
 
 
@@ -62,13 +62,13 @@ class Member(TypedDict):
 
 
 class Asked(TypedDict):
-    """Holds the required fields of a ``Survey``."""
+    """Holds the required fields of a ``MemberSurvey``."""
 
     members: list[Member] | None  # None if no member could be asked
     asked: Answers  # of each declared controller, and of each member
 
 
-class Survey(Asked, total=False):
+class MemberSurvey(Asked, total=False):
     """Holds etcd's member list, and the response of each member."""
 
     looks: list[Look]  # the successive samples that were taken to compare the members' data

@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model.config.certificates import AUTHORITY, CERTIFICATE, PRIVATE_KEY, PUBLIC_KEY, SECRET, SERVER_AUTHORITY
-from k8s_core.model.encoding import BOM, plain
 from k8s_core.model.pki import pem
+from k8s_core.model.pki.uses import AUTHORITY, CERTIFICATE, PRIVATE_KEY, PUBLIC_KEY, SECRET, SERVER_AUTHORITY
+from k8s_core.model.util.encoding import BOM, plain
 
 # A BEGIN marker that follows other text on its line is part of a comment, and does not match.
 BEGIN = r"(?:^|(?<=-----))[ \t]*-----BEGIN "

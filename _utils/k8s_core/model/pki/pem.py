@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model import net
+from k8s_core.model.util import net
 
 BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----(?:(?!-----).)*-----END [A-Z ]+-----", re.S)
 # Matches only at the beginning of a line. In a YAML or JSON document, a PEM block is quoted or indented.

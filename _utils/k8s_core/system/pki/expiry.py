@@ -16,7 +16,7 @@ URGENT_DAYS = 30  # before it expires, a certificate is renewed even if the rest
 DAY = datetime.timedelta(days=1)
 
 
-class End(TypedDict):
+class Expiry(TypedDict):
     """When a certificate expires. All fields are None if it cannot be read."""
 
     days: int | None  # whole days left; -1 or less once it has expired
@@ -24,7 +24,7 @@ class End(TypedDict):
     subject: str | None
 
 
-def expiry(components: Components, within_days: float | None = None, short_lived: bool = False) -> dict[str, dict[str, End]]:
+def expiry(components: Components, within_days: float | None = None, short_lived: bool = False) -> dict[str, dict[str, Expiry]]:
     """Return ``ends`` for the live generation of each component."""
     by_component = {
         name: ends(os.path.join(component["home"], "live"), within_days, short_lived) for name, component in components.items()
@@ -32,9 +32,9 @@ def expiry(components: Components, within_days: float | None = None, short_lived
     return {name: by_file for name, by_file in by_component.items() if by_file}
 
 
-def ends(directory: str, within_days: float | None = None, short_lived: bool = False) -> dict[str, End]:
+def ends(directory: str, within_days: float | None = None, short_lived: bool = False) -> dict[str, Expiry]:
     """Return when the certificates and kubeconfigs in a directory expire, by file. ``k8s_certificate.expiry`` has the options."""
-    by_file: dict[str, End] = {}
+    by_file: dict[str, Expiry] = {}
     now = datetime.datetime.now(datetime.timezone.utc)
     for path in sorted(glob.glob(os.path.join(directory, "*"))):
         text = files.text(path)
@@ -60,9 +60,9 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
     return by_file
 
 
-def judged(response: Any) -> dict[str, dict[str, End]]:
+def judged(response: Any) -> dict[str, dict[str, Expiry]]:
     """Return the valid part of a minion's response to ``expiry``. Release 0.1.0 returns sentences, which are left out."""
-    valid: dict[str, dict[str, End]] = {}
+    valid: dict[str, dict[str, Expiry]] = {}
     for component, by_file in response.items() if isinstance(response, dict) else ():
         for file, facts in by_file.items() if isinstance(by_file, dict) else ():
             if isinstance(facts, dict) and isinstance(facts.get("days"), (int, type(None))):
@@ -73,11 +73,11 @@ def judged(response: Any) -> dict[str, dict[str, End]]:
 
 
 def days_left(facts: Any) -> int | None:
-    """Return the days left of an ``End``; None if they are unknown, as in the sentences that release 0.1.0 recorded."""
+    """Return the days left of an ``Expiry``; None if they are unknown, as in the sentences that release 0.1.0 recorded."""
     return facts["days"] if isinstance(facts, dict) else None
 
 
-def describe(facts: End) -> str:
+def describe(facts: Expiry) -> str:
     """Describe how long a certificate lasts."""
     if facts["days"] is None:
         return "no certificate that can be read"

@@ -10,10 +10,11 @@ import hashlib
 import os
 from collections.abc import Iterator, Mapping
 
-from k8s_core.model import encoding
 from k8s_core.model.config.types import Pki
-from k8s_core.model.pki import contents, pairs, pem
-from k8s_core.model.pki.pairs import InUse
+from k8s_core.model.keys import pairs
+from k8s_core.model.keys.pairs import InUse
+from k8s_core.model.pki import contents, pem
+from k8s_core.model.util import encoding
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 

@@ -12,10 +12,10 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPri
 from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import encoding
 from k8s_core.model.config.sections import KeyType, Usage
 from k8s_core.model.config.types import Certificate, Pki
 from k8s_core.model.pki import contents, pem
+from k8s_core.model.util import encoding
 from k8s_core.system import files
 
 CURVES: dict[int, ec.EllipticCurve] = {256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}

@@ -11,9 +11,9 @@ from typing import Any
 import yaml
 
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored
-from k8s_core.model import net
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import contents, pem
+from k8s_core.model.util import net
 from k8s_core.system import files
 from k8s_core.system.pki import issue, kept
 

@@ -11,12 +11,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.machine.operations import leftovers as node
+from k8s_core.machine.report import metrics
 from k8s_core.master.adoption import leftovers as master
-from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.pki import pem
-from k8s_core.model.result import Outcome
-from k8s_core.node.operations import leftovers as node
-from k8s_core.node.report import metrics
+from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.result import Outcome
 from k8s_core.system.pki import kubeconfig
 from tests.support.simulated import simulated_leftovers
 from tests.support.simulated.simulated_leftovers import ADMIN
@@ -214,5 +214,7 @@ def test_adoption_is_known_while_it_is_open_and_from_its_last_backup(cluster, tm
     for name in cluster.nodes:
         cluster.machines[name].is_adopted = True
     assert "renew_leftovers" not in cluster.run("renew").text
-    monkeypatch.setattr(master.steps.operations, "_load", lambda run: [Operation(Kind.ADOPTION, "adoption", "", paused=True)])
+    monkeypatch.setattr(
+        master.steps.operations, "_load", lambda run: [Operation(OperationKind.ADOPTION, "adoption", "", paused=True)]
+    )
     assert "salt-run k8s_rollout.renew_leftovers" not in advice(cluster)

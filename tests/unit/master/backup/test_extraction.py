@@ -11,11 +11,10 @@ import yaml
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import extraction as on_master
 from k8s_core.master.engine.step import Run, Stopped
-from k8s_core.model import manifests, resources
-from k8s_core.model.backup import Contents, File
-from k8s_core.model.extraction import Extraction
-from k8s_core.model.request import Selection
-from k8s_core.model.resources import Resource
+from k8s_core.model.backups import manifests, resources
+from k8s_core.model.backups.backup import ArchivedFile, Contents
+from k8s_core.model.backups.extraction import Extraction
+from k8s_core.model.backups.resources import Resource, Selection
 
 SERVED = [
     Resource("", ("v1",), "endpoints", "Endpoints", True),
@@ -187,7 +186,7 @@ def test_keys_of_backup_and_master_read_any_resource(tmp_path):
         (tmp_path / "shared" / name).write_text(text)
     config = {"pki": {"directory": str(tmp_path), "files": {}, "encryption": {"managed": True}}, "encryption": []}
     contents = Contents("backup")
-    contents.pki = {"shared/key1": File(0o600, former.encode())}
+    contents.pki = {"shared/key1": ArchivedFile(0o600, former.encode())}
     (entry,) = on_master.encryption_config(contents, config, "c1")["resources"]
     keys = {"keys": [{"name": "key1", "secret": former}, {"name": "key2", "secret": present}]}
     assert entry == {

@@ -14,7 +14,9 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from k8s_core.errors import ConfigError
 from k8s_core.master.commands import execution
 from k8s_core.master.report import plan
-from k8s_core.model import arguments, masking, request
+from k8s_core.model.backups import resources
+from k8s_core.model.config import masking
+from k8s_core.model.runs import arguments, request
 
 WITH_PILLAR = ("deploy", "renew", "rotate_service_account", "rotate_issuer", "rotate_encryption")
 
@@ -126,11 +128,11 @@ PROD = {"cluster": "prod"}
         ("deploy null null True", {"cluster": None, "test": True}),
         ("rotate_ca cluster=eu etcd overlap=False", {"cluster": "eu", "authority": ["etcd"], "overlap": False}),
         ("deploy cluster=None pillarenv=null", {"cluster": None, "pillarenv": None}),
-        ("extract etcd.db 1e3 kind=no name=007,a", {"selection": request.Selection(("1e3",), ("no",), ("007", "a"))}),
-        ("extract etcd.db name=007", {"selection": request.Selection(names=("007",))}),
+        ("extract etcd.db 1e3 kind=no name=007,a", {"selection": resources.Selection(("1e3",), ("no",), ("007", "a"))}),
+        ("extract etcd.db name=007", {"selection": resources.Selection(names=("007",))}),
         ("kubeconfig alice days=7d", {"user": request.User("alice", (), 7)}),
-        ("reboot timeout_s=20m", {"reboot": request.Reboot(timeout_s=1200)}),
-        ("worker w1 1:2:3:4:5:6:7:8", {"worker": request.Worker("w1", "1:2:3:4:5:6:7:8")}),
+        ("reboot timeout_s=20m", {"reboot": request.RebootArguments(timeout_s=1200)}),
+        ("worker w1 1:2:3:4:5:6:7:8", {"worker": request.WorkerArguments("w1", "1:2:3:4:5:6:7:8")}),
         (f"renew True {PILLAR} True", {"force": True, **ADOPT, "test": True}),
         (f"rotate_ca etcd sign {PILLAR} True", {"until": "sign", "overlap": True, "confirm": False, **ADOPT, "test": True}),
         ("rotate_ca etcd None None True", {"overlap": True, "confirm": False, "test": True}),
@@ -346,5 +348,5 @@ def test_advice_shows_no_secret(salt_run, capsys, words):
 
 
 def test_fleet_names_the_matches_of_a_glob(salt_run, monkeypatch):
-    monkeypatch.setattr("k8s_core.model.config.clusters.names", lambda pillar: ["test", "prod-eu", "prod-us"])
+    monkeypatch.setattr("k8s_core.model.config.parse.clusters.names", lambda pillar: ["test", "prod-eu", "prod-us"])
     assert salt_run("fleet 'prod-*'")["error"].endswith("names=prod-eu,prod-us")

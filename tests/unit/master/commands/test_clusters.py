@@ -14,9 +14,9 @@ from k8s_core.master.commands.parallel import Processes
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.step import refusal
 from k8s_core.master.pki import links
-from k8s_core.model import messages
-from k8s_core.model.config import clusters
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.util import messages
 from k8s_core.system import archives
 from tests.support import TIMEOUT_S
 

@@ -12,9 +12,9 @@ from k8s_core.master.commands import fleet
 from k8s_core.master.engine import reporter
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.pki import archive, material, workers
-from k8s_core.model.backup import File
-from k8s_core.model.request import Request, Worker, Workflow
-from k8s_core.model.result import Outcome
+from k8s_core.model.backups.backup import ArchivedFile
+from k8s_core.model.runs.request import Request, WorkerArguments, Workflow
+from k8s_core.model.runs.result import Outcome
 from k8s_core.system import files
 from tests.support.simulated.operator_machine import tree as contents
 from tests.support.simulated.simulated_nodes import Nodes
@@ -56,7 +56,7 @@ def test_commands_leave_the_neighbour_alone(old, new, workflow, arguments, monke
 def test_neighbours_machines_are_refused(old, new):
     before = state(new)
     traces = [old.run("evict", evict=name, confirm=True) for name in ("w1", "c2")]
-    traces.append(old.run("worker", worker=Worker("w1", address("w1"))))
+    traces.append(old.run("worker", worker=WorkerArguments("w1", address("w1"))))
     old.declare(workers={"w1": address("w1")})
     traces += [old.run("deploy"), old.run("reboot", confirm=True)]
     old.declare(["c1", "c2"], workers={"w1": None})
@@ -83,7 +83,7 @@ def test_backup_has_no_file_of_the_neighbour(old, new):
 def test_restore_imports_no_file_of_the_neighbour(old, new):
     paths = ["shared/key", "hosts/c1/pki/key", "hosts/w1/kubernetes_worker/ca.crt", "kept/withdrawn/hosts/c2/pki/key"]
     run = old.run("status", test=True).runs[0]
-    assert [*keys.without_foreign(run, dict.fromkeys(paths, File(0o600, b"")))] == paths[:2]
+    assert [*keys.without_foreign(run, dict.fromkeys(paths, ArchivedFile(0o600, b"")))] == paths[:2]
 
 
 def test_neighbours_files_do_not_stand_in_for_lost_ones(old, new):

@@ -4,7 +4,7 @@ import pytest
 
 from k8s_core.master.controllers import certificates, survey
 from k8s_core.master.controllers.certificates import AwaitCertificates
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs.result import Outcome
 
 NODES = ["controller-1", "controller-2", "controller-3"]
 SURVEY = "k8s_controller.survey"
@@ -55,7 +55,10 @@ def test_only_who_lacks_a_file_is_asked_until_it_arrives(surveyed, minions, file
     run = surveyed(old, old, new)
     assert AwaitCertificates().attempt(run).outcome is Outcome.OK
     assert minions.targets(SURVEY) == [NODES, ["controller-2"], ["controller-2"]]
-    assert (run.cluster.nodes["controller-2"]["due"], run.cluster.nodes["controller-2"]["member"]) == (["etcd"], {"leads": True})
+    assert (run.cluster.controllers["controller-2"]["due"], run.cluster.controllers["controller-2"]["member"]) == (
+        ["etcd"],
+        {"leads": True},
+    )
 
 
 def test_file_that_does_not_arrive_is_named(surveyed, files, testmode, monkeypatch):

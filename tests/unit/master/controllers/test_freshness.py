@@ -8,7 +8,7 @@ import yaml
 from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.minions.formula import Formula
-from k8s_core.model import pillar_parts
+from k8s_core.model.config.parse import pillar_parts
 
 NODE, SHARE, SURVEY = "controller-1", "kubernetes_controller_pki", "k8s_controller.survey"
 OWN = {"release": "1.37.2", "apiserver": {"files": {"token": {"pillar": "site:token"}}}}
@@ -67,7 +67,7 @@ def test_outdated_pillar_stops_a_rollout_but_no_backup(gather, new_run, monkeypa
 
 def test_pillar_may_depend_on_grains_that_the_master_does_not_keep(gather):
     cluster = gather(changed("1.37.2", "{{ grains['release'] }}"))
-    assert (cluster.errors, cluster.nodes[NODE]["notes"]) == ([], [])
+    assert (cluster.errors, cluster.controllers[NODE]["notes"]) == ([], [])
 
 
 def test_value_that_is_new_each_time_is_no_error(gather):
@@ -81,19 +81,19 @@ def test_only_the_value_that_is_referred_to_is_compared(gather, master_opts):
 
 def test_secret_that_only_the_masters_service_knows_stops_no_master_without_a_cache(gather):
     cluster = gather(changed("hunter2", "''"))
-    assert cluster.errors == [] and "other values for site:token" in cluster.nodes[NODE]["notes"][0]
+    assert cluster.errors == [] and "other values for site:token" in cluster.controllers[NODE]["notes"][0]
 
 
 def test_minion_that_passes_own_data_to_the_pillar_gets_a_note(gather):
     cluster = gather(changed("hunter2", "other"), has_extra_data=True)
-    assert cluster.errors == [] and "pass_to_ext_pillars" in cluster.nodes[NODE]["notes"][0]
+    assert cluster.errors == [] and "pass_to_ext_pillars" in cluster.controllers[NODE]["notes"][0]
 
 
 @pytest.mark.parametrize("has_cache", [True, False])
 def test_pillar_that_does_not_render_is_an_error_if_a_cache_may_hide_that(gather, master_opts, has_cache):
     master_opts["pillar_cache"] = has_cache
     cluster = gather("a:\n\tb: 1\n")
-    (message,) = cluster.errors if has_cache else cluster.nodes[NODE]["notes"]
+    (message,) = cluster.errors if has_cache else cluster.controllers[NODE]["notes"]
     assert "declared.sls, line 2" in message and bool(cluster.errors) is has_cache
 
 

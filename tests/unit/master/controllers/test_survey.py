@@ -7,7 +7,7 @@ from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import health
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.formula import Formula
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs.result import Outcome
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
 KEYS = {"minions": ["controller-1", "web-1"], "minions_pre": ["controller-2"], "minions_rejected": ["controller-3"]}
@@ -38,7 +38,7 @@ def installs(monkeypatch):
 def test_one_job_surveys_all(new_run, minions, respond, installs):
     run = new_run()
     cluster = survey.gather(run, NODES, {})
-    assert (list(cluster.nodes), cluster.errors, cluster.unsynced, installs) == ([*NODES], [], [], [])
+    assert (list(cluster.controllers), cluster.errors, cluster.unsynced, installs) == ([*NODES], [], [], [])
     assert [job.nodes for job in minions.jobs] == [[*NODES]]
     assert run.health.keys() == NODES.keys()
 
@@ -47,7 +47,7 @@ def test_outdated_nodes_get_the_code_and_are_asked_until_they_use_it(new_run, mi
     early = {"controller-1": [NO_FUNCTION] * 2, "controller-2": [node_status("controller-2", code={})]}
     minions.functions[SURVEY] = lambda node, **_: early[node].pop() if early.get(node) else node_status(node)
     cluster = survey.gather(new_run(), NODES, {})
-    assert (list(cluster.nodes), cluster.errors) == ([*NODES], [])
+    assert (list(cluster.controllers), cluster.errors) == ([*NODES], [])
     assert installs == [["controller-1", "controller-2"]]
     assert minions.targets(SURVEY) == [[*NODES], ["controller-1", "controller-2"], ["controller-1"]]
 
@@ -56,11 +56,11 @@ def test_node_that_never_loads_the_code_is_an_error(new_run, minions, node_statu
     minions.functions[SURVEY] = lambda node, **_: "Traceback\nneeds Python 3.10" if node == "controller-2" else node_status(node)
     cluster = survey.gather(new_run(), NODES, {})
     assert cluster.errors == ["controller-2: needs Python 3.10"]
-    assert list(cluster.nodes) == ["controller-1", "controller-3"]
+    assert list(cluster.controllers) == ["controller-1", "controller-3"]
 
 
 def test_bare_nodes_get_the_code_unasked(new_run, minions, respond, installs):
-    assert list(survey.gather(new_run(), NODES, {}, bare=True).nodes) == [*NODES]
+    assert list(survey.gather(new_run(), NODES, {}, bare=True).controllers) == [*NODES]
     assert installs == minions.targets(SURVEY) == [[*NODES]]
 
 
@@ -76,7 +76,7 @@ def test_silent_controller_is_an_error(new_run, minions, respond, installs, bare
     minions.unreachable, minions.keys = {"controller-2"}, KEYS
     cluster = survey.gather(new_run(), NODES, {}, bare=bare)
     assert cluster.errors == [minion_keys.no_response("controller-2", KEYS)]
-    assert list(cluster.nodes) == ["controller-1", "controller-3"]
+    assert list(cluster.controllers) == ["controller-1", "controller-3"]
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_common_error_is_reported_once(new_run, respond):
     respond({"controller-1": {"errors": ["a", "b"]}, "controller-2": {"errors": ["a"]}})
     cluster = survey.gather(new_run(), NODES, {})
     assert cluster.errors == ["controller-1, controller-2: a", "controller-1: b"]
-    assert list(cluster.nodes) == ["controller-3"]
+    assert list(cluster.controllers) == ["controller-3"]
 
 
 @pytest.mark.parametrize(

@@ -6,14 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.machine.clients import apiserver, readiness
+from k8s_core.machine.cluster import migration, usage
+from k8s_core.machine.generation import disk
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.controllers.upgrade import CheckUpgrade
 from k8s_core.master.workflows.upgrade import MigrateObjects
-from k8s_core.model import upgrade
-from k8s_core.model.result import Outcome
-from k8s_core.node.clients import apiserver, readiness
-from k8s_core.node.cluster import migration, usage
-from k8s_core.node.generation import disk
+from k8s_core.model.checks import upgrade
+from k8s_core.model.runs.result import Outcome
 from k8s_core.system import observations
 from tests.support.simulated.simulation import Cluster, Interruption
 

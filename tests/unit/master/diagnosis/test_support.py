@@ -11,14 +11,14 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
+from k8s_core.machine.report import support as node_support
 from k8s_core.master.diagnosis import support
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store
 from k8s_core.master.report.record import Recorder
-from k8s_core.model import masking
-from k8s_core.model.job import Job
-from k8s_core.model.result import Outcome, Result
-from k8s_core.node.report import support as node_support
+from k8s_core.model.config import masking
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util.job import Job
 from k8s_core.system import pillar, run
 from k8s_core.system.pki import issue
 

@@ -16,8 +16,8 @@ from k8s_core.master.engine.step import Plan, Report, Step, refusal
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store, summary
 from k8s_core.master.state.lock import run_lock
-from k8s_core.model.request import Request, Workflow
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.runs.result import Outcome, Result
 
 
 @dataclass(frozen=True)

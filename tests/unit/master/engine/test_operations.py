@@ -10,10 +10,10 @@ import pytest
 from k8s_core.master.backup import restore_preview
 from k8s_core.master.commands import standalone
 from k8s_core.master.engine import operations
-from k8s_core.model import operation
-from k8s_core.model.operation import Kind, Relation
-from k8s_core.model.request import Workflow
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs import operation
+from k8s_core.model.runs.operation import OperationKind, Relation
+from k8s_core.model.runs.request import Workflow
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated import operator_machine, operator_nodes
 from tests.support.simulated.operator_machine import MONTH_S, NODES, next_commands, tree
 from tests.support.simulated.simulation import Interruption, Machine
@@ -50,7 +50,7 @@ def test_any_sequence_keeps_the_nodes_working(tmp_path):
     operator_nodes.search(operator_nodes.healthy(tmp_path), number=1, examples=5, steps=5)
 
 
-@pytest.mark.parametrize("kind", Kind)
+@pytest.mark.parametrize("kind", OperationKind)
 def test_each_operation_can_be_resumed_and_looked_at(kind):
     assert Relation.RESUMES in [operation.relation(kind, workflow) for workflow in Workflow]
     assert Relation.REFUSED not in [operation.relation(kind, workflow) for workflow in operation.HARMLESS]
@@ -59,7 +59,7 @@ def test_each_operation_can_be_resumed_and_looked_at(kind):
 @pytest.mark.parametrize("name", ["rotate_encryption", "rotate_issuer"])
 def test_refused_rotation_is_not_advised(cluster, name):
     run = cluster.run("rotate_ca", authority=["etcd"], until="trust").runs[0]
-    kind, resume = Kind(name.removeprefix("rotate_")), f"salt-run k8s_rollout.{name}"
+    kind, resume = OperationKind(name.removeprefix("rotate_")), f"salt-run k8s_rollout.{name}"
     operations.begin(kind, name, resume).execute(run)
     assert next_commands(cluster.run("rotate_ca", authority=["etcd"]).text) == [resume]
 

@@ -14,8 +14,8 @@ from k8s_core.master.engine import reporter as reporters
 from k8s_core.master.engine.reporter import Reporter
 from k8s_core.master.engine.step import Report, Step
 from k8s_core.master.report import summary
-from k8s_core.model.request import Request, Workflow
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.runs.result import Outcome, Result
 
 BEGAN = 1795553659.0  # 2026-11-24T20:54:19Z
 NODES = ["controller-1", "controller-2", "controller-3"]
@@ -190,7 +190,7 @@ def test_full_disk_is_not_taken_for_a_missing_directory(reporter, tmp_path):
 )
 def test_last_line_says_that_the_api_is_down(reporter, new_run, outcome, serving, down):
     run = new_run()
-    run.cluster.nodes = {node: {} for node in NODES}
+    run.cluster.controllers = {node: {} for node in NODES}
     run.health = {node: {"serving": value, "certificates": {}} for node, value in zip(NODES, serving, strict=True)}
     reporter.finish(outcome, run)
     assert reporter.record.get("api_down", []) == down

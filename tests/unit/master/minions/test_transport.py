@@ -10,7 +10,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions import transport as transports
 from k8s_core.master.minions.transport import BUSY_S, Transport
-from k8s_core.model.status import PROGRESS
+from k8s_core.model.controllers.status import PROGRESS
 
 FIND_JOB = "saltutil.find_job"
 

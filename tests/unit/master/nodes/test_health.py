@@ -4,11 +4,11 @@ import copy
 
 import pytest
 
-from k8s_core.model import drain, node_health
-from k8s_core.model.causes import Cause
-from k8s_core.model.node_health import Check, Impact
-from k8s_core.model.request import Reboot, Worker
-from k8s_core.model.result import Outcome
+from k8s_core.model.controllers.causes import Cause
+from k8s_core.model.nodes import drain, node_health
+from k8s_core.model.nodes.node_health import Impact, NodeCheck
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import WORKERS, batches, configure, problems
 from tests.support.simulated.operator_nodes import FAULTS
 from tests.support.simulated.simulated_nodes import DNS, Nodes
@@ -50,7 +50,7 @@ def damage(cluster, fields, names=("w2",)):
 
 
 def reboot(cluster, *names):
-    return cluster.run("reboot", confirm=True, reboot=Reboot(nodes=names, timeout_s=0))
+    return cluster.run("reboot", confirm=True, reboot=RebootArguments(nodes=names, timeout_s=0))
 
 
 def advice(cluster):
@@ -80,7 +80,7 @@ def test_node_under_pressure_keeps_its_pods_if_no_other_can_take_them(cluster):
 
 
 def test_new_check_is_known_to_status_plan_gate_and_spares(cluster, monkeypatch):
-    monkeypatch.setitem(node_health.CHECKS, "fan", Check(Impact.UNFIT, Cause.NODE_SETTING))
+    monkeypatch.setitem(node_health.CHECKS, "fan", NodeCheck(Impact.UNFIT, Cause.NODE_SETTING))
     health, broken = Nodes.health, {*WORKERS[1:]}
 
     def with_fan(self, name):
@@ -125,7 +125,7 @@ def test_lost_address_fails_a_deploy_last_and_holds_up_nothing(cluster):
 
 def test_manual_node_gets_no_command_that_passes_it_over(cluster):
     cluster.machines["w5"] = Machine()
-    cluster.run("worker", worker=Worker("w5", address("w5")))
+    cluster.run("worker", worker=WorkerArguments("w5", address("w5")))
     cluster.kubelets.copy_files("w5")
     damage(cluster, FAULTS["no forwarding"], ["w5"])
     assert advice(cluster) == [("w5", "NodeForwardingOff", "salt w5 sysctl.persist net.ipv4.ip_forward 1")]

@@ -5,11 +5,12 @@ import pytest
 from k8s_core.errors import ConfigError
 from k8s_core.master.backup.steps import RefreshBackupKeys
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import drain, nodes
-from k8s_core.model.config import workers
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
 from k8s_core.model.formats import toml
-from k8s_core.model.request import Reboot, Worker
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.nodes import drain, node_reports
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
+from k8s_core.model.runs.result import Outcome, Result
 from tests.support.simulated.kubelets import MORE_PODS, NEW, OLD, WORKERS, batches, founded, of_kubelets
 from tests.support.simulated.simulation import Interruption, Machine, address
 
@@ -163,7 +164,7 @@ def test_reboot_is_refused_before_the_first_machine(cluster):
     assert "w4: pod default/debug" in cluster.run("reboot", confirm=True).text
     assert {machine.boots for machine in cluster.machines.values()} == {0}
     cluster.machines["w4"].requires_reboot = False
-    assert cluster.run("reboot", confirm=True, reboot=Reboot(if_required=True)).errors == []
+    assert cluster.run("reboot", confirm=True, reboot=RebootArguments(if_required=True)).errors == []
 
 
 def test_change_that_takes_a_minion_down_reaches_no_further_node(cluster):
@@ -285,7 +286,7 @@ def test_removal_needs_a_confirmation_by_hand(cluster):
     cluster.declare(workers={"w4": None})
     for arguments in ({}, {"scheduled": True, "confirm": True}):
         assert "w4: no longer declared" in cluster.run("deploy", **arguments).text
-    assert cluster.run("worker", worker=Worker("w4", address("w4"))).outcome is Outcome.FAILED
+    assert cluster.run("worker", worker=WorkerArguments("w4", address("w4"))).outcome is Outcome.FAILED
     assert cluster.run("deploy", confirm=True).errors == []
     own = cluster.machines["w4"].kubelet
     assert (own.files, own.marks, own.has_pods, "w4" in shares.names(cluster.config["pki"])) == ({}, None, False, False)
@@ -324,7 +325,7 @@ def test_newer_kubelets_are_refused_before_anything_is_touched(cluster):
 @pytest.mark.parametrize(("pause_s", "boots"), [(0, {1}), (7200, {1, 2})])
 def test_reboot_stops_at_a_worker_that_does_not_return(cluster, pause_s, boots):
     cluster.machines["w2"].on_reboot = "hang"
-    assert "w2 did not return" in cluster.run("reboot", confirm=True, reboot=Reboot(timeout_s=0)).text
+    assert "w2 did not return" in cluster.run("reboot", confirm=True, reboot=RebootArguments(timeout_s=0)).text
     assert [name for name, cordon in of_kubelets(cluster, "cordon").items() if cordon] == ["w2"]
     cluster.machines["w2"].responds = cluster.machines["w2"].is_on = True
     cluster.machines["w2"].on_reboot = "boot"
@@ -418,11 +419,11 @@ def test_containerds_configuration_is_toml():
 
 
 @pytest.mark.parametrize(
-    ("managers", "cordon"), [([nodes.CORDON_MANAGER], "formula"), (["kubectl"], "operator"), ([], "operator")]
+    ("managers", "cordon"), [([node_schema.CORDON_MANAGER], "formula"), (["kubectl"], "operator"), ([], "operator")]
 )
 def test_cordon_belongs_to_whoever_set_it_last(managers, cordon):
     fields = [{"manager": manager, "fieldsV1": {"f:spec": {"f:unschedulable": {}}}} for manager in managers]
-    assert nodes.summarize({"metadata": {"managedFields": fields}, "spec": {"unschedulable": True}})["cordon"] == cordon
+    assert node_reports.summarize({"metadata": {"managedFields": fields}, "spec": {"unschedulable": True}})["cordon"] == cordon
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,10 @@ import yaml
 
 from k8s_core.master.backup import part
 from k8s_core.master.nodes import references
-from k8s_core.model import node_check, node_files, nodes
-from k8s_core.model.config import clusters
-from k8s_core.model.request import Reboot, Worker
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.parse import clusters
+from k8s_core.model.nodes import node_check, node_files
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from tests.support.simulated.kubelets import MORE_PODS, batches, founded, of_kubelets
 from tests.support.simulated.simulation import Interruption, Machine, address
 
@@ -85,7 +86,7 @@ def test_text_is_filled_in_before_it_is_read_and_any_text_arrives(cluster):
 
 def test_node_with_another_name_is_rotated_rebooted_and_removed(cluster):
     assert cluster.run("rotate_ca", authority=["kubernetes"]).errors == [] and cluster.kubelets.works("w4")
-    assert "Rebooted w4." in cluster.run("reboot", reboot=Reboot(("w4",), timeout_s=0), confirm=True).text
+    assert "Rebooted w4." in cluster.run("reboot", reboot=RebootArguments(("w4",), timeout_s=0), confirm=True).text
     cluster.machines["w4"].kubelet.damage = "idle-proxy"
     assert cluster.run("status", test=True).results[-1].fields["problems"][0]["next"].startswith("salt w4 ")
     cluster.declare(workers={"w4": None})
@@ -122,7 +123,8 @@ def test_password_reaches_the_node_and_nothing_that_is_shown(cluster):
     traces = [cluster.run("deploy", test=test) for test in (True, False)]
     live, encoded = cluster.machines["w1"].kubelet.live, base64.b64encode(b"nodes:open-sesame").decode()
     assert (
-        encoded in live["_default@hosts.toml"] and "HTTPS_PROXY=http://nodes:open-sesame@proxy:3128" in live[nodes.RUNTIME_PROXY]
+        encoded in live["_default@hosts.toml"]
+        and "HTTPS_PROXY=http://nodes:open-sesame@proxy:3128" in live[node_schema.RUNTIME_PROXY]
     )
     shown = str([[trace.results for trace in traces], cluster.config, cluster.kubelets.texts("w1")])
     assert "sesame" not in shown and encoded not in shown
@@ -207,7 +209,7 @@ def test_nodes_that_a_refused_run_has_not_taken_over_stay_as_they_were(cluster):
 
     cluster.machines |= {"w6": Machine(), "w7": Machine()}
     cluster.kubelets.join_foreign("w6")
-    cluster.run("worker", worker=Worker("w7", address("w7")))
+    cluster.run("worker", worker=WorkerArguments("w7", address("w7")))
     cluster.kubelets.copy_files("w7")
     before = shares(), of_kubelets(cluster, "restarts")
     cluster.declare(workers=entry("w6") | entry("w7"), rollout={"adopt": True}, worker={"files": {"kubelet.yaml": {"maxPod": 1}}})

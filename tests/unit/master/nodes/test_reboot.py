@@ -10,17 +10,17 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.operations import reboot
+from k8s_core.machine.report import health
 from k8s_core.master.engine import operations
 from k8s_core.master.nodes import reboot as steps
-from k8s_core.model.causes import Cause, failed
-from k8s_core.model.request import Reboot
-from k8s_core.model.result import Outcome
-from k8s_core.node.operations import reboot
-from k8s_core.node.report import health
+from k8s_core.model.controllers.causes import Cause, failed
+from k8s_core.model.runs.request import RebootArguments
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.simulation import Cluster, Interruption
 
 NODES = ["c1", "c2", "c3"]
-PATCH = Reboot(sls=("site.patches",), timeout_s=0)
+PATCH = RebootArguments(sls=("site.patches",), timeout_s=0)
 
 
 @pytest.fixture
@@ -55,8 +55,8 @@ def test_resumes_after_any_step(cluster, tmp_path, kind):
 
 
 def test_glob_is_previewed_and_resumed(cluster, tmp_path):
-    options = Reboot(nodes=("c[23]",), timeout_s=0)
-    assert "x* is not a controller" in run(cluster, options=Reboot(nodes=("x*",))).text
+    options = RebootArguments(nodes=("c[23]",), timeout_s=0)
+    assert "x* is not a controller" in run(cluster, options=RebootArguments(nodes=("x*",))).text
     assert "one at a time: c2, c3." in run(cluster, options=options, confirm=False).text
     count = len(run(cluster.copy(tmp_path / "whole"), options=options).steps)
     assert run(cluster, Interruption("kill", count - 3), options).outcome is not Outcome.OK
@@ -94,7 +94,7 @@ def test_starts_over_after_a_longer_pause(cluster):
 
 @pytest.mark.parametrize(("required", "expected"), [(True, [2, 1, 1]), (False, [1, 1, 1])])
 def test_asks_finished_nodes_again(cluster, required, expected):
-    options = Reboot(if_required=True, timeout_s=0)
+    options = RebootArguments(if_required=True, timeout_s=0)
     abandoned_after_the_first(cluster, options)
     cluster.machines["c1"].requires_reboot = required
     assert (run(cluster, options=options).errors, boots(cluster)) == ([], expected)
@@ -128,7 +128,7 @@ def test_other_command_starts_over(cluster):
     cluster.machines["c2"].on_reboot = "hang"
     run(cluster)
     cluster.machines["c2"].responds = True
-    trace = run(cluster, options=Reboot(nodes=("c1",)))
+    trace = run(cluster, options=RebootArguments(nodes=("c1",)))
     assert (trace.errors, boots(cluster), progress(cluster)) == ([], [2, 1, 0], None)
     assert len([warning for result in trace.results for warning in result.warnings if "left c2, c3" in warning]) == 1
 

@@ -10,9 +10,9 @@ from k8s_core.master.nodes import inventory
 from k8s_core.master.nodes.renewal import RenewNodes
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
-from k8s_core.model import nodes
-from k8s_core.model.request import Worker
-from k8s_core.model.result import Outcome
+from k8s_core.model.config import node_schema
+from k8s_core.model.runs.request import WorkerArguments
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated import simulated_leftovers
 from tests.support.simulated.kubelets import WORKERS, configure, problems
 from tests.support.simulated.simulated_nodes import Nodes
@@ -63,7 +63,7 @@ def test_certificate_that_cuts_kubelets_off_stops_the_run_but_not_the_next(clust
 
 def test_open_trial_of_release_1_2_0_holds_up_no_other(cluster):
     node = cluster.run("deploy", test=True).runs[0].nodes["w1"]
-    node.notes["trials"]["renewal"] = inventory.assumed_trial("renewal", nodes.PROXY)
+    node.notes["trials"]["renewal"] = inventory.assumed_trial("renewal", node_schema.PROXY)
     node_notes.save(str(cluster.state), "w1", node.notes)
     cluster.machines["w1"].kubelet.damage = "idle-proxy"
     assert (cluster.run("renew", scheduled=True, force=True).errors, outdated(cluster)) == ([], [])
@@ -99,7 +99,7 @@ def test_minion_in_test_mode_fails_the_renewal(cluster):
 
 def test_worker_that_is_no_minion_is_recorded_as_left_out(cluster):
     cluster.machines["w5"] = Machine(is_minion=False)
-    cluster.run("worker", worker=Worker("w5", address("w5")))
+    cluster.run("worker", worker=WorkerArguments("w5", address("w5")))
     cluster.kubelets.copy_files("w5")
     with mock.patch("k8s_core.master.nodes.manual.ask_kubelets", return_value=(["w5"], [])):
         trace = cluster.run("renew", force=True)

@@ -8,9 +8,9 @@ import pytest
 
 from k8s_core.master.nodes.roll import PassGate
 from k8s_core.master.pki import workers as shares
-from k8s_core.model import nodes
-from k8s_core.model.request import Reboot, Worker
-from k8s_core.model.result import Outcome
+from k8s_core.model.config import node_schema
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.simulated_nodes import HARMS
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
 
@@ -54,12 +54,12 @@ def problems(cluster):
 
 
 def reboot(cluster, **options):
-    return cluster.run("reboot", confirm=True, reboot=Reboot(**{"nodes": tuple(WORKERS), "timeout_s": 0, **options}))
+    return cluster.run("reboot", confirm=True, reboot=RebootArguments(**{"nodes": tuple(WORKERS), "timeout_s": 0, **options}))
 
 
 def add_manual(cluster, name, **machine):
     cluster.machines[name] = Machine(**machine)
-    assert cluster.run("worker", worker=Worker(name, address(name))).errors == []
+    assert cluster.run("worker", worker=WorkerArguments(name, address(name))).errors == []
     cluster.kubelets.copy_files(name)
 
 
@@ -319,7 +319,7 @@ def test_new_node_that_starts_no_pod_stays_tainted_and_holds_the_others(cluster)
     cluster.declare(workers={name: address(name) for name in ("w5", "w6")})
     configure(cluster, harm="no-sandbox")
     assert [batches(cluster.run("deploy")) for _ in range(2)] == [[["w5"]], []]
-    assert nodes.STARTUP_TAINT in cluster.machines["w5"].kubelet.marks["taints"]
+    assert node_schema.STARTUP_TAINT in cluster.machines["w5"].kubelet.marks["taints"]
     assert "Reason: a new pod does not start" in cluster.run("status", test=True).text
     configure(cluster, harm=None)
     assert (cluster.run("deploy").errors, working(cluster)) == ([], [*WORKERS, "w5", "w6"])

@@ -4,9 +4,9 @@ import shutil
 
 import pytest
 
-from k8s_core.model import nodes
-from k8s_core.model.request import Reboot, Worker
-from k8s_core.model.result import Outcome
+from k8s_core.model.config import node_schema
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import NEW, WORKERS, batches, configure, founded, of_kubelets, problems
 from tests.support.simulated.simulated_nodes import Nodes
 from tests.support.simulated.simulation import Interruption, Machine, address
@@ -17,7 +17,7 @@ KILLED = "all containers on the node are killed"
 
 
 def reboot(cluster, *names):
-    return cluster.run("reboot", confirm=True, reboot=Reboot(nodes=names, timeout_s=0))
+    return cluster.run("reboot", confirm=True, reboot=RebootArguments(nodes=names, timeout_s=0))
 
 
 def interrupt_w1(cluster):
@@ -95,9 +95,9 @@ def test_copy_of_a_machine_cannot_take_its_node(cluster):
 def test_manual_worker_cannot_take_the_name_of_a_working_node(cluster):
     cluster.machines["w6"] = Machine(is_minion=False)
     cluster.kubelets.join_foreign("w6")
-    assert "Two kubelets would run its pods" in cluster.run("worker", worker=Worker("w6", "10.8.9.9")).errors[0][0]
+    assert "Two kubelets would run its pods" in cluster.run("worker", worker=WorkerArguments("w6", "10.8.9.9")).errors[0][0]
     assert not (cluster.directory / "hosts/w6").exists()
-    assert cluster.run("worker", worker=Worker("w6", address("w6"))).errors == []
+    assert cluster.run("worker", worker=WorkerArguments("w6", address("w6"))).errors == []
 
 
 # -- volumes
@@ -159,7 +159,7 @@ def test_refused_test_pod_keeps_no_kubelet_from_being_repaired(cluster):
 @pytest.fixture
 def edited(cluster):
     kubelet = cluster.machines["w2"].kubelet
-    kubelet.edits = {nodes.RUNTIME_CONFIG: kubelet.live[nodes.RUNTIME_CONFIG] + GPU}
+    kubelet.edits = {node_schema.RUNTIME_CONFIG: kubelet.live[node_schema.RUNTIME_CONFIG] + GPU}
     return kubelet
 
 
@@ -197,7 +197,7 @@ def test_edit_that_the_pillar_has_got_is_no_problem_after_one_deploy(cluster):
 
 def test_deploy_drains_before_it_replaces_an_edit_of_how_containers_run(cluster):
     kubelet = cluster.machines["w2"].kubelet
-    kubelet.edits = {nodes.RUNTIME_CONFIG: f'root = "/data/containerd"\n{kubelet.live[nodes.RUNTIME_CONFIG]}'}
+    kubelet.edits = {node_schema.RUNTIME_CONFIG: f'root = "/data/containerd"\n{kubelet.live[node_schema.RUNTIME_CONFIG]}'}
     assert (cluster.run("deploy").errors, kubelet.edits, cluster.violations) == ([], {}, [])
 
 

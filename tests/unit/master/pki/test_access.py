@@ -14,8 +14,8 @@ from k8s_core.master.controllers.certificates import IssueCertificates
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import store
 from k8s_core.master.report.record import Recorder
-from k8s_core.model import clock
 from k8s_core.model.pki import pem
+from k8s_core.model.util import clock
 from k8s_core.system.pki import issue, kubeconfig
 
 

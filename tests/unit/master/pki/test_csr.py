@@ -111,17 +111,17 @@ def api(node):
         found = next((one for one in items if path.endswith(f"/{one['metadata']['name']}")), {"items": items})
         return {"status": 200, "body": json.dumps(found)}
 
-    node.fake("node.clients.apiserver.request", side_effect=answer)
+    node.fake("machine.clients.apiserver.request", side_effect=answer)
     return told
 
 
 def test_a_controller_tells_what_is_approved_and_waits(node, core, api):
-    assert [one["name"] for one in node.core["node.cluster.csr.waiting"]({})] == ["waits"]
-    assert core["master.pki.csr.shaped"](node.core["node.cluster.csr.waiting"]({}))
+    assert [one["name"] for one in node.core["machine.cluster.csr.waiting"]({})] == ["waits"]
+    assert core["master.pki.csr.shaped"](node.core["machine.cluster.csr.waiting"]({}))
 
 
 def test_an_answer_is_a_certificate_or_a_reason_and_no_request_gets_two(node, api):
-    answer = node.core["node.cluster.csr.answer"]
+    answer = node.core["machine.cluster.csr.answer"]
     answer({}, "waits", "PEM", "")
     answer({}, "waits", "", "why not")
     answer({}, "signed", "PEM", "")

@@ -114,7 +114,7 @@ def test_a_binding_to_a_role_that_can_do_all_or_give_itself_more_is_listed(core)
         made(f"to-{role['metadata']['name']}", roleRef={"kind": "ClusterRole", "name": role["metadata"]["name"]}, subjects=who)
         for role in roles
     ]
-    found = core["model.review.powerful"](roles, bindings)
+    found = core["model.keys.review.powerful"](roles, bindings)
     assert [(one.name, one.message) for one in found] == [
         ("to-cluster-admin", "cluster-admin for ServiceAccount default/x, User y"),
         ("to-of-roles", "of-roles for ServiceAccount default/x, User y"),
@@ -144,7 +144,7 @@ def rule(verbs, resources, group=""):
 )
 def test_what_gives_power_is_found_however_it_is_written(core, rules, counts):
     binding = made("x", roleRef={"kind": "ClusterRole", "name": "x"})
-    assert bool(core["model.review.powerful"]([made("x", rules=rules)], [binding])) is counts
+    assert bool(core["model.keys.review.powerful"]([made("x", rules=rules)], [binding])) is counts
 
 
 def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
@@ -153,7 +153,7 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
     for one, day in ((binding, "2026-12-18T00:00:00Z"), (role, "2026-12-19T00:00:00Z")):
         changes = [{"time": day}, {"time": "2026-12-20T00:00:00Z", "subresource": "status"}]
         one["metadata"]["managedFields"] = changes
-        assert core["model.review.powerful"]([role], [binding])[0].made == day
+        assert core["model.keys.review.powerful"]([role], [binding])[0].made == day
 
 
 @pytest.mark.parametrize(
@@ -170,4 +170,4 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
     ],
 )
 def test_of_other_objects_those_are_listed_that_give_power(core, item, said):
-    assert [one.message for one in core["model.review.entries"](made("it", **item))] == ([] if said is None else [said])
+    assert [one.message for one in core["model.keys.review.entries"](made("it", **item))] == ([] if said is None else [said])

@@ -7,8 +7,8 @@ import pytest
 
 from k8s_core.master.pki import material, rotation
 from k8s_core.master.workflows import rotate
+from k8s_core.model.controllers.status import trust_fingerprint
 from k8s_core.model.pki import pem
-from k8s_core.model.status import trust_fingerprint
 from k8s_core.system import files
 
 NAMES = {"front-proxy": ("front-proxy-ca", "front-proxy-client.crt"), "service-account": ("service-account", None)}

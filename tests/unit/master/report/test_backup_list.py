@@ -5,7 +5,7 @@ import re
 import pytest
 
 from k8s_core.master.report import backups
-from k8s_core.model import backup
+from k8s_core.model.backups import backup
 
 
 @pytest.mark.parametrize(

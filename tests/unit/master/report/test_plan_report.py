@@ -3,8 +3,8 @@
 import pytest
 
 from k8s_core.master.report import plan
-from k8s_core.model.record import UNKNOWN
-from k8s_core.model.request import Request, Workflow
+from k8s_core.model.runs.record import UNKNOWN
+from k8s_core.model.runs.request import Request, Workflow
 
 FLAG = {"flags": {"v": {"old": "2", "new": "3"}}, "process": "restart (flag v)"}
 

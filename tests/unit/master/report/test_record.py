@@ -8,8 +8,8 @@ import pytest
 from k8s_core.master.report import record as records
 from k8s_core.master.report import summary
 from k8s_core.master.report.record import Recorder
-from k8s_core.model.record import UNKNOWN
-from k8s_core.model.result import Outcome, Result, failed
+from k8s_core.model.runs.record import UNKNOWN
+from k8s_core.model.runs.result import Outcome, Result, failed
 from k8s_core.system.pki import expiry
 
 BEGAN = 1795553659.0  # 2026-11-24T20:54:19Z

@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 
 from k8s_core.master.report import terminal
-from k8s_core.model import messages
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.util import messages
 from k8s_core.system import files
 
 PROSE = "This sentence is much longer than a narrow terminal, so that it has to be wrapped at least once."

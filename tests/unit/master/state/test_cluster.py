@@ -77,18 +77,18 @@ def test_a_cluster_exists_whoever_says_so(node, rows, told, master, own, state):
     if own:
         Path(row["home"]).mkdir(parents=True, exist_ok=True)
         (Path(row["home"]) / "cluster.json").write_text(json.dumps(own))
-    assert node.core["node.generation.cluster_mark.mark"](row).get("state") == state
+    assert node.core["machine.generation.cluster_mark.mark"](row).get("state") == state
 
 
 def test_a_node_keeps_that_its_cluster_exists_and_whose_data_it_has(node, rows, told):
     row = rows()["etcd"]
     Path(row["home"]).mkdir(parents=True, exist_ok=True)
     told({"state": "founding", "at": 1, "since": "then", "controllers": NODES})
-    assert node.core["node.generation.cluster_mark.keep"](row, kube_system="uid") is True
+    assert node.core["machine.generation.cluster_mark.keep"](row, kube_system="uid") is True
     told(None)
-    kept = node.core["node.generation.cluster_mark.mark"](row)
+    kept = node.core["machine.generation.cluster_mark.mark"](row)
     assert (kept["state"], kept["kube_system"]) == ("founded", "uid")
-    assert node.core["node.generation.cluster_mark.keep"](row, kube_system="uid") is False
+    assert node.core["machine.generation.cluster_mark.keep"](row, kube_system="uid") is False
 
 
 def test_evidence_of_a_cluster_names_live_and_silent_nodes():
@@ -147,12 +147,12 @@ HAD = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-4
 
 
 def test_the_master_tells_who_comes_until_a_whole_rollout_has_ended(core):
-    expecting, mark = core["model.bootstrap.expecting"], {**FOUNDED, "nodes": HAD}
+    expecting, mark = core["model.etcd.bootstrap.expecting"], {**FOUNDED, "nodes": HAD}
     assert expecting(mark, HAD) == mark
     coming = expecting(mark, {**HAD, "controller-3": "10.8.0.103", "controller-2": "10.8.0.112"})
     assert coming["coming"] == {"controller-3": "10.8.0.103", "controller-2": "10.8.0.112"}
     assert expecting(coming, HAD) == coming, "what was begun is known, whatever is declared since"
-    assert core["model.bootstrap.traces"]({**coming, "members": {"controller-3": "33"}})["controller-3"] == [
+    assert core["model.etcd.bootstrap.traces"]({**coming, "members": {"controller-3": "33"}})["controller-3"] == [
         "10.8.0.103",
         "33",
     ]
@@ -162,22 +162,22 @@ def test_the_master_tells_who_comes_until_a_whole_rollout_has_ended(core):
 def test_a_node_knows_who_is_new_who_moved_and_who_left(node, rows, told):
     row = rows()["etcd"]
     told({**FOUNDED, "nodes": {**HAD, "controller-2": "10.8.0.112"}})
-    assert node.core["node.generation.cluster_mark.newcomers"](row) == ["controller-3"]
-    assert node.core["node.generation.cluster_mark.former"](row) == {"controller-4": "10.8.0.104"}
-    assert node.core["node.generation.cluster_mark.former_address"](row, "controller-2") == "10.8.0.112"
+    assert node.core["machine.generation.cluster_mark.newcomers"](row) == ["controller-3"]
+    assert node.core["machine.generation.cluster_mark.former"](row) == {"controller-4": "10.8.0.104"}
+    assert node.core["machine.generation.cluster_mark.former_address"](row, "controller-2") == "10.8.0.112"
     told({**FOUNDED, "nodes": {**HAD, "another": "10.8.0.103"}})
-    assert node.core["node.generation.cluster_mark.newcomers"](row) == [], "a machine with another minion id is not new"
-    assert node.core["node.generation.cluster_mark.former"](row) == {"controller-4": "10.8.0.104"}
-    restored = node.core["model.bootstrap.restored"](
+    assert node.core["machine.generation.cluster_mark.newcomers"](row) == [], "a machine with another minion id is not new"
+    assert node.core["machine.generation.cluster_mark.former"](row) == {"controller-4": "10.8.0.104"}
+    restored = node.core["model.etcd.bootstrap.restored"](
         {**FOUNDED, "nodes": HAD, "members": {"controller-4": "44"}}, {"a": "10.8.0.9"}
     )
     told(restored)
-    assert node.core["node.generation.cluster_mark.former"](row) == {}, (
+    assert node.core["machine.generation.cluster_mark.former"](row) == {}, (
         "the cluster that was copied runs on there, or a member with former data"
     )
     assert restored["nodes"] == {**HAD, "a": "10.8.0.9"}
     told({"state": "founding", "nodes": HAD})
-    assert node.core["node.generation.cluster_mark.newcomers"](row) == [], "all are new, and all are needed"
+    assert node.core["machine.generation.cluster_mark.newcomers"](row) == [], "all are new, and all are needed"
 
 
 def test_only_a_machine_that_is_not_declared_is_cleaned(minion, declared):

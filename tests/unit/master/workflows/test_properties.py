@@ -13,7 +13,7 @@ from k8s_core.master.controllers.certificates import TakeBackCertificates
 from k8s_core.master.controllers.steps import Apply, AwaitAll, StartAll
 from k8s_core.master.pki import rotation
 from k8s_core.model.config.schema import API, ORDER
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.simulation import BUNDLES, Cluster, Interruption, Machine, public_keys
 
 CACHE = tempfile.TemporaryDirectory()

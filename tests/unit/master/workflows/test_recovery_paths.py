@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.model.result import Outcome
+from k8s_core.model.runs.result import Outcome
 from tests.support.simulated import operator_machine
 from tests.support.simulated.operator_machine import NODES, OUTAGE_STEPS, next_commands, parse, tree
 from tests.support.simulated.simulation import Interruption

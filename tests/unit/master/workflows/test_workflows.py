@@ -9,8 +9,8 @@ import yaml
 from k8s_core.master.backup import steps as backup
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.workflows import rotate
-from k8s_core.model.request import Reboot, Request, Worker, Workflow
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.runs.request import RebootArguments, Request, WorkerArguments, Workflow
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system.pki import kubeconfig
 from tests.support.simulated import simulated_leftovers
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
@@ -84,7 +84,7 @@ def prepare(directory, workflow, case, authority):
         bring_etcd_files(directory, authority)
     assert not founded or cluster.run("deploy").errors == []
     for name in case.get("workers", ()):
-        assert cluster.run("worker", worker=Worker(name, address(name))).errors == []
+        assert cluster.run("worker", worker=WorkerArguments(name, address(name))).errors == []
         cluster.machines |= {name: Machine(is_minion=name == "w1")}
         cluster.kubelets.copy_files(name)
     if "leftovers" in case:
@@ -115,7 +115,7 @@ def test_steps(name, tmp_path, monkeypatch, authorities):
     arguments = case.get("arguments", {})
     if arguments.get("token") is True:
         arguments = {**arguments, "token": cluster.run(workflow, source=arguments.get("source", {})).text.rpartition("=")[2]}
-    trace = cluster.run(workflow, **{**arguments, "reboot": Reboot(**arguments.get("reboot", {}))})
+    trace = cluster.run(workflow, **{**arguments, "reboot": RebootArguments(**arguments.get("reboot", {}))})
     assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
     assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors
     assert cluster.violations == []

@@ -10,13 +10,14 @@ import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.operations import takeover
 from k8s_core.master.adoption import predecessors
 from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
-from k8s_core.model.config import predictions, resolve
+from k8s_core.model.config import resolve
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.request import with_overrides
-from k8s_core.node.operations import takeover
+from k8s_core.model.config.validate import predictions
+from k8s_core.model.runs.request import with_overrides
 from tests.support import ROOT
 from tests.support.nodes import ansible_role
 from tests.support.nodes.foreign import SECRET

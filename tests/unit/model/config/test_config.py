@@ -8,7 +8,8 @@ import salt.utils.secret
 import yaml
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.config import kinds, merge, normalise
+from k8s_core.model.config.grammar import kinds
+from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.sections import TABLE
 
 FAULTS = yaml.safe_load(Path(__file__).with_name("config_faults.yaml").read_text())
@@ -178,7 +179,7 @@ def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(core, resolve,
     layer = {"settings": {"authentication-config": None, flag: value}, "files": {"authentication.yaml": None}}
     row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
     assert row["settings"][flag] == given
-    lines = [line for line in core["node.generation.script.start_script"](row, "abc").splitlines() if f"--{flag}=" in line]
+    lines = [line for line in core["machine.generation.script.start_script"](row, "abc").splitlines() if f"--{flag}=" in line]
     assert len(lines) == (len(given) if isinstance(given, list) else 1)
 
 
@@ -226,13 +227,13 @@ def test_the_start_script_hands_every_value_to_the_binary_as_it_is(core, resolve
     spy.write_text('#!/bin/sh\nfor word; do printf "%s\\0" "$word"; done\n')
     spy.chmod(0o755)
     start = tmp_path / "start"
-    start.write_text(core["node.generation.script.start_script"]({**row, "binary": str(spy)}, "abc"))
+    start.write_text(core["machine.generation.script.start_script"]({**row, "binary": str(spy)}, "abc"))
     seen = subprocess.run(["/bin/sh", str(start)], capture_output=True, check=True).stdout.decode().split("\0")[:-1]
     assert seen == [f"--{flag}={text}" for flag, text in row["settings"].items()]
 
 
 def test_the_start_script_names_release_and_checksum(core, resolve):
-    text = core["node.generation.script.start_script"](resolve()["components"]["kube-scheduler"], "abc123")
+    text = core["machine.generation.script.start_script"](resolve()["components"]["kube-scheduler"], "abc123")
     assert text.startswith(
         "#!/bin/sh\n# kube-scheduler 1.37.2 sha256:abc123\n# never shown: kubeconfig\n"
         "exec /opt/kubernetes/1.37.2/bin/kube-scheduler \\\n"
@@ -246,19 +247,19 @@ def test_the_start_script_names_release_and_checksum(core, resolve):
 def test_a_components_unit_lies_over_the_common_one(core, resolve):
     layer = {"unit": {"Service": {"Nice": 5}}, "scheduler": {"unit": {"Service": {"Nice": 7, "Environment": ["A=1", "B=2"]}}}}
     components = resolve(layer)["components"]
-    text = core["node.generation.script.unit_text"](components["kube-scheduler"]["unit"])
+    text = core["machine.generation.script.unit_text"](components["kube-scheduler"]["unit"])
     assert "\nNice=7\n" in text
     assert "\nEnvironment=A=1\nEnvironment=B=2\n" in text
     assert "\nExecStart=/bin/sh /var/lib/kube-scheduler/live/start\n" in text
     assert "\nUser=kube-scheduler\n" in text
     assert "\nNoNewPrivileges=true\n" in text
     assert text.index("[Unit]") < text.index("[Service]") < text.index("[Install]")
-    assert "\nNice=5\n" in core["node.generation.script.unit_text"](components["kube-apiserver"]["unit"])
+    assert "\nNice=5\n" in core["machine.generation.script.unit_text"](components["kube-apiserver"]["unit"])
 
 
 def test_a_component_may_write_to_its_directories(core, resolve):
     def writable(layer):
-        text = core["node.generation.script.unit_text"](resolve(layer)["components"]["kube-apiserver"]["unit"])
+        text = core["machine.generation.script.unit_text"](resolve(layer)["components"]["kube-apiserver"]["unit"])
         return [line.partition("=")[2] for line in text.splitlines() if line.startswith("ReadWritePaths=")]
 
     own = "/var/log/kubernetes/kube-apiserver"
@@ -651,7 +652,7 @@ def loaded(minion, declared):
         known = {key: value for key, value in declared.items() if key not in drop}
         one = minion({"kubernetes_controller": {**known, **(layer or {})}}, **kw)
         one.fake("network.interfaces", return_value=facts)
-        one.fake("model.config.downloads.notes", return_value=[])  # nothing is installed here
+        one.fake("model.config.derive.downloads.notes", return_value=[])  # nothing is installed here
         return one.core["system.pillar.load"](defaults)
 
     return load

@@ -7,11 +7,13 @@ import pytest
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model import nodes
-from k8s_core.model.config import predictions, proxies, resolve, runtime, workers
+from k8s_core.machine.kubelet import verification
+from k8s_core.model.config import node_schema, resolve
+from k8s_core.model.config.advice import proxies
+from k8s_core.model.config.derive import runtime, workers
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.request import with_overrides
-from k8s_core.node.kubelet import verification
+from k8s_core.model.config.validate import predictions
+from k8s_core.model.runs.request import with_overrides
 from tests.support import ROOT
 from tests.support.authority import Authority
 
@@ -68,12 +70,12 @@ def test_input_that_cannot_be_meant_gets_one_error(typed, words):
 
 @pytest.mark.parametrize("proxy", ["None", "none", "false", "{url: None}"])
 def test_word_for_no_proxy_is_not_a_host(proxy):
-    assert nodes.RUNTIME_PROXY not in files(f"{{worker: {{proxy: p}}, pools: {{p: {{proxy: {proxy}}}}}}}")
+    assert node_schema.RUNTIME_PROXY not in files(f"{{worker: {{proxy: p}}, pools: {{p: {{proxy: {proxy}}}}}}}")
 
 
 @pytest.mark.parametrize("containerd", [{"metrics": {"address": "{address}:1338"}}, '[metrics]\naddress = "{address}:1338"'])
 def test_containerd_gets_the_placeholders_of_its_node(containerd):
-    assert '"10.8.0.201:1338"' in files({"worker": {"containerd": containerd}})[nodes.RUNTIME_CONFIG]
+    assert '"10.8.0.201:1338"' in files({"worker": {"containerd": containerd}})[node_schema.RUNTIME_CONFIG]
 
 
 def test_pool_from_nowhere_else_in_the_manual_never_falls_back():
@@ -134,7 +136,7 @@ def test_node_names_a_ca_file_that_containerd_cannot_use(tmp_path):
 def test_login_of_a_node_leaves_room_for_that_of_a_pod(release):
     worker = {"runtime": {"release": release}, "registries": {"docker.io": "m.example", "m.example": LOGIN}}
     texts = files({"worker": worker | {"sandbox_image": "m.example/pause:3.10"}})
-    assert "Authorization" not in texts["m.example@hosts.toml"] and '"m.example"."auth"' in texts[nodes.RUNTIME_CONFIG]
+    assert "Authorization" not in texts["m.example@hosts.toml"] and '"m.example"."auth"' in texts[node_schema.RUNTIME_CONFIG]
     assert "Authorization" in texts["docker.io@hosts.toml"]  # a pod's login would be for Docker Hub
 
 
@@ -193,7 +195,7 @@ def test_no_proxy_is_read_as_go_reads_it(entry, url, is_bypassed):
 
 def test_login_for_an_ipv6_address_is_in_no_name_of_a_table():
     texts = files({"worker": {"registries": {"[fd00::5]:5000": LOGIN}}})
-    assert "fd00" not in texts[nodes.RUNTIME_CONFIG] and "Authorization" in texts["[fd00::5]:5000@hosts.toml"]
+    assert "fd00" not in texts[node_schema.RUNTIME_CONFIG] and "Authorization" in texts["[fd00::5]:5000@hosts.toml"]
 
 
 def test_another_note_does_not_hide_the_lost_thresholds():

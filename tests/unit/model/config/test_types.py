@@ -54,7 +54,7 @@ def test_defaults_match_their_type(defaults):
 
 def test_resolved_configurations_match_their_types(resolve):
     pillar, exception = {"etcd": {"managed": True}}, [":apiserver:files:encryption.yaml:encryption"]
-    assert mismatches(resolve(pillar), resolved.NodeConfig) == exception
+    assert mismatches(resolve(pillar), resolved.ControllerConfig) == exception
     assert mismatches(resolve(pillar, node=None), resolved.Config) == exception
 
 

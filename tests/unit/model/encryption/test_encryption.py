@@ -33,12 +33,10 @@ OLD, NEW, NONE = [entry(box("key1"), PLAIN)], [entry(box("key2"), PLAIN)], [entr
 def encryption(core):
     class Encryption:
         def __getattr__(self, name):
-            return core[
-                f"model.encryption.configuration.{name}" if name in ("parse", "plan") else f"node.cluster.encrypted.{name}"
-            ]
+            return core[f"model.keys.configuration.{name}" if name in ("parse", "plan") else f"machine.cluster.encrypted.{name}"]
 
         def plan(self, declared, lives):
-            answer = core["model.encryption.configuration.plan"](declared, lives)
+            answer = core["model.keys.configuration.plan"](declared, lives)
             assert answer["fault"] == ""
             return answer["steps"]
 
@@ -95,26 +93,26 @@ def test_a_controller_that_says_it_writes_plain_text_does_not_make_the_others_do
 )  # fmt: skip
 def test_an_answer_that_cannot_be_true_is_named_and_nothing_is_made_of_it(core, encryption, said):
     good = {"serves": True, "providers": encryption.flat(OLD), "elsewhere": []}
-    assert core["model.encryption.configuration.judged"]({"controller-1": good}, {"key1"}) == []
-    (fault,) = core["model.encryption.configuration.judged"]({"controller-1": good, "controller-2": said}, {"key1"})
+    assert core["model.keys.configuration.judged"]({"controller-1": good}, {"key1"}) == []
+    (fault,) = core["model.keys.configuration.judged"]({"controller-1": good, "controller-2": said}, {"key1"})
     assert fault.startswith("controller-2: it reports an encryption key that this master never had.")
 
 
 def test_a_controller_with_another_encryption_in_its_pillar_is_named(core, encryption, etcd, node):
     """Its rollout asked for a rotation, and that said all was as declared: by the master's pillar."""
-    held, differing = etcd("secrets"), core["model.encryption.configuration.differing"]
+    held, differing = etcd("secrets"), core["model.keys.configuration.differing"]
     components = {"kube-apiserver": {**held.row, "name": "kube-apiserver"}}
-    node.fake("node.clients.readiness.serves", return_value=True)
+    node.fake("machine.clients.readiness.serves", return_value=True)
     node.fake("system.pillar.load", return_value={"components": components, "encryption": NEW})
     answers = {"controller-1": {"providers": {}}, "controller-2": json.loads(json.dumps(encryption.live()))}
-    assert core["model.encryption.configuration.judged"]({"controller-2": answers["controller-2"]}, {"key1", "key2"}) == []
+    assert core["model.keys.configuration.judged"]({"controller-2": answers["controller-2"]}, {"key1", "key2"}) == []
     assert differing(NEW, answers) == []
     (said,) = differing(OLD, answers)
     assert said.startswith(
         "controller-2: kubernetes_controller:encryption differs from that in the pillar of the master's own id"
     )
     where = [{**kms("one")[0], "resources": ["secrets"]}]
-    named = core["model.encryption.configuration.named"](where)
+    named = core["model.keys.configuration.named"](where)
     assert differing(kms("one", endpoint="unix:///b"), {"controller-1": {"declared": named}}) == []
 
 
@@ -171,7 +169,7 @@ def test_a_resource_that_joins_is_read_everywhere_before_it_is_encrypted(encrypt
     ],
 )
 def test_keys_are_not_exchanged_beside_a_wildcard(core, encryption, live, declared, names):
-    plan = core["model.encryption.configuration.plan"](declared, encryption.lives(live, live, live))
+    plan = core["model.keys.configuration.plan"](declared, encryption.lives(live, live, live))
     assert plan["steps"] == []
     assert plan["fault"].startswith(f"kubernetes_controller:encryption: {names}")
 
@@ -210,11 +208,11 @@ def test_at_each_moment_each_node_reads_what_any_other_writes(encryption, declar
 @pytest.mark.parametrize("elsewhere", [["events", "secrets"], ["*."]])
 def test_keys_are_not_exchanged_of_what_lies_in_an_etcd_of_its_own(core, encryption, elsewhere):
     lives = encryption.lives(OLD, OLD, OLD)
-    plan = core["model.encryption.configuration.plan"](NEW, lives, elsewhere)
+    plan = core["model.keys.configuration.plan"](NEW, lives, elsewhere)
     assert plan["steps"] == []
     assert plan["fault"].startswith("kubernetes_controller:encryption: secrets is kept in an etcd of its own")
-    assert core["model.encryption.configuration.plan"](OLD, lives, elsewhere) == {"steps": [], "fault": ""}
-    assert core["model.encryption.configuration.plan"](NEW, lives, ["events", "*.apps"])["fault"] == ""
+    assert core["model.keys.configuration.plan"](OLD, lives, elsewhere) == {"steps": [], "fault": ""}
+    assert core["model.keys.configuration.plan"](NEW, lives, ["events", "*.apps"])["fault"] == ""
 
 
 def kms(name, version="v2", endpoint="unix:///a"):
@@ -289,7 +287,7 @@ def test_a_key_that_a_kms_told_before_does_not_count(encryption, etcd, monkeypat
     assert encryption.left(held.row) == {"secrets": 2}
     assert asked == ["GET /readyz"] * 3
     held.metrics = told(("one", b"old"), at=now - 30)
-    monkeypatch.setattr(sys.modules["k8s_core.node.cluster.kms"], "TIMEOUT_S", -1)
+    monkeypatch.setattr(sys.modules["k8s_core.machine.cluster.kms"], "TIMEOUT_S", -1)
     with pytest.raises(CommandExecutionError, match=r"^KMS one has not responded to the API server for 3\d s, so the key"):
         encryption.left(held.row)
 
@@ -315,10 +313,10 @@ class Etcd:
         self.config = home / "encryption.yaml"
         providers = [{"secretbox": {"keys": [{"name": "key2", "secret": "x"}, {"name": "key1", "secret": "y"}]}}, PLAIN]
         self.config.write_text(yaml.safe_dump({"resources": [{"resources": resources, "providers": providers}]}))
-        node.fake("node.generation.disk.flags", return_value={"encryption-provider-config": str(self.config)})
-        node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ""})
-        node.fake("node.clients.etcdctl.reach", return_value={"state": "answers"})
-        node.fake("node.clients.apiserver.request", self.api)
+        node.fake("machine.generation.disk.flags", return_value={"encryption-provider-config": str(self.config)})
+        node.fake("machine.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ""})
+        node.fake("machine.clients.etcdctl.reach", return_value={"state": "answers"})
+        node.fake("machine.clients.apiserver.request", self.api)
         self.row = {"home": str(home), "etcdctl": "etcdctl"}
 
     def run(self, command, *_, **__):
@@ -394,7 +392,9 @@ def test_what_is_under_a_former_key_is_found_where_the_api_server_puts_it(encryp
 def test_the_prefix_in_etcd_is_read_as_the_api_server_reads_it(encryption, etcd, node, prefix, root):
     """It stores /kubernetes.io/secrets/… for kubernetes.io, where nothing was found: all in plain text, and green."""
     held = etcd("secrets")
-    node.fake("node.generation.disk.flags", return_value={"encryption-provider-config": str(held.config), "etcd-prefix": prefix})
+    node.fake(
+        "machine.generation.disk.flags", return_value={"encryption-provider-config": str(held.config), "etcd-prefix": prefix}
+    )
     held.put(f"{root}/secrets/a/b")
     assert encryption.left(held.row) == encryption.rewrite(held.row) == {"secrets": 1}
 
@@ -457,7 +457,7 @@ def test_a_name_is_quoted_where_the_api_server_is_asked_for_it(encryption, etcd,
 def test_what_lies_in_an_etcd_of_its_own_is_told_and_not_counted_as_none(encryption, etcd, node, resource, flag, elsewhere):
     held = etcd(resource)
     flags = {"encryption-provider-config": str(held.config), "etcd-servers-overrides": flag}
-    node.fake("node.generation.disk.flags", return_value=flags)
+    node.fake("machine.generation.disk.flags", return_value=flags)
     if not elsewhere:
         assert encryption.left(held.row) == {}
         return
@@ -508,7 +508,7 @@ KEYS = HEAD + "  - secretbox:\n      keys:\n      - name: key1\n"
 )
 def test_what_is_no_configuration_is_one_sentence_that_quotes_nothing(core, text, line):
     with pytest.raises(CommandExecutionError) as raised:
-        core["model.encryption.configuration.parse"](text, "/etc/enc.yaml")
+        core["model.keys.configuration.parse"](text, "/etc/enc.yaml")
     said = f"/etc/enc.yaml is not an EncryptionConfiguration{line}. Correct it where it is declared; its text is not shown"
     assert str(raised.value).startswith(said)
     assert SECRET[:8] not in "".join(traceback.format_exception(raised.value))

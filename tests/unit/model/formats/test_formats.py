@@ -12,9 +12,9 @@ from html.parser import HTMLParser
 import pytest
 from hypothesis import given, settings
 
-from k8s_core.model import messages
+from k8s_core.machine.generation import disk
 from k8s_core.model.formats import html, keepalived, prometheus, rclone, shell, systemd
-from k8s_core.node.generation import disk
+from k8s_core.model.util import messages
 from tests.support.texts import SEEDED, batches, output, texts
 
 

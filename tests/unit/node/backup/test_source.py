@@ -3,10 +3,10 @@
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.backup import Member
-from k8s_core.node.backup import source
+from k8s_core.machine.backup import source
+from k8s_core.model.backups.backup import SnapshotSource
 
-FIRST, SECOND = (Member(url, True, 7, "cluster", "etcd")._replace(digest="same") for url in ("first", "second"))
+FIRST, SECOND = (SnapshotSource(url, True, 7, "cluster", "etcd")._replace(digest="same") for url in ("first", "second"))
 
 
 @pytest.fixture

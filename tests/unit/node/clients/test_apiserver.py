@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from k8s_core.node.clients import apiserver
-from k8s_core.node.cluster import pods, review
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.cluster import pods, review
 from k8s_core.system import observations
 
 STORED = "c3RvcmVkLXRva2Vu"

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from k8s_core.model import drain
-from k8s_core.node.clients import apiserver
-from k8s_core.node.cluster import canary, nodes, pods, volumes
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.cluster import canary, nodes, pods, volumes
+from k8s_core.model.nodes import drain
 
 POD = {"metadata": {"namespace": "shop", "name": "web", "uid": "1", "creationTimestamp": "2026-01-01T00:00:00Z"}}
 

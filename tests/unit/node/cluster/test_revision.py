@@ -3,9 +3,9 @@
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.clients import etcdctl
-from k8s_core.node.cluster import revision
-from k8s_core.node.probe import gate
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.cluster import revision
+from k8s_core.machine.probe import gate
 
 
 class Etcd:

@@ -7,9 +7,9 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.etcd import hold
-from k8s_core.node.operations import departure, reboot, repair
-from k8s_core.node.rollout import together
+from k8s_core.machine.etcd import hold
+from k8s_core.machine.operations import departure, reboot, repair
+from k8s_core.machine.rollout import together
 from k8s_core.system import processes
 
 HELD = [{"step": "ready", "held": True}, {"step": "in", "held": True}, {"step": "aside"}]  # the last as release 1.0.0 wrote it

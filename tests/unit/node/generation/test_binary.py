@@ -32,7 +32,7 @@ def row(mirror, tmp_path):
 def binary(core):
     class Binary:
         def __getattr__(self, name):
-            return core["system.checksums.checksum" if name == "checksum" else f"node.generation.binaries.{name}"]
+            return core["system.checksums.checksum" if name == "checksum" else f"machine.generation.binaries.{name}"]
 
     return Binary()
 

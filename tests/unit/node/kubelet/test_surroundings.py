@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.kubelet import kernel, layout, lifecycle, pod_rules, surroundings
+from k8s_core.machine.kubelet import kernel, layout, lifecycle, pod_rules, surroundings
 from k8s_core.system.processes import Process
 
 SANDBOX = "ab12" * 16

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.causes import Cause
-from k8s_core.node.operations import quarantine
-from k8s_core.node.probe import storage
+from k8s_core.machine.operations import quarantine
+from k8s_core.machine.probe import storage
+from k8s_core.model.controllers.causes import Cause
 
 SECRET, CUSTOM = "/registry/secrets/a/b", "/registry/example.org/limits/c"
 OLD, NEW, KMS = (b"k8s:enc:" + name + b':\0\n"\xff' for name in (b"secretbox:v1:old", b"secretbox:v1:new", b"kms:v2:vault"))

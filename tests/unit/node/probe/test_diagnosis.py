@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from k8s_core.model.causes import Cause
+from k8s_core.machine.probe import checks, damage, extensions, rbac
+from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.etcd.types import State
-from k8s_core.node.probe import checks, damage, extensions, rbac
 
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "reason": ""}, {"reason": "connection refused"}

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.model.causes import Check
-from k8s_core.node.probe import vip
+from k8s_core.machine.probe import vip
+from k8s_core.model.controllers.causes import Check
 from k8s_core.system import link, observations
 
 ADDRESS = "10.8.0.100"

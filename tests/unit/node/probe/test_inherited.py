@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from k8s_core.node.probe import inherited
+from k8s_core.machine.probe import inherited
 from k8s_core.system import processes
 
 COMPONENT = {"name": "kube-scheduler", "key": "scheduler", "unit": {"Service": {}}, "ignore": []}

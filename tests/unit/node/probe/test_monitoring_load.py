@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.causes import Cause, Check, failed
-from k8s_core.node.clients.etcdctl import EtcdError
+from k8s_core.machine.clients.etcdctl import EtcdError
+from k8s_core.model.controllers.causes import Cause, Check, failed
 from k8s_core.system.processes import Process
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -78,35 +78,35 @@ def findings(node, resolve, etcd, monkeypatch):
     """Return a function: what the health check of controller-1 finds, while some of its components fail."""
     monkeypatch.setattr("time.sleep", lambda _: None)
     for name in ("_machine", "_etcd_disk", "_endpoint", "_clock"):
-        node.fake(f"node.report.health.{name}", return_value=())
-    node.fake("node.backup.scheduled.checks", return_value={})
+        node.fake(f"machine.report.health.{name}", return_value=())
+    node.fake("machine.backup.scheduled.checks", return_value={})
     for name, value in {
-        "node.clients.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
-        "node.clients.etcdctl.complaints": {},
-        "node.etcd.datadir.has_data": True,
-        "node.etcd.datadir.member": "1",
-        "node.generation.disk.links": {"live": "a", "good": "a"},
-        "node.clients.readiness.serves": True,
-        "node.probe.space.full": None,
-        "node.generation.disk.is_installed": True,
-        "node.probe.rbac.missing_rbac": None,
-        "node.probe.extensions.blocking_webhook": None,
-        "node.probe.extensions.unavailable_apis": (),
-        "node.probe.damage.slow_disk": None,
-        "node.probe.inherited.environment": {},
+        "machine.clients.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
+        "machine.clients.etcdctl.complaints": {},
+        "machine.etcd.datadir.has_data": True,
+        "machine.etcd.datadir.member": "1",
+        "machine.generation.disk.links": {"live": "a", "good": "a"},
+        "machine.clients.readiness.serves": True,
+        "machine.probe.space.full": None,
+        "machine.generation.disk.is_installed": True,
+        "machine.probe.rbac.missing_rbac": None,
+        "machine.probe.extensions.blocking_webhook": None,
+        "machine.probe.extensions.unavailable_apis": (),
+        "machine.probe.damage.slow_disk": None,
+        "machine.probe.inherited.environment": {},
         "system.processes.of_unit": Process("active", 1),
         "system.processes.last_error": "",
     }.items():
         node.fake(name, return_value=value)
-    node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
-    node.fake("node.clients.etcdctl.ask", side_effect=etcd.ask)
-    node.fake("node.cluster.encrypted._stored", side_effect=etcd.range)
-    node.fake("node.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")
+    node.fake("machine.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
+    node.fake("machine.clients.etcdctl.ask", side_effect=etcd.ask)
+    node.fake("machine.cluster.encrypted._stored", side_effect=etcd.range)
+    node.fake("machine.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")
 
     def check(failing=(), log=(), may_fail=False, **options):
-        node.fake("node.probe.gate.probe", side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
+        node.fake("machine.probe.gate.probe", side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
         node.fake("system.processes.journal", return_value=[*log])
-        answers = node.core["node.report.health.run"](resolve(), **options)
+        answers = node.core["machine.report.health.run"](resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]
         assert may_fail or [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
         return results
@@ -161,13 +161,13 @@ def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, comp
 @pytest.mark.parametrize(
     "function",
     [
-        "node.cluster.encrypted._stored",
-        "node.probe.storage._stuck_caches",
-        "node.probe.rbac.missing_rbac",
-        "node.probe.extensions.blocking_webhook",
-        "node.probe.extensions.unavailable_apis",
-        "node.probe.consensus.judge",
-        "node.etcd.quota.state",
+        "machine.cluster.encrypted._stored",
+        "machine.probe.storage._stuck_caches",
+        "machine.probe.rbac.missing_rbac",
+        "machine.probe.extensions.blocking_webhook",
+        "machine.probe.extensions.unavailable_apis",
+        "machine.probe.consensus.judge",
+        "machine.etcd.quota.state",
     ],
 )
 def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, resolve, function, error):
@@ -176,7 +176,7 @@ def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, re
     (finding,) = findings(may_fail=True, scan_s=9)
     assert finding.cause == (Cause.TIMEOUT if isinstance(error, TimeoutError) else Cause.CHECK_FAILED)
     assert "hunter2" not in finding.detail
-    assert len(node.core["node.report.health.before_reboot"](resolve())) == 1
+    assert len(node.core["machine.report.health.before_reboot"](resolve())) == 1
 
 
 def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
@@ -186,13 +186,13 @@ def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
 
 
 def test_a_scan_that_is_cut_short_is_unknown(findings, node):
-    node.fake("node.cluster.encrypted._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
+    node.fake("machine.cluster.encrypted._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
     assert causes(findings(scan_s=-1)) == {Cause.TIMEOUT}
 
 
 @pytest.mark.parametrize("failing", [(), ("kube-apiserver",)])
 def test_the_checks_of_an_api_server_that_is_down_are_quiet_only_beside_that_problem(findings, node, failing):
-    node.fake("node.clients.readiness.serves", side_effect=lambda row: row["name"] != "kube-apiserver")
+    node.fake("machine.clients.readiness.serves", side_effect=lambda row: row["name"] != "kube-apiserver")
     assert causes(findings(failing, may_fail=True)) == {Cause.NOT_READY if failing else Cause.CHECK_FAILED}
 
 

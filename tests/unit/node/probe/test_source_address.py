@@ -24,9 +24,9 @@ def refusals(node, rows, authorities, tmp_path, monkeypatch):
 
     def run(sans, layer=None, source=SOURCE, serves=False):
         node.fake("system.link.route", side_effect=lambda address: {"prefsrc": source if address == "10.8.0.103" else DECLARED})
-        node.fake("node.clients.readiness.serves", return_value=serves)
+        node.fake("machine.clients.readiness.serves", return_value=serves)
         (tmp_path / "peer.crt").write_text(authorities["etcd"].issue("peer", sans=sans).crt)
-        return node.core["node.preflight.peers.refusals"](rows(layer or {}, binaries=False)["etcd"], str(tmp_path))
+        return node.core["machine.preflight.peers.refusals"](rows(layer or {}, binaries=False)["etcd"], str(tmp_path))
 
     return run
 

@@ -22,7 +22,7 @@ def shut(node, rows, tmp_path):
         named = f"{row['home']}/live/x.yaml" if within else str(file)
         (home / "live/start").write_text(f"#!/bin/sh\nexec /bin/kube-apiserver \\\n  --{flag}={named}\n")
         staged = {**row, "home": str(home), "stands_for": row["home"]}
-        return node.core["node.rehearsal.outside.shut"](staged), Path(file).read_text()
+        return node.core["machine.rehearsal.outside.shut"](staged), Path(file).read_text()
 
     return asked
 
@@ -94,7 +94,7 @@ def test_what_is_no_such_document_is_left_to_the_api_server(shut, flag, document
     [("blocking", "batch"), ("blocking-strict", "batch"), ("batch", None), (None, None)],
 )
 def test_no_request_waits_for_an_audit_webhook(core, mode, changed):
-    found = core["node.rehearsal.outside.changed"]({"audit-webhook-mode": mode} if mode else {})
+    found = core["machine.rehearsal.outside.changed"]({"audit-webhook-mode": mode} if mode else {})
     assert found == ({"audit-webhook-mode": changed} if changed else {})
 
 
@@ -113,7 +113,7 @@ def unreached(node, rows, tmp_path):
         row = rows(binaries=False)["kube-apiserver"]
         unit = {**row["unit"], "Service": {**row["unit"]["Service"], "Environment": environment or []}}
         settings = {**row["settings"], **{flag.replace("_", "-"): f"{value}" for flag, value in flags.items()}}
-        return node.core["node.rehearsal.outside.unreached"]({**row, "unit": unit, "settings": settings}, str(tmp_path))
+        return node.core["machine.rehearsal.outside.unreached"]({**row, "unit": unit, "settings": settings}, str(tmp_path))
 
     return asked
 

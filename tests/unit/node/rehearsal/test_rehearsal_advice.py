@@ -2,11 +2,11 @@
 
 import pytest
 
-from k8s_core.model.config import election
-from k8s_core.node.rehearsal import steps, verdict
-from k8s_core.node.rehearsal.exercises import Failed
+from k8s_core.machine.rehearsal import steps, verdict
+from k8s_core.machine.rehearsal.exercises import ExerciseFailed
+from k8s_core.model.config.derive import election
 
-TIMEOUTS = [steps.LostLease("kube-scheduler"), Failed("kube-apiserver", "cannot list secrets: 504 Timeout.", 504)]
+TIMEOUTS = [steps.LostLease("kube-scheduler"), ExerciseFailed("kube-apiserver", "cannot list secrets: 504 Timeout.", 504)]
 
 
 @pytest.mark.parametrize("error", TIMEOUTS, ids=["lease", "request"])
@@ -20,7 +20,7 @@ def test_timeout_blames_the_load(error):
 
 
 def test_other_failure_blames_the_input():
-    error = Failed("kube-apiserver", "cannot list secrets: 500 cannot decrypt", 500)
+    error = ExerciseFailed("kube-apiserver", "cannot list secrets: 500 cannot decrypt", 500)
     assert "Correct the pillar" in steps.explain(error)
     assert steps.explain_on("the snapshot", error) == f"kube-apiserver fails on the snapshot: {error}"
 

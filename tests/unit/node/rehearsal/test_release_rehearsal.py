@@ -7,10 +7,10 @@ import urllib.parse
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.clients import apiserver
-from k8s_core.node.cluster import inventory
-from k8s_core.node.rehearsal import release
-from k8s_core.node.rehearsal.exercises import Failed
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.cluster import inventory
+from k8s_core.machine.rehearsal import release
+from k8s_core.machine.rehearsal.exercises import ExerciseFailed
 
 OLD, NEW, REVISION = "1.36.3", "1.37.2", 7
 DEFINITION = {
@@ -57,7 +57,7 @@ def read_all(new, live, deadline=math.inf):
 
 def test_object_that_only_the_live_release_reads_is_refused():
     assert read_all(server(NEW), server(OLD)) == ""
-    with pytest.raises(Failed, match=f"{NEW} cannot read the stored pods.*undecodable"):
+    with pytest.raises(ExerciseFailed, match=f"{NEW} cannot read the stored pods.*undecodable"):
         read_all(server(NEW, {"pods": [200, 200, 500]}), server(OLD))
 
 
@@ -80,18 +80,18 @@ def test_object_that_was_deleted_after_the_snapshot_is_not_blamed_on_the_release
 
 
 def test_object_that_was_damaged_after_the_snapshot_excuses_no_release():
-    with pytest.raises(Failed, match="which the live release can"):
+    with pytest.raises(ExerciseFailed, match="which the live release can"):
         read_all(server(NEW, {"pods": [500]}), server(OLD, {"pods": [500]}, copied={"pods": [200]}))
 
 
 def test_compacted_revision_neither_blames_nor_passes_the_release():
     with pytest.raises(FormulaError, match="cannot be compared with it. Run this again") as raised:
         read_all(server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [410]}))
-    assert not isinstance(raised.value, Failed)
+    assert not isinstance(raised.value, ExerciseFailed)
 
 
 def test_revision_of_a_backup_is_not_looked_for_in_the_cluster():
-    with pytest.raises(Failed, match="which the live release can"):
+    with pytest.raises(ExerciseFailed, match="which the live release can"):
         release.read_all(server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [410]}), REVISION, math.inf, is_backup=True)
 
 

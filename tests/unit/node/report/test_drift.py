@@ -3,7 +3,7 @@
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.report import drift
+from k8s_core.machine.report import drift
 
 CONFIG = {"components": {"kube-apiserver": {"name": "kube-apiserver"}}, "objects": {"widget": {"metadata": {"name": "widget"}}}}
 

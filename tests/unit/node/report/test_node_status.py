@@ -3,9 +3,9 @@
 import pytest
 import yaml
 
-from k8s_core.model import causes
-from k8s_core.model.status import file_fingerprint
-from k8s_core.node.report import health, inspection
+from k8s_core.machine.report import health, inspection
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.status import file_fingerprint
 from k8s_core.system.processes import Process
 
 

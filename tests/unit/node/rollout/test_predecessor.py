@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from k8s_core.model.causes import Check
-from k8s_core.node.rollout import predecessor
+from k8s_core.machine.rollout import predecessor
+from k8s_core.model.controllers.causes import Check
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""This package has the code that runs on controllers and workers. It never imports from ``master``."""

@@ -1,0 +1,46 @@
+"""The master's part of backups as a controller keeps it: encrypted, with a plain list of the fingerprints of its keys."""
+
+import hashlib
+import json
+import os
+import tarfile
+from typing import Any
+
+from k8s_core.errors import suppress
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import ArchivedFile
+from k8s_core.model.config.derive import schedule
+from k8s_core.model.keys.pairs import InUse
+
+
+def path(conf_dir: str) -> str:
+    return os.path.join(conf_dir, schedule.KEYS)
+
+
+def digest(conf_dir: str) -> str:
+    """Return by what the master knows the content of its part; "" if this node has none, or a damaged one."""
+    return str(_read(conf_dir)[1].get("content", ""))
+
+
+def for_backup(conf_dir: str, recipients: list[str], in_use: InUse) -> tuple[dict[str, ArchivedFile], str]:
+    """Return the members that the part adds to a backup, and why it could not rebuild the cluster; "" if it could."""
+    if not recipients:
+        return {}, ""
+    members, signature = _read(conf_dir)
+    if not members:
+        return {}, "it has no keys, since this controller has no intact copy of the master's keys."
+    if signature.get("recipients") != schedule.recipients_digest(recipients):
+        return {}, "it has no keys, since the master encrypted them for other recipients."
+    needed = {**{name: [key] for name, key in in_use["encryption"].items()}, **in_use["trusted"]}
+    # A part of release 1.0.0 has no list. The next rollout or renewal replaces it.
+    missing = [name for name, keys in needed.items() if not {*keys} <= {*signature.get("keys", keys)}]
+    return members, f"the master's keys in it are older than the cluster's {', '.join(missing)}." if missing else ""
+
+
+def _read(conf_dir: str) -> tuple[dict[str, ArchivedFile], dict[str, Any]]:
+    with suppress(OSError, tarfile.TarError, KeyError, ValueError), tarfile.open(path(conf_dir)) as archive:
+        members = {member.name: ArchivedFile(0o600, file.read()) for member in archive if (file := archive.extractfile(member))}
+        signature = json.loads(members[backup.SIGNATURE].data)
+        if hashlib.sha256(members[backup.KEYS].data).hexdigest() == signature["sha256"]:
+            return members, signature
+    return {}, {}

@@ -1,0 +1,122 @@
+"""The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.cluster import identity
+from k8s_core.machine.etcd import quota, snapshot, survey
+from k8s_core.machine.generation import adoption
+from k8s_core.model.backups import backup
+from k8s_core.model.backups.backup import SnapshotSource
+from k8s_core.model.config import schema
+from k8s_core.model.config.types import Component
+from k8s_core.system import files, observations
+
+QUORUM_S = 5  # longer than an election
+
+
+def members(component: Component, neighbours: Sequence[str] = (), scan: bool = False) -> list[SnapshotSource]:
+    """
+    Return the members that respond, the best source first. Raises FormulaError if there is none.
+
+    ``neighbours`` has the URLs of the other controllers' members, which the flags of ``component`` may lack. To hash their data
+    pauses the members' writes, so that is done for a large etcd only with ``scan``.
+    """
+    access = etcdctl.environment(component)
+    servers = etcdctl.own_first(component, access)
+    others = neighbours if len(servers) == 1 else ()
+    responses = [*observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), [*servers, *others]).values()]
+    if not (sources := [response for response in responses if isinstance(response, SnapshotSource)]):
+        raise FormulaError(f"No member of etcd can provide a snapshot: {str(responses[0]).rstrip('.')}.")
+    known = files.load(os.path.join(component["home"], identity.FILE))
+    revisions = {member.url: member.revision for member in backup.rank(sources, len(servers), known) if member.quorum}
+    diverged = _out_of_step(component, access, revisions)
+    if others and len(sources) == 1 and known.get("etcd_cluster") not in (None, sources[0].etcd_cluster):
+        diverged = [sources[0].url]  # one member of several cannot vouch for a new cluster ID
+    revisions = {url: revision for url, revision in revisions.items() if url not in diverged}
+    digests = survey.digests(component, access, revisions, scan or quota.is_small(component)) if len(revisions) > 1 else {}
+    sources = [member._replace(digest=digests.get(member.url, ""), diverged=member.url in diverged) for member in sources]
+    return backup.rank(sources, len(servers), known)
+
+
+def save(component: Component, path: str, sources: list[SnapshotSource]) -> dict[str, Any]:
+    """Save and verify a snapshot of the first source that gives one. Returns ``snapshot.facts``, and fields on its origin."""
+    for member in sources:
+        try:
+            snapshot.save(component, path, server=member.url)
+        except snapshot.Unanswered as exc:
+            if member is sources[-1]:
+                raise
+            log_ignored(exc)
+        else:
+            break
+    facts = snapshot.facts(component, path)
+    if not facts.get("totalKey"):
+        raise FormulaError("the snapshot is empty")
+    origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
+    return facts | origin
+
+
+def save_compared(component: Component, path: str, neighbours: Sequence[str], needs_quorum: bool) -> dict[str, Any]:
+    """
+    Save a snapshot of a member whose data was compared with that of the others. The result also lists the ``diverged`` members.
+
+    Hashing a large etcd takes as long as a snapshot, so both run at once. The snapshot is taken again if its member turns out
+    not to be among the best.
+    """
+
+    def save_early() -> dict[str, Any]:
+        with suppress(FormulaError):  # the second attempt reports it
+            if neighbours and not quota.is_small(component):
+                return save(component, path, members(component, neighbours)[:1])
+        return {}
+
+    tasks: list[Callable[[], Any]] = [save_early, lambda: members(component, neighbours, scan=True)]
+    facts, candidates = observations.parallel(lambda task: task(), tasks).values()
+    best = [
+        member.url for member in candidates if member.quorum and not member.diverged and member.digest == candidates[0].digest
+    ]
+    if not facts.get("quorum") or facts["member"] not in best:
+        files.remove(path)
+        if not (sources := [member for member in candidates if member.quorum or not needs_quorum]):
+            raise FormulaError("it reaches no member of the cluster's quorum.")
+        facts = save(component, path, sources)
+    return {**facts, "diverged": [member.url for member in candidates if member.diverged]}
+
+
+def _out_of_step(component: Component, access: etcdctl.Access, revisions: Mapping[str, int]) -> list[str]:
+    """Read again if the members' revisions differ, to tell a write between the reads from other data."""
+    urls = [*revisions] if len({*revisions.values()}) > 1 else []
+    responses = observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), urls).values()
+    return backup.out_of_step(
+        revisions, {member.url: member.revision for member in responses if isinstance(member, SnapshotSource) and member.quorum}
+    )
+
+
+def _probe(component: Component, access: etcdctl.Access) -> SnapshotSource | str:
+    """A member serves a linearizable read only within a quorum, and only when it has all that was committed before."""
+    (url,) = etcdctl.servers(access)
+    if reason := etcdctl.closed(url):
+        return f"{url}: {reason}"
+    prefix = schema.prefix(adoption.flags(component["api"] or component))
+    for consistency in "ls":
+        try:
+            data = identity.read_namespace(component, access, prefix, consistency, timeout_s=QUORUM_S)
+        except etcdctl.PermissionDenied:
+            raise
+        except etcdctl.EtcdError as exc:
+            reason = exc.reason
+            continue
+        cluster = "" if data["empty"] else data["kube_system"]
+        member = SnapshotSource(url, consistency == "l", data["revision"], cluster, data["etcd_cluster"])
+        return member._replace(peers=_peers(component, access)) if member.quorum else member
+    return f"{url}: {reason}"
+
+
+def _peers(component: Component, access: etcdctl.Access) -> int:
+    with suppress(etcdctl.EtcdError):
+        return len(etcdctl.query(component, ["member", "list"], access)["members"])
+    return 0

@@ -1,0 +1,179 @@
+"""Observe nodes through the API for their gate: start a test pod on each, read its log, and list the other pods."""
+
+import time
+from collections.abc import Collection, Mapping, Sequence
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.machine.clients.apiserver import ApiError, Client, Object
+from k8s_core.machine.cluster import probes, workloads
+from k8s_core.machine.cluster.nodes import NODES, TRIES, pods_on
+from k8s_core.model.config.types import Instance
+from k8s_core.model.nodes import displacement, drain, node_gate, node_health, node_reports
+from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, REFUSED, Observation
+from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX
+from k8s_core.system import observations
+
+NAMESPACE = f"/api/v1/namespaces/{drain.TEST_NAMESPACE}"
+PAUSE_USER = 65535
+LIMITS = {"cpu": "500m", "memory": "64Mi"}
+# The first of these that the API admits is taken. A quota demands requests and limits, and with requests of zero the pod fits
+# on a full node. A LimitRange with a minimum refuses that, but has defaults. A policy may demand requests above zero.
+RESOURCES: tuple[Object, ...] = (
+    {"requests": dict.fromkeys(LIMITS, "0"), "limits": LIMITS},
+    {},
+    {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {**LIMITS, "cpu": "100m"}},
+)
+
+
+class _Skipped(FormulaError):
+    """The test pod cannot be tried."""
+
+
+def observe(
+    api: Instance, names: Sequence[str], images: Mapping[str, str], owners: Mapping[str, Sequence[str]], timeout_s: float
+) -> dict[str, Observation]:
+    """
+    Return an observation of each of these Nodes that exists. Raises FormulaError.
+
+    Nodes in ``images`` get a test pod, which has ``timeout_s`` to start. ``owners`` has further workloads to report, by node.
+    """
+    results = observations.parallel(
+        lambda name: _observe(api, name, images.get(name), owners.get(name, ()), timeout_s), names, len(names)
+    )
+    return {name: result for name, result in results.items() if result}
+
+
+def refusal(api: Instance, name: str, image: str) -> str:
+    """Return why the API would refuse the test pod on a node; "" if it would not, or if there is none to try."""
+    with Client(api, TRIES) as client:
+        try:
+            if (node := client.find(f"{NODES}/{name}")) and (image := image or _pause_image(node)):
+                _submit(client, node, image, 0, "?dryRun=All")
+        except _Skipped as exc:
+            return str(exc)
+    return ""
+
+
+def manifest(node: Object, image: str, timeout_s: float, resources: Object) -> Object:
+    """Return the test pod. It passes the Pod Security level ``restricted``, and ends by itself if nobody deletes it."""
+    name = node["metadata"]["name"]
+    owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"], "controller": True}
+    security = {
+        "runAsNonRoot": True,
+        "runAsUser": PAUSE_USER,
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    container = {"name": "test", "image": image, "imagePullPolicy": "IfNotPresent", "securityContext": security}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"generateName": "kubernetes-controller-test-", "labels": {drain.TEST_POD: ""}, "ownerReferences": [owner]},
+        "spec": {
+            "nodeName": name,
+            "tolerations": [{"operator": "Exists"}],
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": int(timeout_s) + 60,
+            "terminationGracePeriodSeconds": 0,
+            "automountServiceAccountToken": False,
+            "enableServiceLinks": False,
+            "containers": [{**container, "resources": resources}],
+        },
+    }
+
+
+def _observe(api: Instance, name: str, image: str | None, owners: Collection[str], timeout_s: float) -> Observation | None:
+    checks, skipped = dict[str, str](), dict[str, str]()
+    with Client(api, TRIES) as client:
+        if not (node := client.find(f"{NODES}/{name}")):
+            return None
+        try:
+            if image is not None:
+                checks = _try_pod(client, node, image or _pause_image(node), timeout_s)
+        except _Skipped as exc:
+            skipped = dict.fromkeys(OF_TEST_POD, str(exc))
+        finally:
+            pods = _delete_test_pods(client, name)
+        first, summary = node_reports.summarize(node), node_reports.summarize(client.find(f"{NODES}/{name}") or node)
+        if LOGS not in checks and summary["reports"]:
+            checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
+    checks.setdefault(LOGS, "its kubelet does not report")
+    summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
+    checks = node_health.of_object(summary) | checks
+    summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
+    keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
+    return {"node": summary, "checks": checks, "skipped": skipped, "pods": summaries, "workloads": workloads.readiness(api, keys)}
+
+
+def _pause_image(node: Object) -> str:
+    names = [name for image in node["status"].get("images") or () for name in image.get("names") or ()]
+    return next((name for name in names if "/pause:" in name), "")
+
+
+def _delete_test_pods(client: Client, name: str) -> list[Object]:
+    """Delete a node's test pods, also those of a job that was killed. Returns the other pods."""
+    pods = pods_on(client, name)
+    for pod in filter(drain.is_test_pod, pods):
+        client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}?gracePeriodSeconds=0", method="DELETE")
+    return [pod for pod in pods if not drain.is_test_pod(pod)]
+
+
+def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict[str, str]:
+    pod, deadline = _create(client, node, image, timeout_s), time.monotonic() + timeout_s
+    while not _runs(pod) and not drain.has_ended(pod) and time.monotonic() < deadline:
+        observations.pause(0.25)
+        if not (present := client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}")):
+            return dict.fromkeys(OF_TEST_POD, "something has deleted the test pod")
+        pod = present
+    if _runs(pod):
+        return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, node["metadata"]["name"], pod)}
+    if pod["status"].get("reason", "").startswith("OutOf"):
+        raise _Skipped(FULL)
+    reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not picked up the pod"
+    with suppress(ApiError):
+        for event in client.items(f"{NAMESPACE}/events", f"involvedObject.uid={pod['metadata']['uid']},type=Warning"):
+            reason = reason if event.get("reason") == "MissingClusterDNS" else event.get("message", reason)[:700]
+    error = f"a new pod does not start: {reason}"
+    return {SANDBOX: "" if pod["status"].get("podIP") else error, NEW_POD: error}
+
+
+def _create(client: Client, node: Object, image: str, timeout_s: float) -> Object:
+    summary = node_reports.summarize(node)
+    if not summary["ready"]:
+        raise _Skipped("there is no pod network yet" if node_reports.lacks_only_network(summary) else "its Node is NotReady")
+    if not image:
+        raise _Skipped("the sandbox image of its container runtime is not known")
+    count = sum(not drain.has_ended(pod) for pod in _delete_test_pods(client, node["metadata"]["name"]))
+    # The last place is left to the scheduler, which does not know of this pod in time.
+    if count + 1 >= displacement.quantity(node["status"].get("allocatable", {}).get("pods")):
+        raise _Skipped(FULL)
+    return _submit(client, node, image, timeout_s)
+
+
+def _submit(client: Client, node: Object, image: str, timeout_s: float, query: str = "") -> Object:
+    reasons = []
+    for resources in RESOURCES:
+        try:
+            return client.call(f"{NAMESPACE}/pods{query}", "POST", manifest(node, image, timeout_s, resources))
+        except ApiError as exc:
+            if not exc.status:
+                raise
+            reasons.append(exc.reason.split(" is forbidden: ")[-1][:300])
+            if exc.status >= 500:  # a webhook that fails would take as long again
+                break
+    raise _Skipped(f"{REFUSED}: {reasons[0]}")
+
+
+def _runs(pod: Object) -> bool:
+    return pod["status"].get("phase") == "Running" and bool(pod["status"].get("podIP"))
+
+
+def _log_error(client: Client, name: str, pod: Object | None) -> str:
+    """Return why a log cannot be read. Without a pod, another request takes the same way to the kubelet."""
+    path = f"{NODES}/{name}/proxy/healthz/ping"
+    if pod:
+        place, container = pod["metadata"], pod["spec"]["containers"][0]["name"]
+        path = f"/api/v1/namespaces/{place['namespace']}/pods/{place['name']}/log?container={container}&tailLines=0"
+    return probes.kubelet_error(client, path)

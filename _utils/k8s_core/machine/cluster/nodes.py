@@ -1,0 +1,169 @@
+"""The Nodes of the cluster: their state, labels and taints, and the eviction of their pods."""
+
+import json
+import re
+import time
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.clients.apiserver import ApiError, Client, Object
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.node_schema import Marks
+from k8s_core.model.config.schema import FORMULA
+from k8s_core.model.config.types import Instance
+from k8s_core.model.nodes import drain, node_reports
+from k8s_core.model.nodes.drain import Blocker
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.system import observations
+
+NODES = "/api/v1/nodes"
+TRIES = 3
+CONFLICT, CONFLICT_TRIES = 409, 10  # kubelet and controllers write to a Node, too
+ROUND_S = 5
+
+
+def listed(api: Instance, names: Collection[str] | None = None, probe: bool = False) -> dict[str, NodeObject]:
+    """Return these Nodes, as far as they exist, or all. Raises FormulaError."""
+    with Client(api, 1 if probe else TRIES) as client:
+        objects = client.items(NODES, probe=probe) if names is None else (client.find(f"{NODES}/{name}") for name in names)
+        return {node["metadata"]["name"]: node_reports.summarize(node) for node in objects if node}
+
+
+def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]], obstacles: Mapping[str, str]) -> None:
+    """Replace the previous labels and taints of Nodes by the declared ones. Those with ``obstacles`` take no pods."""
+    with Client(api, TRIES) as client:
+        for name, (declared, previous) in marks.items():
+            for retries in reversed(range(CONFLICT_TRIES)):
+                try:
+                    patch = node_reports.marks_patch(client.call(f"{NODES}/{name}"), declared, previous, obstacles.get(name, ""))
+                    _patch(client, name, patch, FORMULA)
+                    break
+                except ApiError as exc:
+                    if exc.status != CONFLICT or not retries:
+                        raise
+                    log_ignored(exc)
+
+
+def evict(api: Instance, names: Collection[str], force: bool, uids: Collection[str] | None) -> dict[str, list[Blocker]]:
+    """
+    Cordon nodes, and evict their pods for a few seconds. Returns the pods that are left, by node.
+
+    Nothing is touched if a pod has no controller that would recreate it, unless ``force``. Later calls name the ``uids`` of the
+    pods that were left: one that tolerates the cordon is replaced on the same node, and must not be evicted again and again.
+    """
+    with Client(api, TRIES) as client:
+        if uids is None:
+            if not force and (blockers := unmanaged(api, names)):
+                return blockers
+            cordon(api, names)
+            uids = [pod["metadata"]["uid"] for pod in _pods(client, names)]
+        deadline = time.monotonic() + ROUND_S
+        while True:
+            left = [(pod, _evict(api, pod)) for pod in _pods(client, names) if pod["metadata"]["uid"] in uids]
+            if not left or time.monotonic() > deadline:
+                return drain.by_node(left)
+            observations.pause(1)
+
+
+def unmanaged(api: Instance, names: Collection[str]) -> dict[str, list[Blocker]]:
+    """Return by node the pods that no controller would recreate."""
+    with Client(api, TRIES) as client:
+        pods = [pod for pod in _pods(client, names) if not pod["metadata"].get("deletionTimestamp")]
+    return drain.by_node((pod, drain.UNMANAGED) for pod in pods if not drain.controller_of(pod))
+
+
+def unreleased(api: Instance, names: Collection[str]) -> dict[str, list[str]]:
+    """Return by node the volumes that are still in use, although no pod there needs them."""
+    volumes = {}
+    with Client(api, TRIES) as client:
+        for name in names:
+            in_use = (client.find(f"{NODES}/{name}") or {}).get("status", {}).get("volumesInUse") or []
+            sources = [source for pod in pods_on(client, name) if not drain.has_ended(pod) for source in _sources(client, pod)]
+            volumes[name] = [volume for volume in in_use if not any(drain.is_volume(volume, source) for source in sources)]
+    return {name: own for name, own in volumes.items() if own}
+
+
+def _sources(client: Client, pod: Object) -> Iterator[Object]:
+    """Yield the volumes of a pod, and the specifications of the PersistentVolumes behind its claims."""
+    claims = f"/api/v1/namespaces/{pod['metadata']['namespace']}/persistentvolumeclaims"
+    for volume in pod["spec"].get("volumes") or ():
+        yield volume
+        generated = f"{pod['metadata']['name']}-{volume['name']}" if "ephemeral" in volume else ""
+        name = volume.get("persistentVolumeClaim", {}).get("claimName", generated)
+        if name and (claim := client.find(f"{claims}/{name}")) and (bound := claim["spec"].get("volumeName")):
+            yield (client.find(f"/api/v1/persistentvolumes/{bound}") or {}).get("spec", {})
+
+
+def start_times(api: Instance, names: Collection[str]) -> dict[str, float]:
+    """Return when these kubelets started. One that does not tell is left out."""
+
+    def start_time(name: str) -> float:
+        with suppress(FormulaError, IndexError, ValueError):
+            metrics = Client(api).send(f"{NODES}/{name}/proxy/metrics/probes", probe=True, accept="*/*")["body"]
+            return float(re.findall(r"^process_start_time_seconds (\S+)", metrics, re.M)[0])
+        return 0
+
+    return {name: moment for name, moment in observations.parallel(start_time, names).items() if moment}
+
+
+def pods_on(client: Client, name: str) -> list[Object]:
+    return [*client.items("/api/v1/pods", f"spec.nodeName={name}")]
+
+
+def cordon(api: Instance, names: Collection[str]) -> None:
+    """Cordon the nodes that are not cordoned yet."""
+    with Client(api, TRIES) as client:
+        for name in (name for name, node in listed(api, names).items() if not node["cordon"]):
+            _cordon(client, name)
+
+
+def uncordon(api: Instance, names: Collection[str]) -> list[str]:
+    """Uncordon those that ``evict`` has cordoned, and return them."""
+    cordoned = [name for name, node in listed(api, names).items() if node["cordon"] == "formula"]
+    with Client(api, TRIES) as client:
+        for name in cordoned:
+            _patch(client, name, {"spec": {"unschedulable": None}}, node_schema.CORDON_MANAGER)
+    return cordoned
+
+
+def delete(api: Instance, name: str) -> None:
+    Client(api, TRIES).find(f"{NODES}/{name}", method="DELETE")
+
+
+def _cordon(client: Client, name: str) -> None:
+    """Only server-side apply records its manager on an object that has no such records yet."""
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {"unschedulable": True}}
+    path = f"{NODES}/{name}?fieldManager={node_schema.CORDON_MANAGER}&force=true"
+    client.call(path, "PATCH", node, content_type="application/apply-patch+yaml")
+
+
+def _patch(client: Client, name: str, patch: Mapping[str, Any], manager: str) -> None:
+    client.call(f"{NODES}/{name}?fieldManager={manager}", "PATCH", patch, content_type="application/merge-patch+json")
+
+
+def _pods(client: Client, names: Collection[str]) -> list[Object]:
+    return [pod for name in names for pod in pods_on(client, name) if drain.must_leave(pod)]
+
+
+def _evict(api: Instance, pod: Object) -> str:
+    """Return why the pod is still there."""
+    metadata = pod["metadata"]
+    if metadata.get("deletionTimestamp"):
+        return drain.terminating(pod)
+    place = {key: metadata[key] for key in ("name", "namespace")}
+    # A StatefulSet gives the same name to the pod that replaces this one.
+    options = {"preconditions": {"uid": metadata["uid"]}}
+    body = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": place, "deleteOptions": options})
+    try:
+        response = apiserver.request(api, f"/api/v1/namespaces/{place['namespace']}/pods/{place['name']}/eviction", "POST", body)
+    except OSError as exc:
+        raise FormulaError(f"the API server does not respond: {exc}") from exc
+    if response["status"] < 400 or response["status"] in (404, CONFLICT):
+        return drain.terminating(pod)
+    if response["status"] != apiserver.TOO_MANY:
+        return f"{drain.DENIED}: {apiserver.error_of(response)}"
+    with suppress(ValueError, LookupError, TypeError):  # only this has the name of the budget
+        return str(json.loads(response["body"])["details"]["causes"][0]["message"])
+    return apiserver.error_of(response)

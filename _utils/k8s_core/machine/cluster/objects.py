@@ -1,0 +1,86 @@
+"""The few objects that a cluster needs from its installer, compared and applied through this node's API server."""
+
+import json
+import urllib.parse
+from typing import Any
+
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.clients.apiserver import ApiError, Client, Object
+from k8s_core.model.config import schema
+from k8s_core.model.config.types import Instance
+from k8s_core.model.formats import go_yaml
+
+BOOKKEEPING = ("managedFields", "resourceVersion", "generation")
+
+
+def differences(api: Instance, document: Object) -> dict[str, Any]:
+    """Return old and new of each field in which the cluster's object differs. Fields that ``document`` lacks do not count."""
+    document = _declared(document)
+    with Client(api) as client:
+        if (present := client.find(path := _path(client, document))) is None:
+            return {"object": {"old": None, "new": f"{document['kind']} {document['metadata']['name']}"}}
+        changed = [key for key, value in document.items() if not _covers(present.get(key), value)]
+        # The API server drops empty values, and rewrites others. It is asked only now, as a dry run passes admission webhooks.
+        if changed and (result := _dry_run(client, path, document)):
+            changed = [key for key in changed if _stored(result, key) != _stored(present, key)]
+    if changed and document["kind"] == "Secret":
+        return dict.fromkeys(changed, "changed (secret, not shown)")
+    return {key: {"old": present.get(key), "new": document[key]} for key in changed}
+
+
+def apply(api: Instance, document: dict[str, Any]) -> None:
+    """Apply ``document`` by server-side apply (https://kubernetes.io/docs/reference/using-api/server-side-apply/)."""
+    with Client(api) as client:
+        _patch(client, _path(client, document), _declared(document))
+
+
+def _declared(document: dict[str, Any]) -> dict[str, Any]:
+    """The rules of an aggregated role belong to the controller manager, although manifests usually have ``rules: []``."""
+    is_aggregated = document["kind"] == "ClusterRole" and document.get("aggregationRule")
+    return {key: value for key, value in document.items() if not (is_aggregated and key == "rules")}
+
+
+def _patch(client: Client, path: str, document: Object, options: str = "") -> Object:
+    # Not JSON: the API server reads this as YAML, which refuses the surrogate pairs that JSON writes for an emoji.
+    body = go_yaml.dump(json.loads(json.dumps(document)))
+    path = f"{path}?fieldManager={schema.FORMULA}&force=true{options}"
+    return client.call(path, "PATCH", body, content_type="application/apply-patch+yaml")
+
+
+def _dry_run(client: Client, path: str, document: Object) -> Object | None:
+    try:
+        return _patch(client, path, document, "&dryRun=All")
+    except ApiError as exc:
+        if exc.status == apiserver.NO_ANSWER:
+            raise
+        log_ignored(exc)  # the real request reports it
+        return None
+
+
+def _stored(document: dict[str, Any], field: str) -> object:
+    """Return what an object of the API server has for a declared field, without the record of who wrote it when."""
+    if field == "metadata":
+        return {key: value for key, value in document[field].items() if key not in BOOKKEEPING}
+    return document.get("data" if (document["kind"], field) == ("Secret", "stringData") else field)
+
+
+def _path(client: Client, document: Object) -> str:
+    """Return the API path of an object; the plural of its kind is asked of the API server."""
+    version = document["apiVersion"]
+    root = f"/apis/{version}" if "/" in version else f"/api/{version}"
+    kinds = client.call(root).get("resources", [])
+    plural = next((kind["name"] for kind in kinds if kind["kind"] == document["kind"] and "/" not in kind["name"]), None)
+    if plural is None:
+        raise FormulaError(f"the API server knows no {document['kind']} in {version}")
+    name, namespace = (urllib.parse.quote(str(document["metadata"].get(key) or ""), safe=":") for key in ("name", "namespace"))
+    scope = f"namespaces/{namespace}/" if namespace else ""
+    return f"{root}/{scope}{plural}/{name}"
+
+
+def _covers(present: object, wanted: object) -> bool:
+    if isinstance(wanted, dict):
+        return isinstance(present, dict) and all(_covers(present.get(key), value) for key, value in wanted.items())
+    if isinstance(wanted, list):  # the API server completes items, too
+        return isinstance(present, list) and len(present) == len(wanted) and all(map(_covers, present, wanted))
+    return present == wanted

@@ -1,0 +1,120 @@
+"""The pods on nodes, and the workloads that own them."""
+
+import collections
+import time
+from collections.abc import Collection, Mapping
+
+from k8s_core.machine.clients.apiserver import Client, Object
+from k8s_core.machine.cluster.nodes import NODES, TRIES, pods_on
+from k8s_core.model.config.types import Instance
+from k8s_core.model.nodes import displacement, drain, node_gate
+from k8s_core.model.nodes.node_gate import WorkloadReadiness
+from k8s_core.model.util import clock, messages, net
+
+SANDBOX_FAILED = "FailedCreatePodSandBox"
+SANDBOX_S = 10  # for which a pod may lack its sandbox: the first attempt often fails while a node boots
+MAX_LOOKUPS = 5  # of pods with such events, for each node
+
+
+def readiness(api: Instance, keys: Collection[str]) -> dict[str, WorkloadReadiness]:
+    """Return how ready these workloads are. Each key is NAMESPACE/KIND/NAME."""
+    result, pods = dict[str, WorkloadReadiness](), dict[str, list[Object]]()
+    with Client(api, TRIES) as client:
+        for key in keys:
+            namespace, kind, name = key.split("/")
+            is_built_in = kind in ("ReplicaSet", "StatefulSet", "DaemonSet")
+            if is_built_in and (owner := client.find(f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}")):
+                status = owner.get("status", {})
+                result[key] = {
+                    "ready": status.get("numberReady", status.get("readyReplicas", 0)),
+                    "desired": status.get("desiredNumberScheduled", owner["spec"].get("replicas", 0)),
+                    "generation": owner["metadata"]["generation"],
+                }
+            elif kind != "Job":  # whose pods come and go, and may be queued
+                if namespace not in pods:
+                    pods[namespace] = [*filter(_is_active, client.items(f"/api/v1/namespaces/{namespace}/pods"))]
+                own = [pod for pod in pods[namespace] if node_gate.workload_of(pod) == key]
+                result[key] = {"ready": sum(map(node_gate.is_ready, own)), "desired": len(own), "generation": 0}
+    return result
+
+
+def _is_active(pod: Object) -> bool:
+    return not drain.has_ended(pod) and not pod["metadata"].get("deletionTimestamp")
+
+
+def unscheduled(api: Instance, keys: Collection[str]) -> dict[str, str]:
+    """Return by workload what the scheduler says about a pod for which it finds no node."""
+    reasons = {}
+    with Client(api, TRIES) as client:
+        for namespace in {key.partition("/")[0] for key in keys}:
+            for pod in client.items(f"/api/v1/namespaces/{namespace}/pods", "spec.nodeName="):
+                message = node_gate.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
+                if message and node_gate.workload_of(pod) in keys:
+                    reasons[node_gate.workload_of(pod)] = f"{drain.name_of(pod)} is Pending: {message[:500].rstrip('.')}"
+    return reasons
+
+
+def handler_users(api: Instance, handlers: Mapping[str, Collection[str]]) -> dict[str, dict[str, list[str]]]:
+    """Return by node and runtime the pods that use one of the node's ``handlers``. "" stands for the default runtime."""
+    users: dict[str, dict[str, list[str]]] = {}
+    with Client(api, TRIES) as client:
+        classes = {item["metadata"]["name"]: item["handler"] for item in client.items("/apis/node.k8s.io/v1/runtimeclasses")}
+        for name, own in handlers.items():
+            for pod in filter(_is_active, pods_on(client, name)):
+                class_name = pod["spec"].get("runtimeClassName", "")
+                if (handler := classes.get(class_name, class_name)) in own and not drain.is_test_pod(pod):
+                    users.setdefault(name, {}).setdefault(handler, []).append(drain.name_of(pod))
+    return users
+
+
+def displaced(api: Instance, limits: Mapping[str, displacement.Limits]) -> dict[str, str]:
+    """Return by node why its new limits would push running pods out."""
+    reasons = {}
+    with Client(api, TRIES) as client:
+        for name, own in limits.items():
+            if node := client.find(f"{NODES}/{name}"):
+                reasons[name] = "; ".join(displacement.reasons(node, pods_on(client, name), own))
+    return {name: reason for name, reason in reasons.items() if reason}
+
+
+def without_sandbox(api: Instance) -> dict[str, str]:
+    """Return by node which pods cannot get a sandbox, and why."""
+    events: dict[str, dict[str, Object]] = collections.defaultdict(dict)
+    errors = {}
+    with Client(api) as client:
+        failures = client.items("/api/v1/events", f"reason={SANDBOX_FAILED},involvedObject.kind=Pod", probe=True)
+        for event in sorted(failures, key=lambda event: event.get("lastTimestamp") or "", reverse=True):
+            place = event["involvedObject"]
+            path = f"/api/v1/namespaces/{place.get('namespace')}/pods/{place.get('name')}"
+            events[event.get("source", {}).get("host", "")].setdefault(path, event)
+        for node, by_path in events.items():
+            pods = {path: client.find(path, probe=True) for path in [*by_path][:MAX_LOOKUPS]}
+            if stuck := {path: drain.name_of(pod) for path, pod in pods.items() if pod and _lacks_sandbox(pod, by_path[path])}:
+                reason = by_path[next(iter(stuck))].get("message", "")[:700]
+                errors[node] = f"pods cannot get a sandbox: {messages.some(stuck.values(), MAX_LOOKUPS)}: {reason}"
+    return errors
+
+
+def _lacks_sandbox(pod: Object, event: Object) -> bool:
+    if pod["metadata"].get("uid") != event["involvedObject"].get("uid") or not _is_active(pod) or drain.is_test_pod(pod):
+        return False
+    condition = node_gate.condition(pod, "PodReadyToStartContainers")
+    return condition.get("status") == "False" and time.time() - clock.epoch(condition["lastTransitionTime"]) > SANDBOX_S
+
+
+def delete_stale(api: Instance, name: str, ranges: Collection[str]) -> list[str]:
+    """
+    Delete the pods that keep a Node's former address ranges in use, and return their names.
+
+    These are the pods with such an address, and the DaemonSet pods of the former Node, one of which has set the ranges up.
+    """
+    deleted = []
+    with Client(api, TRIES) as client:
+        registered = client.call(f"{NODES}/{name}")["metadata"]["creationTimestamp"]
+        for pod in filter(_is_active, pods_on(client, name)):
+            metadata, address = pod["metadata"], pod.get("status", {}).get("podIP")
+            is_agent = drain.controller_of(pod) == "DaemonSet" and metadata["creationTimestamp"] < registered
+            if is_agent or (address and not pod["spec"].get("hostNetwork") and net.is_within(address, ranges)):
+                client.find(f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}", method="DELETE")
+                deleted.append(drain.name_of(pod))
+    return deleted

@@ -1,0 +1,70 @@
+"""The first part of the gate: the kubelet runs and reports. The node asks the API itself, so this needs no master."""
+
+import json
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+
+from k8s_core.errors import FormulaError
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.kubelet import layout
+from k8s_core.model.config import node_schema
+from k8s_core.model.nodes import node_reports
+from k8s_core.model.util import clock, net
+from k8s_core.system import https, observations, processes
+
+WINDOW_S = 5  # in which a kubelet posts its first status, and a kube-proxy with a bad configuration exits
+MAX_RESTARTS = 3  # kube-proxy may exit once, while the kubelet writes its kubeconfig
+# ``registered`` allows a node to be NotReady for want of a pod network, and ``connected`` for any reason.
+Expectation = Literal["ready", "registered", "connected"]
+
+
+def wait(name: str, units: Sequence[str], release: str, expected: Expectation, timeout_s: float) -> str:
+    """Return why the node is not as expected after the restart of its units; "" once it has been so for a moment."""
+    deadline, since, pids = time.monotonic() + timeout_s, time.monotonic(), list[int]()
+    while True:
+        running = {unit: processes.of_unit(unit) for unit in units}
+        if crashing := [unit for unit, process in running.items() if process.restarts >= MAX_RESTARTS]:
+            return with_log(f"{crashing[0]} keeps exiting", crashing[0])
+        previous, pids = pids, [process.pid for process in running.values()]
+        problem = _problem(name, running, release, expected)
+        if problem or pids != previous:
+            since = time.monotonic()
+        elif time.monotonic() - since >= WINDOW_S:
+            return ""
+        if problem and time.monotonic() > deadline or time.monotonic() > deadline + 2 * WINDOW_S:
+            return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", node_schema.KUBELET)
+        observations.pause(0.5)
+
+
+def with_log(text: str, unit: str) -> str:
+    line = processes.complaint(unit, time.monotonic() - processes.RECENT_S) or processes.last_error(unit)
+    return f"{text.rstrip('.')}. Its log: {layout.redact(line)}" if line else text
+
+
+def _problem(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> str:
+    for unit, process in running.items():
+        if process.state != "active":
+            return f"{unit} is {process.state}"
+    try:
+        node = node_reports.summarize(_get(f"/api/v1/nodes/{name}"))
+        lease = _get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
+    except (FormulaError, OSError, ValueError) as exc:
+        return f"cannot read its Node and lease: {exc}"
+    # The Node stays Ready for a while without any kubelet. The lease has the time of this machine's clock.
+    started = time.time() - time.monotonic() + (running[node_schema.KUBELET].started or time.monotonic())
+    if clock.epoch(lease["spec"].get("renewTime") or clock.timestamp(0)) < started:
+        return "the kubelet has not renewed its lease since it started"
+    if release and node["release"] != release:
+        return f"its Node has the release {node['release'] or '(none reported)'}"
+    is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
+    return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
+
+
+def _get(path: str) -> dict[str, Any]:
+    host, port = net.place(layout.server())
+    pair = layout.place("kubelet.crt"), layout.place("kubelet.key")
+    response = https.request(str(host), port or 443, path, layout.place("ca.crt"), pair)
+    if error := apiserver.error_of(response):
+        raise FormulaError(error)
+    return dict(json.loads(response["body"]))

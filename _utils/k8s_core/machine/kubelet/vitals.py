@@ -1,0 +1,86 @@
+"""What only the machine can tell of its kubelet, container runtime and kube-proxy, whoever has installed them."""
+
+import os
+import re
+import shutil
+import socket
+import time
+
+from k8s_core.errors import FormulaError, describe, suppress
+from k8s_core.machine.kubelet import bridge, containerd, layout, pod_rules, proxy, registration, surroundings
+from k8s_core.machine.probe import installer
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.node_schema import KUBELET, PROXY
+from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes.node_health import POD_RULES, RUNTIME
+from k8s_core.model.nodes.node_reports import Host, Vitals
+from k8s_core.model.util.job import Job
+from k8s_core.system import files, processes, run
+
+SANDBOX_IMAGE = re.compile(r"""^[ #]*(?:sandbox|sandbox_image|pause_image) = ["']([^"']+)""", re.M)
+STEADY_S = 30  # for which a unit has to run until its restarts no longer count
+
+
+def report(job: Job) -> Vitals:
+    ranges = sorted({text for own in bridge.ranges().values() for text in own})
+    return {
+        "boot_id": boot_id(),
+        "checks": checks(surroundings.facts(job)),
+        "sandbox_image": _sandbox_image(),
+        "pod_ranges": ranges,
+    }
+
+
+def boot_id() -> str:
+    return files.text("/proc/sys/kernel/random/boot_id").strip()
+
+
+def checks(facts: Host) -> dict[str, str]:
+    """Return an error or "" for each check that a machine makes itself."""
+    results = {KUBELET: _unit_error(KUBELET), RUNTIME: _runtime_error(), **node_health.of_host(facts)}
+    with suppress(FormulaError):  # a program that lists the rules hangs
+        results[POD_RULES] = pod_rules.error()
+    unit = processes.of_unit(PROXY)
+    has_unit = unit.enabled or unit.pid or os.path.exists(f"{layout.HOME}/live/{PROXY}.service")
+    error = (_unit_error(PROXY) or proxy.error(unit.pid)) if has_unit else proxy.error(0)
+    return results if error is None else results | {PROXY: error}
+
+
+def _unit_error(name: str) -> str:
+    unit = processes.of_unit(name)
+    is_young = time.monotonic() - (unit.started or time.monotonic()) < STEADY_S
+    if unit.state == "inactive":
+        return node_health.stopped(name)
+    if unit.restarts >= registration.MAX_RESTARTS and is_young:
+        return registration.with_log(f"{name} keeps exiting", name)
+    return "" if unit.state == "active" else registration.with_log(f"{name} is {unit.state}", name)
+
+
+def _endpoint() -> str:
+    if declared := layout.manifest(layout.read("live")).get("socket"):
+        return str(declared)
+    flag = installer.kubelet_flags().get("container-runtime-endpoint")
+    return str(flag or installer.kubelet_settings().get("containerRuntimeEndpoint") or node_schema.CONTAINERD)
+
+
+def _runtime_error() -> str:
+    path = _endpoint().removeprefix("unix://")
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(proxy.TIMEOUT_S)
+            connection.connect(path)
+    except OSError as exc:
+        if containerd.UNIT in path and (unit := processes.of_unit(containerd.UNIT)).unit and unit.state == "inactive":
+            return node_health.stopped(containerd.UNIT)
+        return f"the container runtime does not listen on {path}: {describe(exc)}"
+    return ""
+
+
+def _sandbox_image() -> str:
+    endpoint = _endpoint()
+    commands = {"containerd": [containerd.program(layout.read("live")), "config", "dump"], "crio": ["crio", "config"]}
+    for name, command in commands.items():
+        if name in endpoint and shutil.which(command[0]):
+            with suppress(FormulaError):
+                return next(iter(SANDBOX_IMAGE.findall(run.program(command).stdout)), "")
+    return ""

@@ -1,0 +1,111 @@
+"""
+What the API server reaches: kubelets, aggregated APIs and webhooks. No sandbox has them, so the gate compares them.
+
+The result from before the restart is kept on disk, so that the run after an interrupted one can compare, too.
+"""
+
+import json
+import os
+import time
+from collections.abc import Collection, Mapping
+
+from k8s_core.errors import FormulaError
+from k8s_core.machine.clients import apiserver, progress
+from k8s_core.machine.clients.apiserver import ApiError, Client
+from k8s_core.machine.cluster import inventory, nodes
+from k8s_core.machine.probe import webhooks
+from k8s_core.model.backups.resources import Resource
+from k8s_core.model.checks import workloads
+from k8s_core.model.checks.impact import NAMED
+from k8s_core.model.config.types import Component, Instance
+from k8s_core.model.util import messages
+from k8s_core.system import files, observations
+
+FILE, OVERRIDE = "connections.json", "connections"
+LOST = "it no longer reaches"
+KUBELETS = 16
+RECONNECT_S = 30  # for a new process to fill its caches, and for the agents of an egress proxy to connect
+CUT_OFF = {"client-ca", "foreign-nodes"}  # with these overrides, the operator gives up kubelets
+
+
+def remember(component: Component, generation: str) -> None:
+    """Save what the running API server reaches, before ``generation`` replaces it. One that is down has nothing to lose."""
+    try:
+        with apiserver.running(component, generation) as api:
+            if apiserver.is_ready(api) and (reached := [name for name, error in _ask(api).items() if not error]):
+                files.write(os.path.join(component["home"], FILE), json.dumps({"reached": reached}))
+    except FormulaError as exc:
+        progress.tell(component["job"], component["name"], "prepare", f"its connections cannot be compared: {exc}")
+
+
+def forget(component: Component) -> None:
+    files.remove(os.path.join(component["home"], FILE))
+
+
+def lost(component: Component, generation: str) -> dict[str, str]:
+    """Return the error for each remembered target that still exists, and that the running API server does not reach in time."""
+    names = [] if OVERRIDE in component["ignore"] else files.load(os.path.join(component["home"], FILE)).get("reached", [])
+    errors = {name: "" for name in names if not (name.startswith("kubelet ") and CUT_OFF & {*component["ignore"]})}
+    if not errors:
+        return {}
+    deadline = time.monotonic() + RECONNECT_S
+    with apiserver.running(component, generation) as api:
+        while errors and time.monotonic() < deadline:
+            try:
+                errors = {name: error for name, error in _ask(api, errors).items() if error}
+            except ApiError as exc:
+                errors = dict.fromkeys(errors, str(exc))
+            observations.pause(1 if errors else 0)
+    return errors
+
+
+def describe(errors: Mapping[str, str]) -> str:
+    """Return the first lost targets, and the error of one."""
+    return f"{LOST} {messages.some(errors, NAMED)}: {next(iter(errors.values()))[:400]}"
+
+
+def is_loss(message: str) -> bool:
+    """Tell whether the message of a failed gate is one of ``describe``."""
+    return message.startswith(LOST)
+
+
+def _ask(api: Instance, names: Collection[str] | None = None) -> dict[str, str]:
+    """Return the error for each target, or "" if it responds. With ``names``, only those that still exist are asked."""
+    with Client(api) as client:
+        resources, aggregated = inventory.of(client)
+        kubelets = [name for name, node in nodes.listed(api).items() if names or node["ready"]]
+        paths = {
+            f"kubelet {name}": f"/api/v1/nodes/{name}/proxy/healthz/ping"
+            for name in (kubelets if names else workloads.spread(kubelets, KUBELETS))
+        }
+        paths |= {f"aggregated API {version}": f"/apis/{version}" for version in aggregated}
+        converted = {f"conversion webhook of {resource.name}": resource for resource in resources if resource.converted}
+        asked = [name for name in (*paths, *converted) if names is None or name in names]
+        errors = observations.parallel(
+            lambda name: _get(api, paths[name]) if name in paths else _convert(api, converted[name]), asked, KUBELETS
+        )
+        return errors | webhooks.ask(client, resources, names)
+
+
+def _convert(api: Instance, resource: Resource) -> str:
+    """Read one object in each version, as it may be stored in any. Unlike a list, this never comes from the watch cache."""
+    if not resource.versions:
+        return ""
+    try:
+        with Client(api) as client:
+            page = client.call(f"{resource.path(resource.versions[0])}?limit=1", accept=apiserver.HEADS, probe=True)
+            for item in page.get("items") or ():
+                for version in resource.versions:
+                    collection = resource.path(version, item["metadata"].get("namespace", ""))
+                    client.send(f"{collection}/{item['metadata']['name']}", accept=apiserver.HEAD, probe=True)
+    except ApiError as exc:
+        return exc.reason
+    return ""
+
+
+def _get(api: Instance, path: str) -> str:
+    try:
+        Client(api).send(path, probe=True)
+    except ApiError as exc:
+        return exc.reason
+    return ""

@@ -1,0 +1,214 @@
+"""What a controller reports to the master. The types are in ``model.controllers.status``."""
+
+import json
+import os
+import time
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from cryptography import x509
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.machine.backup import part
+from k8s_core.machine.clients import readiness
+from k8s_core.machine.cluster import identity
+from k8s_core.machine.etcd import datadir, hold, leader, members, quota
+from k8s_core.machine.etcd import survey as etcd_survey
+from k8s_core.machine.generation import adoption, binaries, cluster_mark, disk, keys
+from k8s_core.machine.operations import housekeeping
+from k8s_core.machine.preflight import directories
+from k8s_core.machine.probe import foreign, triage
+from k8s_core.machine.report import drift
+from k8s_core.machine.report.health import risks
+from k8s_core.machine.rollout import decision
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import TABLE
+from k8s_core.model.config.types import Components, ControllerConfig
+from k8s_core.model.controllers.causes import OF_THE_CLUSTER, UNKNOWN
+from k8s_core.model.controllers.status import ControllerStatus, Health, MemberStatus, certificate_identity, file_fingerprint
+from k8s_core.model.etcd import transition
+from k8s_core.model.runs.request import OVERRIDES
+from k8s_core.model.util.job import Job
+from k8s_core.system import https, observations, outages, pillar, processes, rendering, synced
+from k8s_core.system.pki import expiry
+
+STATE_RUN_S = 600
+KUBELET_S, KUBELETS_AT_ONCE = 2, 64
+
+
+def survey(
+    job: Job,
+    known: transition.Known | None,
+    lost: Collection[str],
+    compare: Mapping[str, Any] | None,
+    test: bool,
+    pending: bool = False,
+) -> ControllerStatus:
+    """``k8s_controller.survey`` documents the arguments."""
+    code = synced.installed(job.opts["extension_modules"])
+    digest = synced.digest(json.dumps(code, sort_keys=True).encode())
+    status: ControllerStatus = {
+        "formula": digest,
+        "code": code,
+        "saltenv": pillar.saltenv(job),
+        "errors": job.functions["k8s_salt.errors"](),
+    }
+    present = pillar.refresh(job)
+    if rendering.ERRORS in present:  # only the master knows file and line
+        return {**status, "errors": rendering.faults(present, []), "unrendered": True}
+    loaded = pillar.load(job, pillar=present)
+    status["errors"] += loaded.get("errors", [])
+    status["pillar"] = pillar.used(job, present, (TABLE.completed({}) if "errors" in loaded else loaded)["pki"]["pillar"])
+    if "errors" in loaded:
+        return status
+    config = pillar.valid(job, pillar=present)
+    share = present.get(config["pki"]["pillar"])
+    files = share.items() if isinstance(share, dict) else ()
+    status["files"] = {name: file_fingerprint(text) for name, text in files if isinstance(text, (str, bytes))}
+    status["test"] = job.forbids_changes
+    with outages.known(triage.find_outages(config["components"]) if pending and known is None else {}):  # as before a restore
+        if not (test or status["test"] or status["errors"]):
+            housekeeping.run(job, config["components"])
+        return {**status, **_observe(job, config, status, known, lost, compare, pending)}
+
+
+@observations.once()
+def _observe(
+    job: Job,
+    config: ControllerConfig,
+    base: ControllerStatus,
+    known: transition.Known | None,
+    lost: Collection[str],
+    compare: Mapping[str, Any] | None,
+    pending: bool,
+) -> ControllerStatus:
+    status = _components(config)
+    if compare is not None and status["live"]:
+        status["notes"] = [*status["notes"], *_risks(config, bool(status["health"]["serving"]))]
+    status["member"] = standing(job, known, lost) if known is not None else {"down": _is_member_down(config["components"])}
+    if compare is not None and not status["due"] and not base["errors"]:
+        is_overridden = compare.get(OVERRIDES, {}) not in ({}, {"rollout": config["rollout"]})
+        status["converged"] = drift.is_converged(
+            job, pillar.valid(job, pillar={**job.pillar, **compare}) if is_overridden else config
+        )
+    if pending:
+        status["untrusted"] = [*directories.untrusted_homes(config["components"])]
+    if pending and status["live"] and not base["errors"]:
+        status["untrusted"] += filter(None, map(binaries.untrusted, config["downloads"]))
+        status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
+    return status
+
+
+def _is_member_down(components: Components) -> bool:
+    etcd = components.get("etcd")
+    return bool(etcd and outages.at((etcd["address"], etcd["port"])))
+
+
+def _pending(job: Job, config: ControllerConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
+    """Return what differs from the pillar. A component that is only down does not."""
+    changes = {name: decision.drift(component) for name, component in config["components"].items() if name in due}
+    sections = {"endpoint": "the shared address", "backups": "scheduled backups"}
+    if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
+        sections |= {"links": "links", "objects": "objects"}
+    changes |= {title: "settings" for sls, title in sections.items() if drift.differs(job, config, sls)}
+    return {name: reason for name, reason in changes.items() if reason}
+
+
+def _risks(config: ControllerConfig, is_serving: bool) -> list[str]:
+    """All controllers word a fault of the cluster alike, so that the master prints it once."""
+    first = min(config["controllers"])
+    findings = [risk for risk in risks(config) if is_serving or risk.cause not in UNKNOWN]  # an outage explains those
+    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else config["node"]["id"]) for risk in findings]
+
+
+def wait_for_state_runs(job: Job) -> None:
+    """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
+    deadline = time.monotonic() + STATE_RUN_S
+    while job.functions["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
+        observations.pause(1)
+
+
+def _components(config: ControllerConfig) -> ControllerStatus:
+    components, homes = config["components"], {API: config["conf_dir"], "etcd": config["etcd"]["conf_dir"]}
+    links, stages = {name: disk.links(home) for name, home in homes.items()}, adoption.stages(components)
+    return {
+        "notes": config.get("notes", []),
+        "controllers": config["controllers"],
+        "runs": [name for name in homes if _is_active(name) or stages.get(name) == "pending"],
+        "stopped": [name for name, component in components.items() if disk.is_installed(component) and not _is_active(name)],
+        "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
+        "good": [name for name in homes if links[name]["good"]],
+        "data": "etcd" in components and datadir.has_data(components["etcd"]),
+        "keys": keys.in_use(components),
+        "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
+        "due": decision.due(components),
+        "health": health(components),
+        "restore": hold.last_note(components),
+        "adoption": dict(stages),
+        "foreign": _foreign(components),
+    }
+
+
+def _foreign(components: Components) -> dict[str, str]:
+    with suppress(FormulaError):  # as below
+        return {name: error for name, component in components.items() if (error := foreign.process(component))}
+    return {}
+
+
+def _is_active(name: str) -> bool:
+    with suppress(FormulaError):  # a machine without systemd runs none, and the preflight refuses it
+        return processes.of_unit(name).state in ("active", "reloading")
+    return False
+
+
+def health(components: Components) -> Health:
+    api = components.get(API)
+    serving = readiness.serves(api) if api and disk.is_installed(api) else None
+    return {"serving": serving, "certificates": expiry.expiry(components)}
+
+
+def cluster(components: Components) -> dict[str, Any]:
+    """Return what this node knows of its cluster: ``members``, ``etcd_cluster``, ``kube_system``."""
+    facts: dict[str, Any] = dict(identity.remember(components[API])) if API in components else {}
+    if "etcd" in components:
+        identity.learn(components["etcd"])  # at the bootstrap, there was no API server to name the cluster
+        facts["members"] = members.ids(components["etcd"])
+    return {key: facts[key] for key in ("members", "etcd_cluster", "kube_system") if facts.get(key)}
+
+
+def kubelets(places: Mapping[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
+    """Return issuer and serial of the certificate at each worker's address and port. One that does not respond is left out."""
+    identities = observations.parallel(lambda worker: _served(places[worker]), places, KUBELETS_AT_ONCE)
+    return {worker: facts for worker, facts in identities.items() if facts}
+
+
+def _served(place: tuple[str, int]) -> dict[str, str]:
+    try:
+        response = https.request(*place, "/healthz", None, whole_s=KUBELET_S)  # not verified: it may have expired
+        return certificate_identity(x509.load_der_x509_certificate(response["certificate"] or b""))
+    except (https.NoAnswer, ValueError) as exc:
+        log_ignored(exc)
+        return {}
+
+
+def standing(job: Job, known: transition.Known, lost: Collection[str]) -> MemberStatus:
+    """
+    Return the state of this node's etcd member, and the changes of membership that lead to the declared controllers.
+
+    See ``transition.changes`` for ``known`` and ``lost``. The pillar that a minion caches may have an older mark than the master.
+    """
+    etcd, changes = pillar.components(job).get("etcd"), []
+    expiring = expiry.ends(os.path.join(etcd["home"], "live"), within_days=0) if etcd else {}
+    has_expired = any(expiry.days_left(facts) is not None for facts in expiring.values())
+    if not etcd or has_expired:  # nobody would respond
+        return {"leads": False, "full": False, "ended": has_expired, "changes": []}
+    with suppress(CommandExecutionError):
+        changes = transition.changes(cluster_mark.controllers(etcd), etcd_survey.survey(etcd), known, lost)
+    return {
+        "leads": (leads := leader.leads(etcd)),
+        "isolated": not leads and leader.is_isolated(etcd),
+        "full": any(usage.full for usage in quota.ask(etcd)),
+        "ended": False,
+        "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in changes],
+    }

@@ -1,0 +1,60 @@
+"""A machine's part of the support archive. It is redacted here: a job's return passes the event bus and the job cache."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import salt.utils.yaml
+
+from k8s_core.machine.generation import disk
+from k8s_core.machine.kubelet import layout
+from k8s_core.model.config import masking, node_schema
+from k8s_core.model.config.parse import normalise
+from k8s_core.model.config.schema import ORDER, PILLAR
+from k8s_core.model.config.sections import TABLE
+from k8s_core.model.util.job import Job
+from k8s_core.system import pillar, rendering, run, versions
+
+UNITS = (*ORDER, "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", "salt-minion")
+LINES, LINE_CHARS = 1000, 2000
+JOURNALS_BYTES = 400 * 1024  # together; Salt trims an event at 1 MiB
+JOURNAL_S = 10
+
+
+def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
+    """The pillar is not resolved, so this also works where it is invalid."""
+    releases = {name: disk.release(home) for name, home in homes.items()}
+    report: dict[str, Any] = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
+    present = pillar.refresh(job)
+    if rendering.ERRORS in present or not present.get(PILLAR):
+        return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
+    defaults = salt.utils.yaml.safe_load(job.functions["cp.get_file_str"](pillar.DEFAULTS, saltenv=pillar.saltenv(job)) or "{}")
+    return _with_journals(report, UNITS, masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present))
+
+
+def of_kubelet() -> dict[str, Any]:
+    """Collect the journals of a node with a kubelet."""
+    secrets = layout.secrets()
+    releases = {**versions.of_machine(), node_schema.KUBELET: layout.manifest(layout.read("live")).get("release")}
+    return _with_journals(
+        {"versions": releases, "journals": {}, "missing": []}, (node_schema.KUBELET, node_schema.PROXY, "containerd"), secrets
+    )
+
+
+def _with_journals(report: dict[str, Any], units: Sequence[str], secrets: Sequence[str]) -> dict[str, Any]:
+    journals = {}
+    for unit in units:
+        command = ["journalctl", "--no-pager", "--quiet", "--utc", "-o", "short-iso", "-n", str(LINES), "-u", f"{unit}.service"]
+        try:
+            if text := run.output(run.program(command, timeout_s=JOURNAL_S)):
+                journals[unit] = text
+        except run.Failed as exc:
+            report["missing"].append(masking.redact(f"the journal of {unit}: {exc.reason}", secrets))
+    for unit, text in journals.items():  # cut afterwards: half a secret is not recognised
+        report["journals"][unit] = _tail(masking.redact(text, secrets), JOURNALS_BYTES // len(journals))
+    return report
+
+
+def _tail(text: str, size: int) -> str:
+    """Return the last lines that fit into ``size`` bytes."""
+    data = "".join(f"{line[:LINE_CHARS]}\n" for line in text.splitlines()).encode()
+    return (data if len(data) <= size else data[-size:].partition(b"\n")[2]).decode()

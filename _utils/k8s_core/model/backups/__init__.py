@@ -1,0 +1,1 @@
+"""This package models backups, their transfer, a restore, and the extraction of objects."""

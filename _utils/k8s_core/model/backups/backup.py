@@ -1,0 +1,329 @@
+"""
+This module defines the contents of a backup, chooses the member for its snapshot, and decides which backups expire.
+
+docs/backup.md describes the formats.
+"""
+
+import collections
+import datetime
+import json
+import re
+import zlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypedDict
+
+from k8s_core.errors import suppress
+from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.util import encoding
+
+SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
+KEYS, SIGNATURE = "master.tar.age", "master.json"  # replace PILLAR and PKI in an encrypted backup
+NAME = re.compile(r"(kubernetes|etcd)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z")  # an etcd-… has no keys
+FILE = re.compile(rf"({NAME.pattern})\.(?:tar|db\.gz)(?:\.age)?")
+INDEX, PROOF = ".json", ".proven"  # suffixes of the files beside a backup: its ``BackupNote``, and when it passed a drill
+MIB = 1 << 20
+RESERVE = 64 * MIB  # the disk space that a backup leaves free
+SAMPLE, SAMPLES = 2048, 8
+STAMP = "%Y%m%dT%H%M%SZ"
+ANY_STAMP = f"{'[0-9]' * 8}T{'[0-9]' * 6}Z"  # as a glob pattern; an operator's file with a similar name must not match
+DIVERGED = "does not have the data of the cluster's majority."
+NO_QUORUM = "was taken outside the cluster's quorum, so its data may be old. It is marked as such, and nothing was pruned."
+
+
+class ArchivedFile(NamedTuple):
+    mode: int
+    data: bytes
+
+
+@dataclass
+class Contents:
+    """Holds everything in an opened backup except the snapshot. ``pki`` contains private keys."""
+
+    label: str  # of the file, for messages
+    taken: str = ""  # when the backup was taken, as text for messages
+    facts: dict[str, Any] = field(default_factory=dict)
+    pki: dict[str, ArchivedFile] = field(default_factory=dict, repr=False)  # by the path below pki:directory
+    pillar: bytes = field(default=b"", repr=False)
+    size: int = 0  # of the snapshot, unpacked
+    distrust: str = ""  # why a controller could have planted ``pki`` and ``pillar``
+
+    @property
+    def texts(self) -> dict[str, str]:
+        return {path: encoding.plain(file.data) for path, file in self.pki.items()}
+
+
+class SnapshotSource(NamedTuple):
+    """Describes an etcd member as a possible source of a snapshot."""
+
+    url: str
+    quorum: bool
+    revision: int
+    cluster: str | None  # the UID of the namespace kube-system; "" if that is missing, None if it is encrypted
+    etcd_cluster: str
+    peers: int = 0  # how many members it lists; 0 if it has no quorum or returns no list
+    digest: str = ""  # of its data, if the members were compared
+    diverged: bool = False  # its data differs from the majority's
+
+
+class BackupNote(TypedDict, total=False):
+    """Holds the content of the INDEX file beside a backup. Release 1.0.0 wrote only the first two fields."""
+
+    revision: int | None
+    release: str | None
+    cluster: str | None  # as in ``SnapshotSource``. A new bootstrap changes it, and a restore does not.
+    etcd_cluster: str | None  # A restore changes it, and a new bootstrap does not.
+    quorum: bool
+    complete: bool
+    size: int
+    node: str  # the controller whose timer took it
+    period: int  # when the next backup was due; the same for all controllers that act on one scheduled time
+
+
+class Listing(TypedDict):
+    """Lists the files in a directory with backups. They are not trusted, because any controller can write them."""
+
+    sizes: dict[str, int]
+    notes: dict[str, str]  # the texts of the INDEX and PROOF files
+
+
+class Copy(TypedDict):
+    """Describes one copy of a backup, in one location. None stands for a value that is not known."""
+
+    name: str
+    location: str  # master, destination, or a controller
+    path: str
+    made: str
+    size: int
+    revision: int | None
+    release: str | None
+    complete: bool  # it has the pillar, and the keys that were in use
+    proven: str | None
+    cluster: str | None
+    quorum: bool | None
+    unreadable_note: bool
+
+
+def rank(members: Sequence[SnapshotSource], declared: int, known: Mapping[str, Any]) -> list[SnapshotSource]:
+    """
+    Sort the members, the best source of a snapshot first. ``quorum`` stays set only for members of this cluster's quorum.
+
+    A member that was restored or bootstrapped alone has a quorum of its own. So a member must also have the cluster ID of most of
+    the ``declared`` members (or else the ``known`` ID), and the ``known`` UID of the namespace kube-system. A member that was
+    started with --force-new-cluster keeps both, but lists too few members. A damaged member differs only in its digest.
+    """
+    declared = max(declared, len(members))
+    etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
+    etcd_cluster = etcd_cluster if count >= quorum(declared) else known.get("etcd_cluster", etcd_cluster)
+    uid = known.get("kube_system")
+    related = [member for member in members if member.etcd_cluster == etcd_cluster and (not uid or member.cluster in (uid, None))]
+    needed = quorum(max([declared, *(member.peers for member in related)]))
+    digests = collections.Counter(member.digest for member in related if member.digest)
+
+    def judge(member: SnapshotSource) -> SnapshotSource:
+        is_outvoted = len(digests) > 1 and digests[member.digest] < needed
+        diverged = member.diverged or member not in related or 0 < member.peers < needed or is_outvoted
+        cluster = uid if member.cluster is None else member.cluster
+        return member._replace(quorum=member.quorum and not diverged, diverged=diverged, cluster=cluster)
+
+    return sorted(
+        map(judge, members), key=lambda member: (not member.quorum, member.diverged, 0 if member.quorum else -member.revision)
+    )
+
+
+def out_of_step(first: Mapping[str, int], second: Mapping[str, int]) -> list[str]:
+    """
+    Return the members whose revision contradicts that of most others, given two rounds of linearizable reads by URL.
+
+    If two members have the same data, neither returns less in the second round than the other did in the first.
+    """
+    agreeing = {url: sum(second[url] >= first[other] and second[other] >= first[url] for other in second) for url in second}
+    return [url for url, count in agreeing.items() if count < quorum(len(second))]
+
+
+def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> BackupNote:
+    """Return the content of the INDEX file for a new backup."""
+    return {
+        "revision": facts.get("revision"),
+        "release": release,
+        "cluster": facts.get("cluster") or None,
+        "etcd_cluster": facts.get("etcd_cluster"),
+        "quorum": bool(facts.get("quorum")),
+        "complete": complete,
+    }
+
+
+def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mapping[str, str]) -> list[Copy]:
+    """Return the backups among the files of a ``Listing``, oldest first. Files that were only partly copied are skipped."""
+    listed: list[Copy] = []
+    for file, size in sizes.items():
+        if not (match := FILE.fullmatch(file)):
+            continue
+        name, index = match[1], _index(notes.get(match[1] + INDEX, ""))
+        if index.get("size", size) != size:
+            continue
+        proven = re.match(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", notes.get(name + PROOF, ""))
+        listed.append({
+            "name": name, "location": location, "path": join(directory, file), "made": made(name), "size": size,
+            "revision": index["revision"] if type(index.get("revision")) is int else None,
+            "release": index["release"] if re.fullmatch(r"\d[\w.+-]{0,30}", str(index.get("release"))) else None,
+            "complete": is_complete(name) and index.get("complete") is not False, "proven": proven[0] if proven else None,
+            "cluster": _owner(index)[0], "quorum": index["quorum"] if type(index.get("quorum")) is bool else None,
+            "unreadable_note": name + INDEX in sizes and not index,
+        })  # fmt: skip
+    return sorted(listed, key=lambda copy: copy["made"])
+
+
+def is_foreign(copy: Copy, cluster: str | None) -> bool:
+    """Tell whether a backup is known to belong to another cluster."""
+    return bool(cluster and copy["cluster"] and copy["cluster"] != cluster)
+
+
+def usable(listed: Sequence[Copy], cluster: str | None, now: float) -> list[Copy]:
+    """
+    Return the backups without those that belong to another cluster, were taken outside the quorum or have a future date.
+
+    A backup whose note cannot be read is left out too, because it may be one of those.
+    """
+    latest = f"{datetime.datetime.fromtimestamp(now + 60, datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    known = [copy for copy in listed if not copy["unreadable_note"] and copy["made"] <= latest]
+    return [copy for copy in known if copy["quorum"] is not False and not is_foreign(copy, cluster)]
+
+
+def epoch(name: str) -> float:
+    """Return the time in a backup's name as seconds since the epoch. Raises ValueError for an impossible date."""
+    return datetime.datetime.strptime(name.partition("-")[2][:15] + "+0000", STAMP.replace("Z", "%z")).timestamp()
+
+
+def later(name: str, seconds: int) -> str:
+    """Return the name that a backup would have if it were taken ``seconds`` later."""
+    return f"{name.partition('-')[0]}-{datetime.datetime.fromtimestamp(epoch(name) + seconds, datetime.timezone.utc):{STAMP}}"
+
+
+def made(name: str) -> str:
+    """Return the time in the name of a backup as a timestamp."""
+    match = NAME.match(name)
+    assert match
+    return "{}-{}-{}T{}:{}:{}Z".format(*match.groups()[1:])
+
+
+def is_complete(name: str) -> bool:
+    """Tell whether the name is that of a backup with pillar and keys, and not of a bare snapshot."""
+    return name.startswith("kubernetes-")
+
+
+def is_encrypted(path: str) -> bool:
+    return path.endswith(".age")
+
+
+def join(directory: str, file: str) -> str:
+    """
+    Join a directory and a file name.
+
+    The directory may be an rclone remote, where a slash after the colon changes the meaning.
+    """
+    return directory + file if directory.endswith((":", "/")) else f"{directory}/{file}"
+
+
+def expired(listing: Listing, keep: int, newest: str) -> list[str]:
+    """
+    Return the files to delete once the backup ``newest`` is stored and verified: all before the last ``keep`` good backups.
+
+    A backup counts or expires only if its note names the same cluster as ``newest``, and its date is not later: a wrong clock
+    must not push the good backups out. Nothing expires if ``newest`` was taken outside the quorum, and no complete backup expires
+    if ``newest`` is incomplete. The last backup that passed a drill always stays.
+    """
+    notes = {file.removesuffix(INDEX): _index(text) for file, text in listing["notes"].items() if file.endswith(INDEX)}
+    owner = _owner(notes.get(newest, {}))
+    names = {name for name in notes if NAME.fullmatch(name) and _owner(notes[name]) == owner and made(name) <= made(newest)}
+    stored = {copy["name"]: copy for copy in copies("", "", **listing) if copy["name"] in names}
+    if not all(owner) or newest not in stored or not stored[newest]["quorum"]:
+        return []
+    complete = stored[newest]["complete"]
+    peers = _one_per_period([name for name, copy in stored.items() if copy["quorum"] and copy["complete"] == complete], notes)
+    kept = {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
+    if not complete:
+        kept |= {name for name, copy in stored.items() if copy["complete"]}
+    old = {name for name in names - kept if peers[keep - 1 :] and made(name) < made(peers[-keep])}
+    files = [file for file in listing["sizes"] if file.partition(".")[0] in old and is_ours(file)]
+    # The notes are deleted last, because a backup that is left without its note would never expire.
+    return sorted(files, key=lambda file: (file.endswith(INDEX), file))
+
+
+def _one_per_period(names: Sequence[str], notes: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """
+    Return the backups of only one controller for each scheduled time.
+
+    Further controllers take a backup for the same time if the first controller is slow or fails.
+    """
+    first_nodes: dict[str, object] = {}
+    counted = []
+    for name in names:
+        node, period = notes[name].get("node"), notes[name].get("period")
+        if not period or first_nodes.setdefault(str(period), node) == node:
+            counted.append(name)
+    return counted
+
+
+def describe_pruned(directory: str, files: Sequence[str]) -> list[str]:
+    names = sorted(file for file in files if FILE.fullmatch(file))
+    return [f"Pruned from {directory}: {', '.join(names)}."] if names else []
+
+
+def describe_foreign(directory: str, listing: Listing, newest: str) -> list[str]:
+    """Return a warning if a directory also holds backups of another cluster."""
+    cluster = _owner(_index(listing["notes"].get(newest + INDEX, "")))[0]
+    if not (foreign := [copy["name"] for copy in copies("", "", **listing) if is_foreign(copy, cluster)]):
+        return []
+    return [
+        f"{directory} also has backups of another cluster ({len(foreign)}, the newest is {foreign[-1]}), which are never pruned. "
+        "If this cluster was bootstrapped by mistake, restore one of them. Otherwise give each cluster its own destination."
+    ]
+
+
+def is_ours(file: str) -> bool:
+    """Tell whether a file is a backup, or a note beside one."""
+    return bool(FILE.fullmatch(file) or (file.endswith((INDEX, PROOF)) and NAME.fullmatch(file.rpartition(".")[0])))
+
+
+def compress(block: bytes) -> bytes:
+    """
+    Compress a block into a gzip stream that can be appended to others. The same block always gives the same bytes.
+
+    Encrypted Secrets do not shrink, and compressing them takes longer than all the rest of a backup. So a block is stored without
+    compression unless a sample of it shrinks.
+    """
+    step = max(SAMPLE, len(block) // SAMPLES)
+    sample = b"".join(block[start : start + SAMPLE] for start in range(0, len(block), step))
+    shrinks = len(zlib.compress(sample, 1)) < 0.8 * len(sample)
+    compressor = zlib.compressobj(level=1 if shrinks else 0, wbits=31)
+    return compressor.compress(block) + compressor.flush()
+
+
+def size(count: float) -> str:
+    """Format a number of bytes for a message."""
+    return f"{count / MIB:.1f} MiB" if count < 100 * MIB else f"{count / MIB:.0f} MiB"
+
+
+def age(seconds: float) -> str:
+    """Format a duration for a message."""
+    if seconds < 2 * 3600:
+        return f"{seconds / 60:.0f} min"
+    return f"{seconds / 3600:.0f} h" if seconds < 48 * 3600 else f"{seconds / 86400:.0f} days"
+
+
+def _owner(index: Mapping[str, Any]) -> tuple[str | None, ...]:
+    """
+    Return the two IDs of the cluster in a backup's note: the UID of kube-system, and etcd's cluster ID.
+
+    A cluster that was restored on other machines differs from its original only in the second ID.
+    """
+    return tuple(
+        str(index[key]) if re.fullmatch(r"[0-9a-f-]{1,36}", str(index.get(key))) else None for key in ("cluster", "etcd_cluster")
+    )
+
+
+def _index(text: str) -> dict[str, Any]:
+    with suppress(ValueError, TypeError, RecursionError):
+        return dict(json.loads(text or "{}"))
+    return {}

@@ -1,0 +1,1 @@
+"""This package finds the settings that are allowed, but seldom intended."""

@@ -1,0 +1,145 @@
+"""This module lists the files that a machine downloads, with their sources, checksums and links, and the releases to keep."""
+
+import re
+from collections.abc import Callable
+from typing import Literal
+
+from k8s_core.model.config import sections
+from k8s_core.model.config.derive import runtime, workers
+from k8s_core.model.config.derive.releases import unsupported
+from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
+from k8s_core.model.config.sections import Shared
+from k8s_core.model.config.types import Component, Components, ControllerConfig, Download, Releases
+from k8s_core.model.util import messages
+
+ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
+CONTAINERD_TOOLS = ("containerd", "containerd-shim-runc-v2", "ctr")
+RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|runc-\d[\w.+-]+\.[a-z]\w+")  # as pins name them
+
+
+def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
+    """
+    Return a row for each file that a controller downloads: the Kubernetes binaries, and etcd's archive.
+
+    arch, components
+        The controller's architecture and components.
+    """
+    downloads = [_binary(cfg, arch, components.get("kube-apiserver"), name) for name in cfg["binaries"]["names"]]
+    base = f"{cfg['etcd']['mirror']}/v{cfg['etcd']['release']}"
+    source = f"{base}/{etcd_archive(cfg, arch)}"
+    return [*downloads, _row(cfg, arch, components.get("etcd"), "etcd", "etcd", source, f"{base}/SHA256SUMS")]
+
+
+def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "") -> list[Download]:
+    """Return the downloads of a pool's nodes. They get no links, and are stored apart from the control plane's releases."""
+    own: Shared = {**cfg, "release": release, "release_dir": cfg["worker"]["release_dir"]}
+    settings, key = workers.settings(cfg, pool), f"{PILLAR}:worker:release_dir"
+    result = [_binary(own, arch, None, name) for name in workers.programs(settings)]
+    result += [_runtime(own, arch, pool, name) for name in runtime.releases(settings)]
+    return [{**row, "directory_key": key, "homes": [], "links": {}} for row in result]
+
+
+def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
+    """Return the download of containerd or runc. Its checksum's key includes the release, which may differ between pools."""
+    settings, is_runc = workers.settings(cfg, pool), name == "runc"
+    release, key = runtime.releases(settings)[name], "runc_mirror" if is_runc else "mirror"
+    base = f"{settings['runtime'].get(key)}/v{release}"
+    file = f"runc-{release}.{arch}" if is_runc else f"containerd-{release}-linux-{arch}.tar.gz"
+    return {
+        **_row(cfg, arch, None, "binaries", name, file, f"{base}/{name if is_runc else file}.sha256sum"),
+        "source": f"{base}/runc.{arch}" if is_runc else f"{base}/{file}",
+        "directory": runtime.directories(cfg, settings)[name],
+        "mirror_key": workers.key(cfg, pool, "runtime", key),
+        "members": {} if is_runc else {tool: f"bin/{tool}" for tool in CONTAINERD_TOOLS},
+    }
+
+
+def releases(cfg: Shared) -> list[Releases]:
+    """Return a row for each directory of releases, with the declared release and the number of releases to keep."""
+    return [
+        {
+            "directory": owner["release_dir"],
+            "declared": owner["release"],
+            "homes": list(sections.homes(cfg).values()),
+            "keep": cfg["rollout"]["keep_releases"],
+        }
+        for owner in (cfg, cfg["etcd"])
+    ]
+
+
+def notes(cfg: ControllerConfig, exists: Callable[[str], bool]) -> list[str]:
+    """
+    Return a warning if this controller still has to download files that have no pinned checksum.
+
+    cfg
+        The configuration of a controller.
+    exists
+        Tells whether a path exists on this controller.
+    """
+    lacking = [row for row in cfg["downloads"] if not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")]
+    return unverified(lacking, cfg["release"])
+
+
+def unverified(fetched: list[Download], release: str) -> list[str]:
+    """Return a list with one warning if any of these downloads has no pinned checksum."""
+    unpinned = dict.fromkeys(row["name"] for row in fetched if not row["checksum"] and not row["source"].startswith("salt://"))
+    if not unpinned:
+        return []
+    return [
+        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so the mirror's checksums are trusted. Pin them on the "
+        f"master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {release}`"
+    ]
+
+
+def etcd_archives(cfg: Shared) -> list[str]:
+    """Return the names of etcd's archives for all architectures."""
+    return [etcd_archive(cfg, arch) for arch in sorted(ARCHITECTURES.values())]
+
+
+def etcd_archive(cfg: Shared, arch: str) -> str:
+    """Return the name of etcd's archive for an architecture as etcd names it."""
+    return f"etcd-v{cfg['etcd']['release']}-linux-{arch}.tar.gz"
+
+
+def _binary(cfg: Shared, arch: str, awaited: Component | None, name: str) -> Download:
+    source = f"{cfg['binaries']['mirror']}/v{cfg['release']}/bin/linux/{arch}/{name}"
+    return _row(cfg, arch, awaited, "binaries", name, source, f"{source}.{cfg['binaries']['algorithm']}")
+
+
+def _row(
+    cfg: Shared, arch: str, awaited: Component | None, section: Literal["binaries", "etcd"], name: str, source: str, sums: str
+) -> Download:
+    """Return the row of the file at ``source``, whose mirror and pins are in this section of the pillar."""
+    is_etcd, file = section == "etcd", source.rpartition("/")[2]
+    owner = cfg["etcd"] if is_etcd else cfg
+    tools = ETCD_TOOLS if is_etcd else (name,)
+    directory = f"{owner['release_dir']}/{owner['release']}/bin"
+    pinned = cfg[section]["checksums"].get(file, "")  # for all architectures, or for each
+    return {
+        "name": name,
+        "directory": directory,
+        "source": source,
+        "sums": sums,
+        "checksum": pinned.get(arch, "") if isinstance(pinned, dict) else pinned,
+        "checksum_key": f"{PILLAR}:{section}:checksums:{file}",
+        "mirror_key": f"{PILLAR}:{section}:mirror",
+        "unsupported": _unsupported(cfg, "etcd:release" if is_etcd else "release", owner["release"]),
+        "directory_key": f"{PILLAR}:etcd:release_dir" if is_etcd else f"{PILLAR}:release_dir",
+        "release_dir": owner["release_dir"],
+        "homes": list(sections.homes(cfg).values()),
+        "members": {tool: f"{file.removesuffix('.tar.gz')}/{tool}" for tool in tools} if is_etcd else {},
+        "timeout_s": cfg["binaries"]["timeout_s"],
+        "ca": cfg["binaries"]["ca"],
+        "min_free_mib": cfg["rollout"]["preflight"]["min_free_mib"],
+        "adopt": cfg["rollout"]["adopt"],
+        "ignore": cfg["rollout"]["ignore"],
+        "mode": cfg["rollout"]["mode"],
+        "runs": {"name": awaited["name"], "home": awaited["home"], "release": awaited["release"]} if awaited else None,
+        "links": {f"{cfg['bin_dir']}/{tool}": f"{directory}/{tool}" for tool in tools},
+    }
+
+
+def _unsupported(cfg: Shared, key: str, release: str) -> str:
+    """Return why a release is not fetched, with the override, or ""."""
+    reason = unsupported(key, release) if "release" not in cfg["rollout"]["ignore"] else ""
+    return f"{reason} {messages.override('release')}" if reason else ""

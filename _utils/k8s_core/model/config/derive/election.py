@@ -1,0 +1,60 @@
+"""This module derives a component's leader election lease from its flags and its configuration file."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import yaml
+
+from k8s_core.errors import log_ignored
+from k8s_core.model.config.grammar.flags import is_on
+
+# How flags and a kube-scheduler's configuration name the leader's lease.
+ELECTION = {
+    "leader-elect": "leaderElect",
+    "leader-elect-resource-name": "resourceName",
+    "leader-elect-resource-namespace": "resourceNamespace",
+}
+TIMING = {
+    "leader-elect-lease-duration": "leaseDuration",
+    "leader-elect-renew-deadline": "renewDeadline",
+    "leader-elect-retry-period": "retryPeriod",
+}
+SYSTEM = "kube-system"
+
+
+def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
+    """
+    Return the leader lease that a component takes, NAME in kube-system or NAMESPACE/NAME; "" if it elects no leader.
+
+    name
+        The component's name, which is also the default name of its lease.
+    flags
+        The component's flags (dict of str). As in kube-scheduler, a flag takes precedence over the configuration.
+    config
+        Its configuration (dict, or a text with YAML), if it has one.
+    """
+    elects, own, namespace = _options(ELECTION, flags, config)
+    if is_on(elects) is False:
+        return ""
+    return f"{namespace}/{own or name}" if namespace and namespace != SYSTEM else str(own or name)
+
+
+def has_default_timing(flags: Mapping[str, Any], config: Any = None) -> bool:
+    """Tell whether neither flags nor configuration set a duration of the election. See ``lease`` for the arguments."""
+    return all(value is None for value in _options(TIMING, flags, config))
+
+
+def _options(names: Mapping[str, str], flags: Mapping[str, Any], config: Any) -> list[Any]:
+    config = parsed(config)
+    section = config.get("leaderElection") if isinstance(config, Mapping) else None
+    options = section if isinstance(section, Mapping) else {}
+    return [flags.get(flag, options.get(key)) for flag, key in names.items()]
+
+
+def parsed(config: Any) -> Any:
+    """Parse a configuration if it is YAML text. Return None for invalid YAML, which the component itself will report."""
+    try:
+        return yaml.safe_load(config) if isinstance(config, str) else config
+    except (yaml.YAMLError, RecursionError, ValueError) as exc:
+        log_ignored(exc)
+        return None

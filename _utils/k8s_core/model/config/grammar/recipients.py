@@ -1,0 +1,79 @@
+"""This module validates the public keys that backups are encrypted to, so that a damaged key is found before a backup fails."""
+
+import base64
+import re
+from typing import Any
+
+from k8s_core.model.config import masking
+from k8s_core.model.config.grammar.kinds import IS_NOT, Invalid, Json, Many, Scalar, outline
+
+PATTERN = r"age1[0-9a-z]{20,}|ssh-(ed25519|rsa) [A-Za-z0-9+/=]{20,}( .*)?"
+BEFORE_KEY = re.compile(r"[,;\s](?=age1[0-9a-z]{20}|ssh-(?:ed25519|rsa) )")  # the comment of an SSH key may have commas
+NATIVE, NATIVE_LENGTH = "age", 62
+LEAST_RSA_BITS = 2048  # that age takes
+# Bech32, as BIP 173 defines it.
+ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
+GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
+
+
+class Recipients(Many):
+    """Parses a list of public keys. One string may have several, on separate lines as in age's files, or on one line."""
+
+    def _parts(self, entry: Any) -> list[Any]:
+        if not isinstance(entry, str) or masking.has_private_key(entry):
+            return [entry]
+        keys = [key.strip(",; \t") for line in super()._parts(entry) for key in BEFORE_KEY.split(line)]
+        return [key for key in keys if key] if len(keys) > 1 else super()._parts(entry)
+
+    def json(self) -> Json:
+        return {"anyOf": [*super().json()["anyOf"], {"type": "string", "pattern": BEFORE_KEY.pattern}]}
+
+
+def plugin(key: str) -> str:
+    """Return the name of the plugin that age needs for a key; "" for none."""
+    return key.rpartition("1")[0].removeprefix(NATIVE).removeprefix("1") if key.startswith(NATIVE) else ""
+
+
+def _parse(value: Any) -> str:
+    if masking.has_private_key(value):
+        raise Invalid("is a private key, which every controller would get. Write its public key: `age-keygen -y FILE` prints it")
+    if not isinstance(value, str) or not re.fullmatch(PATTERN, key := value.strip()):
+        raise ValueError
+    if not (_is_intact_age(key) if key.startswith(NATIVE) else _is_intact_ssh(key)):
+        raise Invalid(f"the key that begins with {outline(key[:16])} is cut off or mistyped. Copy it again")
+    return key
+
+
+def _is_intact_age(key: str) -> bool:
+    prefix, _, data = key.rpartition("1")
+    if not {*data} <= {*ALPHABET} or prefix == NATIVE and len(key) != NATIVE_LENGTH:
+        return False
+    checksum = 1
+    for symbol in (*(ord(char) >> 5 for char in prefix), 0, *(ord(char) & 31 for char in prefix), *map(ALPHABET.index, data)):
+        top, checksum = checksum >> 25, (checksum & 0x1FFFFFF) << 5 ^ symbol
+        for bit, word in enumerate(GENERATOR):
+            checksum ^= word * (top >> bit & 1)
+    return checksum == 1
+
+
+def _is_intact_ssh(key: str) -> bool:
+    """Tell whether an SSH public key is complete. Its blob is a sequence of length-prefixed fields (RFC 4253, 6.6)."""
+    kind, encoded = key.split()[:2]
+    blob, fields = base64.b64decode(encoded, validate=True) if len(encoded) % 4 == 0 else b"", list[bytes]()
+    while len(fields) < 3 and len(blob) >= (end := 4 + int.from_bytes(blob[:4], "big")):
+        fields.append(blob[4:end])
+        blob = blob[end:]
+    if blob or fields[:1] != [kind.encode()]:
+        return False
+    if kind == "ssh-rsa" and len(fields) == 3 and (bits := int.from_bytes(fields[2], "big").bit_length()) < LEAST_RSA_BITS:
+        raise Invalid(f"an RSA key has {bits} bits, and age needs {LEAST_RSA_BITS} or more")
+    return len(fields) == 3 if kind == "ssh-rsa" else [*map(len, fields[1:])] == [32]
+
+
+recipients = Recipients(
+    Scalar(
+        "a public key of age (age1…), ssh-ed25519 or ssh-rsa", _parse, {"type": "string", "pattern": f"^({PATTERN})$"}, IS_NOT
+    ),
+    separator="\n",
+    optional=True,
+)

@@ -1,0 +1,66 @@
+"""This module defines the names of a node's programs, files and taints, which the pillar and the nodes share."""
+
+import re
+from collections.abc import Mapping
+from typing import Any, TypedDict
+
+KUBELET, PROXY = "kubelet", "kube-proxy"
+SHARE = "kubernetes_worker"  # the key of the pillar that has a node's files
+MANIFEST = "node.json"  # one of a node's files. It names the release, and shows that rollouts manage this node.
+# The runtime's other files have an @ in their names, which no file of the pillar has. A registry's are HOST@NAME.
+RUNTIME_CONFIG, RUNTIME_UNIT, RUNTIME_PROXY = "containerd.toml", "containerd@unit.conf", "containerd@proxy.env"
+RUNTIME_PATHS = {
+    RUNTIME_CONFIG: "/etc/containerd/config.toml",
+    RUNTIME_UNIT: "/etc/systemd/system/containerd.service.d/10-kubernetes.conf",
+    RUNTIME_PROXY: "/etc/containerd/kubernetes.env",
+}
+EDITED = ".edited"  # the suffix of the copy of a file that was edited on a node, and then replaced
+REGISTRIES = "/etc/containerd/certs.d"
+RUNTIME_PROGRAMS = ("containerd", "runc")  # the formula can download these
+COMMAND = re.compile(r"^ExecStart=(?=\S)((?:.*\\\n)*.*)", re.M)  # in a unit
+AUTHORITIES = ("ca.crt", "client-ca.crt")
+PAIR = ("kubelet.key", "kubelet.crt")
+CREDENTIALS = (*AUTHORITIES, *PAIR)  # no part of a generation, so a rollback never brings back a CA
+CONTAINERD = "unix:///run/containerd/containerd.sock"
+SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
+CORDON_MANAGER = "kubernetes-controller-drain"
+# A kubelet registers with this taint. It is removed once the Node has its declared labels and taints, and has started a pod.
+UNINITIALIZED = "kubernetes-controller/uninitialized"  # also the annotation that says why the taint stays
+STARTUP_TAINT = f"{UNINITIALIZED}:NoSchedule"
+CONFIRMED_AUTHORITIES = "kubernetes-controller/authorities"  # the annotation by which a foreign node confirms new CAs
+
+
+class Marks(TypedDict):
+    """Holds the labels and taints of a Node."""
+
+    labels: dict[str, str]
+    taints: list[str]  # as kubectl takes them
+
+
+def is_runtime_file(name: str) -> bool:
+    return name == RUNTIME_CONFIG or "@" in name
+
+
+def runtime_path(name: str) -> str:
+    """Return where a file of the runtime is on a node."""
+    return RUNTIME_PATHS.get(name) or f"{REGISTRIES}/{name.replace('@', '/')}"
+
+
+def runtime_line(text: str) -> str:
+    """Return the minor release of the downloaded containerd that a path or a drop-in names; "" for any other."""
+    return next(iter(re.findall(r"/containerd/(\d+\.\d+)\.[^/]+/bin/containerd\b", text)), "")
+
+
+def server_of(kubeconfig: str) -> str:
+    return next(iter(SERVER.findall(kubeconfig)), "")
+
+
+def taint_text(taint: Mapping[str, Any]) -> str:
+    value = "=" + taint["value"] if taint.get("value") else ""
+    return f"{taint['key']}{value}:{taint['effect']}"
+
+
+def taint_object(text: str) -> dict[str, str]:
+    pair, _, effect = text.rpartition(":")
+    key, _, value = pair.partition("=")
+    return {"key": key, "value": value, "effect": effect}

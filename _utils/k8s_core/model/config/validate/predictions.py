@@ -1,0 +1,108 @@
+"""
+This module predicts from the pillar alone what a new controller would refuse. ``tools/check-pillar`` reports the result.
+
+A rollout leaves these checks to the controllers, which know more: a binary may already be installed, and a path may be a pipe.
+"""
+
+import json
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from k8s_core.model.config.parse import fields
+from k8s_core.model.config.schema import API, PILLAR, listed
+from k8s_core.model.config.types import Component, ControllerConfig
+from k8s_core.model.config.validate import consistency
+from k8s_core.model.util.paths import holds
+
+WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
+# With ProtectSystem=strict, a unit can write only to these paths, to ReadWritePaths, and to those of options that match MORE.
+WRITABLE = ("/dev", "/proc", "/tmp", "/var/tmp")  # noqa: S108 (each unit has its own)
+MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
+HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}  # noqa: S108
+# systemd gives these directories to the unit's account, with all that is in them.
+SYSTEMD_DIRECTORIES = {
+    "CacheDirectory": "/var/cache",
+    "LogsDirectory": "/var/log",
+    "RuntimeDirectory": "/run",
+    "StateDirectory": "/var/lib",
+}
+OTHER_INSTALLERS = "/etc/kubernetes"
+PRIVILEGED_PORTS = 1024
+CONTENT = re.compile(rf"""({"|".join(fields.CONTENTS)})[\\"': ]+/""")  # a path there has its own note, and is never opened
+
+
+def errors(cfg: ControllerConfig) -> Iterator[str]:
+    """Yield an error for each unsupported release, and each combination of flags that a binary rejects."""
+    yield from filter(None, (component["unsupported"] for component in cfg["downloads"]))
+    for component in cfg["components"].values():
+        settings, here = component["settings"], f"{PILLAR}:{component['key']}:settings"
+        if component["name"] == API and settings.get("authorization-config") and settings.get("authorization-mode"):
+            yield f"{here}:authorization-mode: kube-apiserver does not take it beside authorization-config. Set it to null."
+        if component["name"] == "etcd" and settings.get("tls-min-version") == "TLS1.3" and settings.get("cipher-suites"):
+            yield f"{here}:cipher-suites: etcd does not take it with tls-min-version TLS1.3. Set it to null."
+
+
+def notes(cfg: ControllerConfig) -> Iterator[str]:
+    """Yield a note for each path or port that a component needs, but that its unit or account may not use."""
+    for component in cfg["components"].values():
+        yield from unwritable(component).values()
+        yield from _unreadable(component)
+        capabilities = str(component["unit"]["Service"].get("AmbientCapabilities", ""))
+        if component["port"] < PRIVILEGED_PORTS and "CAP_NET_BIND_SERVICE" not in capabilities.upper():
+            here = f"{PILLAR}:{component['key']}"
+            port_key = "client_port" if component["name"] == "etcd" else "port"
+            yield (
+                f"{here}:{port_key}: {component['name']} may not listen on "
+                f"{component['port']}. Write CAP_NET_BIND_SERVICE as AmbientCapabilities and CapabilityBoundingSet in "
+                f"{here}:unit:Service."
+            )
+
+
+def systemd_directories(service: Mapping[str, Any]) -> dict[str, str]:
+    """Return the options of ``SYSTEMD_DIRECTORIES`` that a unit has, by the paths that they name."""
+    return {
+        f"{parent}/{word.partition(':')[0].strip('/')}": option
+        for option, parent in SYSTEMD_DIRECTORIES.items()
+        for line in listed(service.get(option, []))
+        for word in str(line).split()
+    }
+
+
+def unwritable(component: Component) -> dict[str, str]:
+    """Return a message for each path that a flag names for writing, and that the unit makes read-only."""
+    service, messages = component["unit"]["Service"], {}
+    if service.get("ProtectSystem") != "strict" or any(map(MORE.fullmatch, service)):
+        return {}
+    places = [*WRITABLE, *(str(path).lstrip("-+") for path in listed(service.get("ReadWritePaths", [])))]
+    for flag in WRITTEN:
+        path = str(component["settings"].get(flag, ""))
+        if not path.startswith("/") or any(holds(place, path) for place in places):
+            continue
+        above = path if flag.endswith("-dir") else posixpath.dirname(path)
+        own = f"{above}/{component['name']}" if consistency.SHARED.fullmatch(above) else above
+        messages[path] = (
+            f"{PILLAR}:{component['key']}:settings:{flag}: {component['name']} may not write to {path}. Let it write to a "
+            f'directory of its own, and name that in {PILLAR}:{component["key"]}:directories, such as `{own}: "0750"`.'
+        )
+    return messages
+
+
+def _unreadable(component: Component) -> Iterator[str]:
+    """Yield a note for each flag or file that names a path which the unit hides, or which another installer keeps for root."""
+    service = component["unit"]["Service"]
+    hiding = [option for option in HIDDEN if str(service.get(option)).lower() in ("true", "yes")]
+    reasons = {place: f"its unit hides {place} ({option})" for option in hiding for place in HIDDEN[option]}
+    reasons[OTHER_INSTALLERS] = f"the formula puts nothing there, and the account {component['user']} may not read root's files"
+    texts = {f"settings:{flag}": value for flag, value in component["settings"].items() if flag not in WRITTEN}
+    texts |= {f"files:{name}": file.get("yaml", file.get("text")) for name, file in component["files"].items()}
+    own = [component["home"], *component["directories"]]
+    for key, value in texts.items() if not any(map(MORE.fullmatch, service)) else ():
+        paths = re.findall(r"""(?:(?<=[\s"'=,])|(?<=unix://))/[\w./-]+""", CONTENT.sub("", json.dumps(value)))
+        foreign = [(path, place) for path in paths for place in reasons if holds(place, path)]
+        for path, place in [pair for pair in foreign if not any(holds(directory, pair[0]) for directory in own)][:1]:
+            yield (
+                f"{PILLAR}:{component['key']}:{key}: {component['name']} needs {path}, but {reasons[place]}. Declare the file in "
+                f'{PILLAR}:{component["key"]}:files, and name it as "{{live}}/NAME".'
+            )

@@ -1,1 +1,0 @@
-"""This package models the configuration of encryption at rest."""

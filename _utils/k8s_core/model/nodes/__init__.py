@@ -1,0 +1,1 @@
+"""This package models the machines with a kubelet: their reports, the inventory, their checks, and drains."""

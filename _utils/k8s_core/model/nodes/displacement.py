@@ -1,0 +1,140 @@
+"""This module predicts which running pods a new kubelet setting, label or taint would push off their node."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, TypedDict
+
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import election
+from k8s_core.model.nodes import drain
+from k8s_core.model.util import messages
+
+FLAGS = {
+    "maxPods": "max-pods",
+    "podsPerCore": "pods-per-core",
+    "kubeReserved": "kube-reserved",
+    "systemReserved": "system-reserved",
+    "reservedSystemCPUs": "reserved-cpus",
+    "evictionHard": "eviction-hard",
+}
+SIGNALS = {"memory": "memory.available", "ephemeral-storage": "nodefs.available"}
+DEFAULT_EVICTION, DEFAULT_PODS = {"memory.available": "100Mi", "nodefs.available": "10%"}, 110
+QUANTITY = re.compile(r"(\d*\.?\d+(?:[eE][+-]?\d+)?)([a-zA-Z%]*)")
+SUFFIXES = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
+
+
+class Limits(TypedDict, total=False):
+    """Holds the changes of a node that could displace its pods."""
+
+    settings: dict[str, Any]  # by the keys of FLAGS; missing if the settings do not change
+    taints: list[str]  # new ones, with the effect NoExecute
+    labels: dict[str, str | None]  # changes, None for a removal; missing if the kubelet does not restart
+
+
+def settings(texts: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings in a node's files that decide its capacity. A flag in the unit overrides the field in kubelet.yaml."""
+    document = election.parsed(texts["kubelet.yaml"])
+    result = {key: document[key] for key in FLAGS if key in document} if isinstance(document, Mapping) else {}
+    for key, flag in FLAGS.items():
+        for value in re.findall(rf"--{flag}[= ][\"']?([^\s\"']+)", texts["kubelet.service"]):
+            result[key] = dict(re.findall(r"([^,=<]+)[=<]([^,]+)", value.replace("%%", "%"))) or value
+    return result
+
+
+def quantity(value: object, whole: float = 0) -> float:
+    """Parse a quantity, or a percentage of ``whole``. An invalid value counts as 0, and is left for the kubelet to reject."""
+    match = QUANTITY.fullmatch(str(value))
+    return float(match[1]) * {**SUFFIXES, "%": whole / 100}.get(match[2], 0) if match else 0
+
+
+def allocatable(capacity: Mapping[str, str], declared: Mapping[str, Any]) -> dict[str, float]:
+    """Return the allocatable resources of a Node whose kubelet has the ``declared`` settings."""
+
+    def entry(key: str, name: str, default: Mapping[str, str] | None = None) -> object:
+        table = declared.get(key, default)
+        return table.get(name) if isinstance(table, Mapping) else None
+
+    result, cores = {}, quantity(capacity.get("cpu"))
+    for resource in ("cpu", *SIGNALS):
+        total, threshold = quantity(capacity.get(resource)), entry("evictionHard", SIGNALS.get(resource, ""), DEFAULT_EVICTION)
+        reserved = quantity(entry("kubeReserved", resource)) + quantity(entry("systemReserved", resource))
+        result[resource] = max(total - reserved - (0 if threshold == "100%" else quantity(threshold, total)), 0)  # 100% is off
+    if ranges := re.findall(r"(\d+)(?:-(\d+))?", str(declared.get("reservedSystemCPUs", ""))):
+        result["cpu"] = max(cores - sum(int(last or first) - int(first) + 1 for first, last in ranges), 0)
+    pods = quantity(declared.get("maxPods")) or DEFAULT_PODS
+    return result | {"pods": min(pods, cores * quantity(declared.get("podsPerCore")) or pods)}
+
+
+def _shrinking(node: Mapping[str, Any], limits: Limits) -> dict[str, float]:
+    """Return the new allocatable amount of each resource that would shrink."""
+    status = node.get("status", {})
+    amounts = allocatable(status.get("capacity", {}), limits["settings"]) if "settings" in limits else {}
+    return {name: amount for name, amount in amounts.items() if amount < quantity(status.get("allocatable", {}).get(name))}
+
+
+def reasons(node: Mapping[str, Any], pods: Sequence[drain.Pod], limits: Limits) -> Iterator[str]:
+    """Yield why running pods would have to leave."""
+    pods = [pod for pod in pods if not drain.has_ended(pod) and not pod["metadata"].get("deletionTimestamp")]
+    for resource, amount in _shrinking(node, limits).items():
+        requested = len(pods) if resource == "pods" else sum(_requested(pod["spec"], resource) for pod in pods)
+        if round(requested, 3) > round(amount, 3):
+            yield f"the kubelet would have room for {_amount(amount, resource)}, but its pods need {_amount(requested, resource)}"
+    labels = node["metadata"].get("labels", {}) | limits.get("labels", {})
+    if "labels" in limits and (
+        names := [drain.name_of(pod) for pod in pods if not drain.stays(pod) and not _selects(pod, labels)]
+    ):
+        yield f"a restarted kubelet would end {messages.some(names, drain.MAX_PODS)}, which no longer fits the Node's labels"
+    for text in limits.get("taints", ()):
+        if names := [
+            drain.name_of(pod) for pod in pods if not drain.stays(pod) and not _tolerates(pod, node_schema.taint_object(text))
+        ]:
+            yield f"the taint {text} would delete {messages.some(names, drain.MAX_PODS)}"
+
+
+def _amount(value: float, resource: str) -> str:
+    return f"{value / 2**20:.0f} MiB of {resource}" if resource in SIGNALS else f"{value:g} {resource}"
+
+
+def _requested(spec: Mapping[str, Any], resource: str) -> float:
+    """Return a pod's effective request for a resource, with its init containers, sidecars and overhead."""
+
+    def request(part: Mapping[str, Any]) -> float:
+        return quantity(part.get("resources", {}).get("requests", {}).get(resource))
+
+    sidecars = peak = 0.0
+    for container in spec.get("initContainers", ()):
+        peak = max(peak, sidecars + request(container))
+        sidecars += request(container) if container.get("restartPolicy") == "Always" else 0
+    containers = max(peak, sidecars + sum(map(request, spec["containers"])))
+    return (request(spec) or containers) + quantity(spec.get("overhead", {}).get(resource))
+
+
+def _selects(pod: drain.Pod, labels: Mapping[str, str | None]) -> bool:
+    """Tell whether a Node with these labels satisfies a pod's node selector and required node affinity."""
+    required = pod["spec"].get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    return pod["spec"].get("nodeSelector", {}).items() <= labels.items() and fits(required, labels)
+
+
+def fits(selector: Mapping[str, Any], labels: Mapping[str, str | None], name: str = "") -> bool:
+    """Tell whether a Node satisfies the terms of a node affinity. Without its ``name``, terms about that name are met."""
+
+    def matches(expression: Mapping[str, Any], facts: Mapping[str, str | None]) -> bool:
+        value, values = facts.get(expression["key"]), expression.get("values", ())
+        results = {"In": value in values, "NotIn": value not in values, "DoesNotExist": value is None}
+        return results.get(expression["operator"], value is not None)
+
+    return any(
+        all(matches(expression, labels) for expression in term.get("matchExpressions", ()))
+        and all(matches(expression, {"metadata.name": name}) for expression in term.get("matchFields", ()) if name)
+        for term in selector.get("nodeSelectorTerms", [{}])
+    )
+
+
+def _tolerates(pod: drain.Pod, taint: Mapping[str, str]) -> bool:
+    return any(
+        toleration.get("key", taint["key"]) == taint["key"]
+        and toleration.get("effect", taint["effect"]) == taint["effect"]
+        and (toleration.get("operator") == "Exists" or toleration.get("value", "") == taint["value"])
+        and "tolerationSeconds" not in toleration
+        for toleration in pod["spec"].get("tolerations", ())
+    )

@@ -1,0 +1,102 @@
+"""This module decides which pods a drain moves off a node, and describes what blocks them."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, TypedDict
+
+from k8s_core.model.util import messages
+
+Pod = Mapping[str, Any]
+UNMANAGED = "No controller would recreate it"
+TERMINATING = "It is terminating"
+DENIED = "The API refuses its eviction"  # for another reason than a budget
+MIRROR = "kubernetes.io/config.mirror"
+TEST_POD = "kubernetes-controller/test-pod"  # the label of the gate's own pods
+TEST_NAMESPACE = "kube-system"  # which most webhooks and policies exempt
+MAX_PODS = 10  # in a message
+
+
+class Blocker(TypedDict):
+    """Names a pod that keeps a drain from finishing, and the reason."""
+
+    pod: str  # NAMESPACE/NAME
+    uid: str
+    reason: str
+
+
+def controller_of(pod: Pod) -> str:
+    """Return the kind of the owner that would recreate a pod, such as ReplicaSet; "" if there is none."""
+    return next((owner["kind"] for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller")), "")
+
+
+def name_of(pod: Pod) -> str:
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def is_test_pod(pod: Pod) -> bool:
+    """
+    Tell whether a pod is one of the gate's test pods.
+
+    The namespace counts too, because elsewhere any user can set the label.
+    """
+    return pod["metadata"]["namespace"] == TEST_NAMESPACE and TEST_POD in pod["metadata"].get("labels", {})
+
+
+def has_ended(pod: Pod) -> bool:
+    return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def stays(pod: Pod) -> bool:
+    """Tell whether a drain leaves a pod alone. Static pods and those of DaemonSets would come back at once."""
+    return controller_of(pod) == "DaemonSet" or MIRROR in pod["metadata"].get("annotations", {})
+
+
+def must_leave(pod: Pod) -> bool:
+    """
+    Tell whether a drain has to move a pod off its node, or wait until the pod is gone.
+
+    A kubelet reports the final phase before it unmounts the volumes. Afterwards it deletes the pod without a grace period, and
+    only a finalizer can keep the object.
+    """
+    return not stays(pod) and (not has_ended(pod) or bool(pod["metadata"].get("deletionGracePeriodSeconds")))
+
+
+def is_volume(name: str, source: Mapping[str, Any]) -> bool:
+    """Tell whether an entry of a Node's ``volumesInUse`` may be this volume. Only CSI volumes can be told apart."""
+    if csi := source.get("csi"):
+        return name == f"kubernetes.io/csi/{csi['driver']}^{csi.get('volumeHandle')}"
+    return any(name.startswith(f"kubernetes.io/{plugin}/") for plugin in source)
+
+
+def terminating(pod: Pod) -> str:
+    """Return the reason for a pod that blocks a drain because it is still terminating."""
+    finalizers = pod["metadata"].get("finalizers")
+    return TERMINATING + (f", and has the finalizers {', '.join(finalizers)}" if finalizers else "")
+
+
+def by_node(pods: Iterable[tuple[Pod, str]]) -> dict[str, list[Blocker]]:
+    """Turn pairs of pod and reason into blockers, by node."""
+    blockers: dict[str, list[Blocker]] = {}
+    for pod, reason in pods:
+        blockers.setdefault(pod["spec"]["nodeName"], []).append(
+            {"pod": name_of(pod), "uid": pod["metadata"]["uid"], "reason": reason}
+        )
+    return blockers
+
+
+def describe(blockers: Mapping[str, Sequence[Blocker]]) -> list[str]:
+    """Return a line for each node and reason."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for node, entries in blockers.items():
+        for entry in entries:
+            groups.setdefault((node, entry["reason"].rstrip(".")), []).append(entry["pod"])
+    return [f"{node}: pod {messages.some(pods, MAX_PODS)}: {reason}." for (node, reason), pods in groups.items()]
+
+
+def advice(blockers: Mapping[str, Sequence[Blocker]]) -> str:
+    """Return what the operator can do to let a blocked drain finish."""
+    reasons = [entry["reason"] for entries in blockers.values() for entry in entries]
+    if any(reason.startswith(DENIED) for reason in reasons):
+        return "Remove that cause, such as an admission policy or a second budget, or move the pod yourself"
+    if all(reason.startswith(TERMINATING) for reason in reasons):
+        return "Find out why the pod does not end, or raise that timeout"
+    return "Make room for the pod elsewhere, or relax its budget"

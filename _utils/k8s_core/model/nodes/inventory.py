@@ -1,0 +1,228 @@
+"""This module defines the inventory: every node, as the pillar, the master's files, the API and the node itself describe it."""
+
+import enum
+import functools
+import json
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import TypedDict, cast
+
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import downloads, runtime, workers
+from k8s_core.model.config.sections import NodeSettings
+from k8s_core.model.config.types import Config, Download
+from k8s_core.model.nodes import node_health, node_reports
+from k8s_core.model.nodes.node_gate import Baseline
+from k8s_core.model.nodes.node_health import Impact
+from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
+
+
+class NodeKind(str, enum.Enum):
+    """Says who manages a node. The values are in the JSON of ``k8s_rollout.status``."""
+
+    DECLARED = "declared"  # in the pillar
+    LEAVING = "leaving"  # a rollout has set it up, and the pillar no longer declares it
+    MANUAL = "manual"  # it has the files of ``k8s_rollout.worker``
+    FOREIGN = "foreign"  # only the API knows it
+
+
+class Trial(TypedDict):
+    """
+    Records a change of a node, such as an update or a reboot, that has not passed the gate yet.
+
+    The master stores the trial with its baseline, so both outlast the run.
+    """
+
+    baseline: Baseline
+    observed: float
+    change: str  # identifies what the node got
+    has_begun: bool  # False: the node was at most drained
+    is_drained: bool
+    error: str
+
+
+class RollbackNote(TypedDict):
+    """Records that the last change of a node was rolled back, and why."""
+
+    change: str  # "" if the last change has passed
+    error: str
+    has_killed: bool  # the change has killed running pods
+
+
+class Notes(TypedDict):
+    """Holds what the master remembers of a node between runs."""
+
+    server: str  # the API's URL, as the node last confirmed it
+    credentials: dict[str, str]  # the fingerprints of its credentials, as the node last confirmed them
+    trials: dict[str, Trial]  # by the name of the action
+    rollback: RollbackNote
+
+
+@dataclass(frozen=True)
+class Target:
+    """Holds the desired state of a declared node: its release, settings and files."""
+
+    config: Config = field(repr=False)
+    node: workers.DeclaredNode
+    release: str
+    secrets: runtime.Secrets = field(default_factory=dict, repr=False)
+
+    @property
+    def settings(self) -> NodeSettings:
+        return workers.settings(self.config, self.node.pool)
+
+    def key(self, *path: str) -> str:
+        """Return the key of the pillar that gives this node a setting."""
+        return workers.key(self.config, self.node.pool, *path)
+
+    def downloads(self, arch: str) -> list[Download]:
+        return downloads.of_nodes(self.config, arch, self.release, self.node.pool)
+
+    def runtime_version(self, machine: Machine) -> str:
+        """Return the release of containerd that a machine is to run; "" if it is not known."""
+        return (self.settings["runtime"]["release"] if machine["runtime"]["managed"] else "") or machine["runtime"]["version"]
+
+    @functools.cached_property
+    def texts(self) -> dict[str, str]:
+        """Return the files of the declared generation, by name."""
+        return workers.generation(self.config, self.node, self.release, self.secrets)
+
+    @property
+    def question(self) -> SurveyRequest:
+        """Return the declared settings that the node needs to respond to the survey."""
+        manifest = json.loads(self.texts[node_schema.MANIFEST])
+        return cast(SurveyRequest, {key: manifest[key] for key in SurveyRequest.__annotations__})
+
+    @property
+    def digest(self) -> str:
+        return node_reports.generation(node_reports.fingerprints(self.texts, True))
+
+    def fingerprints(self, machine: Machine) -> dict[str, str]:
+        return node_reports.fingerprints(self.texts, machine["runtime"]["managed"])
+
+    def is_reached(self, machine: Machine | None) -> bool:
+        """Tell whether a machine has reported that it runs these files, and has passed its gate with them."""
+        return bool(machine and self.fingerprints(machine) == machine["files"] and not machine["unfinished"])
+
+    def failure(self, machine: Machine) -> str:
+        """Return why a machine has rolled these files back; "" if it has not."""
+        if not machine["failures"] or self.is_reached(machine):
+            return ""
+        return machine["failures"].get(node_reports.generation(self.fingerprints(machine)), "")
+
+
+@dataclass(eq=False)
+class Node:
+    """Joins everything that the master knows about one node."""
+
+    name: str  # of its Node
+    kind: NodeKind
+    notes: Notes
+    minion: str = ""  # "" if Salt does not reach the machine
+    has_files: bool = False  # on the master
+    target: Target | None = None
+    api: NodeObject | None = None
+    machine: Machine | None = None
+    error: str = ""  # why it could not be surveyed
+    remedy: str = ""  # the command that lets its minion respond, if its Salt key is the cause of the error
+    is_unsynced: bool = False  # it lacks this version of the formula, which a test run does not send
+
+    @property
+    def id(self) -> str:
+        """Return the name by which the pillar and the master's files refer to the node."""
+        return self.minion or self.name
+
+    @property
+    def pool(self) -> str:
+        return self.target.node.pool if self.target else ""
+
+    @property
+    def is_ready(self) -> bool:
+        return bool(self.api and self.api["ready"])
+
+    @property
+    def reports(self) -> bool:
+        """Tell whether the kubelet still posts the status of its Node."""
+        return bool(self.api and self.api["reports"])
+
+    @property
+    def cordon(self) -> str:
+        """Return who has cordoned the node, "operator" or "formula"; "" if it is not cordoned."""
+        return self.api["cordon"] if self.api else ""
+
+    @property
+    def is_uninitialized(self) -> bool:
+        return bool(self.api and node_schema.STARTUP_TAINT in self.api["taints"])
+
+    @property
+    def failures(self) -> dict[str, str]:
+        """Return the errors of all checks that are known to fail, by their names in ``node_health.CHECKS``."""
+        results = node_health.of_object(self.api) | self.api["probes"] if self.api else {}
+        if self.machine:
+            declared = node_health.of_declaration(self.target.node.addresses, self.machine) if self.target else {}
+            results = self.machine["problems"] | declared | node_health.failures(results)
+        return node_health.failures(results)
+
+    @property
+    def is_broken(self) -> bool:
+        """Tell whether the kubelet or the container runtime is known to be down. The Node may still be Ready."""
+        return node_health.impact(self.failures) is Impact.DOWN
+
+    @property
+    def serves(self) -> bool:
+        """Tell whether the pods that the node already has can do their work."""
+        return bool(self.api) and not self.is_uninitialized and node_health.impact(self.failures) < Impact.CUT_OFF
+
+    @property
+    def works(self) -> bool:
+        """Tell whether the node can take more pods, and run them."""
+        return bool(self.api) and node_health.impact(self.failures) < Impact.UNFIT
+
+    @property
+    def trouble(self) -> str:
+        """Return the gravest reason why the node does not work; "" if it works."""
+        errors = node_health.roots(self.failures)
+        reason = errors[max(errors, key=lambda name: node_health.CHECKS[name].impact)] if errors else "it has no Node"
+        return "" if self.works else reason.rstrip(".")
+
+    @property
+    def trials(self) -> dict[str, Trial]:
+        """Return the changes that have begun on this node and have not passed the gate, by action."""
+        return {action: trial for action, trial in self.notes["trials"].items() if trial["has_begun"]}
+
+    @property
+    def dedication(self) -> set[str]:
+        """Return the taints that reserve the node for certain pods."""
+        transient = ("node.kubernetes.io/", node_schema.UNINITIALIZED)
+        taints = self.api["taints"] if self.api else []
+        return {taint for taint in taints if not taint.startswith(transient) and not taint.endswith(":PreferNoSchedule")}
+
+
+@dataclass
+class Inventory:
+    """Holds all nodes of a cluster, by the name of their Node."""
+
+    nodes: dict[str, Node] = field(default_factory=dict)
+    listing_error: str = "the API was not asked"  # "" once the Nodes are listed
+    test_pod_error: str | None = None  # why the API refuses the gate's test pod; None until it was asked
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self.nodes.values())
+
+    def __getitem__(self, name: str) -> Node:
+        return self.nodes[name]
+
+    def of(self, *kinds: NodeKind) -> list[Node]:
+        return [node for node in self if node.kind in kinds]
+
+    def peers(self, node: Node, excluded: Collection[str] = ()) -> Iterator[Node]:
+        """Yield the other nodes whose taints allow the pods of a node."""
+        for other in self:
+            if (
+                other is not node
+                and other.name not in excluded
+                and other.api
+                and other.api["release"]
+                and other.dedication <= node.dedication
+            ):
+                yield other

@@ -1,0 +1,248 @@
+"""This module compares observations of a node before and after a change, to tell whether everything still works."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, TypedDict
+
+from k8s_core.model.config.node_schema import KUBELET, PROXY
+from k8s_core.model.nodes import drain, node_health
+from k8s_core.model.nodes.node_health import CHECKS, NEW_POD, READY, SANDBOX, Impact
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.util import clock, messages
+
+OF_TEST_POD = (SANDBOX, NEW_POD)
+PODS = "pods"  # the key under which lost pods are reported, beside the CHECKS
+UNKNOWN = "unknown"  # the key under which a failed observation is reported
+FULL, REFUSED = "the node has no room for another pod", "the API refuses the test pod"  # reasons to skip the test pod
+# In the status message of a pod that the kubelet has ended for exceeding its own limit.
+OWN_LIMIT = re.compile(r"exceeds the (total )?limit|exceeded its local ephemeral")
+CRASH_LOOP_S = 600  # a kubelet forgets a container's crashes after this time
+MAX_PODS = 5  # in a message
+
+
+class Pod(TypedDict):
+    """Holds what the gate needs to know about a pod."""
+
+    name: str  # NAMESPACE/NAME
+    workload: str  # NAMESPACE/KIND/NAME of its controlling owner; "" without one
+    stays: bool  # a drain leaves it on the node
+    containers: list[str]  # their IDs
+    error: str  # why it is not ready
+    is_crashing: bool  # a container has crashed recently, although the pod may be ready just now
+    is_killed: bool  # its kubelet has terminated it for good
+    probe_s: int  # how long its probes take to notice a failure
+
+
+class WorkloadReadiness(TypedDict):
+    """Holds how many pods of a workload are ready, and how many are desired."""
+
+    ready: int
+    desired: int
+    generation: int  # 0 if only its pods are known
+
+
+class Observation(TypedDict):
+    """Holds the state of a node and of its pods at one moment."""
+
+    node: NodeObject
+    checks: dict[str, str]  # an error, or "" for a pass
+    skipped: dict[str, str]  # why a check could not run
+    pods: dict[str, Pod]  # without those that are being deleted, or have ended by themselves
+    workloads: dict[str, WorkloadReadiness]
+
+
+class Baseline(TypedDict):
+    """Holds what worked on a node before a change."""
+
+    boot_id: str
+    checks: list[str]
+    pods: dict[str, Pod]
+    workloads: dict[str, WorkloadReadiness]
+
+
+def expecting(*checks: str) -> Baseline:
+    """Return a baseline that only requires these checks, for a node that was not observed before the change."""
+    return {"boot_id": "", "checks": [*checks], "pods": {}, "workloads": {}}
+
+
+def pod_key(pod: drain.Pod) -> str:
+    """Return a pod's UID, or the name of a static pod, whose mirror pod can be recreated while the containers keep running."""
+    return drain.name_of(pod) if drain.MIRROR in pod["metadata"].get("annotations", {}) else str(pod["metadata"]["uid"])
+
+
+def is_ready(pod: drain.Pod) -> bool:
+    return condition(pod, "Ready").get("status") == "True"
+
+
+def condition(pod: drain.Pod, kind: str) -> Mapping[str, str]:
+    return next((entry for entry in pod.get("status", {}).get("conditions") or () if entry["type"] == kind), {})
+
+
+def why_not_ready(pod: drain.Pod) -> str:
+    status = pod.get("status", {})
+    states = [state for container in status.get("containerStatuses") or () for state in container["state"].values()]
+    cause: Mapping[str, str] = next((state for state in (status, *states) if state.get("reason")), {})
+    return ": ".join(filter(None, [cause.get("reason"), cause.get("message", "")[:300]])) or "not ready"
+
+
+def summarize(pod: drain.Pod, now: float) -> Pod | None:
+    """Return what the gate needs to know about a pod; None for a test pod, or a pod that ends through no fault of the node."""
+    status = pod.get("status", {})
+    is_killed = status.get("phase") == "Failed" and status.get("reason") not in (None, "DeadlineExceeded")
+    is_killed = is_killed and not OWN_LIMIT.search(status.get("message", ""))
+    is_ending = drain.has_ended(pod) or (drain.controller_of(pod) == "Job" and not is_ready(pod))  # a sidecar may outlast its job
+    probes = [own[key] for own in pod["spec"]["containers"] for key in ("readinessProbe", "livenessProbe") if key in own]
+    if drain.is_test_pod(pod) or (not is_killed and (is_ending or pod["metadata"].get("deletionTimestamp"))):
+        return None
+    containers = status.get("containerStatuses") or ()
+    return {
+        "name": drain.name_of(pod),
+        "workload": workload_of(pod),
+        "stays": drain.stays(pod),
+        "containers": [container.get("containerID", "")[-12:] for container in containers],
+        "error": "" if is_ready(pod) and not is_killed else why_not_ready(pod),
+        "is_crashing": any(_has_crashed(container.get("lastState", {}).get("terminated"), now) for container in containers),
+        "is_killed": is_killed,
+        "probe_s": max((probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3) for probe in probes), default=0),
+    }
+
+
+def workload_of(pod: drain.Pod) -> str:
+    """Return NAMESPACE/KIND/NAME of a pod's controlling owner; "" for a static pod, or a pod without such an owner."""
+    owners = [
+        owner for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller") and owner["kind"] != "Node"
+    ]
+    return f"{pod['metadata']['namespace']}/{owners[0]['kind']}/{owners[0]['name']}" if owners else ""
+
+
+def _has_crashed(last: Mapping[str, Any] | None, now: float) -> bool:
+    """Tell whether a container's last run was short and recent. A run that a reboot has ended has the reason Unknown."""
+    if not last or last.get("reason") == "Unknown" or not (last.get("startedAt") and last.get("finishedAt")):
+        return False
+    ended = clock.epoch(last["finishedAt"])
+    return max(now - ended, ended - clock.epoch(last["startedAt"])) < CRASH_LOOP_S
+
+
+def baseline(observation: Observation) -> Baseline:
+    """
+    Return the checks and pods that work in an observation.
+
+    If the kubelet is down or has stopped reporting, its pods are left out, because their status is stale.
+    """
+    pods = observation["pods"] if observation["node"]["reports"] and not observation["checks"].get(KUBELET) else {}
+    working = {key: pod for key, pod in pods.items() if not (pod["error"] or pod["is_crashing"])}
+    owners = {pod["workload"] for pod in working.values()}
+    return {
+        "boot_id": observation["node"]["boot_id"],
+        "checks": [check for check, error in observation["checks"].items() if not error],
+        "pods": working,
+        "workloads": {name: workload for name, workload in observation["workloads"].items() if name in owners},
+    }
+
+
+def merged(earlier: Baseline, present: Baseline, is_same_change: bool) -> Baseline:
+    """Return the baseline of a second attempt. What the first attempt has broken must not count as broken before."""
+    pods = {key: pod for key, pod in earlier["pods"].items() if is_same_change or pod["stays"]}
+    return {
+        "boot_id": present["boot_id"],
+        "checks": [check for check in CHECKS if check in (*earlier["checks"], *present["checks"])],
+        "pods": pods | present["pods"],
+        "workloads": present["workloads"] | earlier["workloads"],
+    }
+
+
+def unchecked(before: Baseline, observation: Observation) -> Iterator[str]:
+    """Yield what the gate will not check, and why."""
+    reasons = observation["checks"] | observation["skipped"]
+    for check, reason in node_health.failures(reasons).items():
+        is_implied = check in (READY, SANDBOX, node_health.INITIALIZED)  # by the reason of NEW_POD
+        if CHECKS[check].impact > Impact.RISK and not is_implied and check not in before["checks"]:
+            yield f"{check} ({reason.rstrip('.')})"
+    if names := [pod["name"] for key, pod in observation["pods"].items() if key not in before["pods"] and not pod["is_killed"]]:
+        yield f"pod {messages.some(names, MAX_PODS)} (not working before)"
+
+
+def killed(before: Baseline, after: Observation) -> list[str]:
+    """Return the keys of the running pods that the kubelet has terminated; [] after a reboot, where that is expected."""
+    if before["boot_id"] != after["node"]["boot_id"]:
+        return []
+    return [key for key, pod in after["pods"].items() if pod["is_killed"] and key in before["pods"]]
+
+
+def restarted(before: Baseline, after: Observation) -> list[str]:
+    """Return the names of the pods whose containers were restarted, although the node was not rebooted."""
+    pods = before["pods"] if before["boot_id"] == after["node"]["boot_id"] else {}
+    return [pod["name"] for key, pod in after["pods"].items() if key in pods and pod["containers"] != pods[key]["containers"]]
+
+
+def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, str]:
+    """Return what worked before and does not work now, by check."""
+    errors = {check: error for check, error in node_health.failures(after["checks"]).items() if check in before["checks"]}
+    if (
+        PROXY in before["checks"]
+        and PROXY not in after["checks"]
+        and any(f"/{PROXY}-" in pod["name"] for pod in after["pods"].values())
+    ):
+        errors[PROXY] = "the pod of kube-proxy has not begun to serve"
+    if NEW_POD in before["checks"] and is_drained and after["node"]["cordon"] and after["skipped"].get(NEW_POD) == FULL:
+        errors[NEW_POD] = f"{FULL}, although it is drained"
+    if pods := [f"{name} ({reason.rstrip('.')})" for name, reason in _lost_pods(before, after, is_drained)]:
+        errors[PODS] = f"these pods no longer work: {messages.some(pods, MAX_PODS)}"
+    return errors
+
+
+def _lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterator[tuple[str, str]]:
+    """Yield the name of each pod that worked before the change and no longer does, with the reason."""
+    is_rebooted, short = before["boot_id"] != after["node"]["boot_id"], shortfalls(before["workloads"], after["workloads"])
+    for key, former in before["pods"].items():
+        pod, name, workload = after["pods"].get(key), former["name"], former["workload"]
+        if is_drained and not former["stays"]:
+            continue
+        if pod and not (pod["is_killed"] and is_rebooted):
+            if pod["error"] or (is_rebooted and pod["containers"] == former["containers"]):
+                yield name, pod["error"] or "not started since the reboot"
+        elif former["stays"]:
+            if error := _replacement_error(workload, before, after):
+                yield name, error
+        elif workload in short and _is_steady(before["workloads"][workload], after["workloads"][workload]):
+            yield name, f"it is gone, and {short[workload]}"  # a StatefulSet deletes a killed pod at once
+
+
+def _replacement_error(daemon_set: str, before: Baseline, after: Observation) -> str:
+    """
+    Return why a static pod or a DaemonSet's pod that is gone has no working replacement on the node; "" if all is well.
+
+    No replacement is expected if the DaemonSet was changed, or now wants fewer nodes.
+    """
+    if not daemon_set:
+        return "the static pod is gone"
+    former, present = before["workloads"].get(daemon_set), after["workloads"].get(daemon_set)
+    errors = [pod["error"] for pod in after["pods"].values() if pod["workload"] == daemon_set]
+    if not (former and present) or former["generation"] != present["generation"] or not all(errors):
+        return ""
+    if errors:
+        return errors[0]
+    return "its DaemonSet has not replaced it" if present["desired"] >= former["desired"] else ""
+
+
+def _is_steady(before: WorkloadReadiness, after: WorkloadReadiness) -> bool:
+    """Tell whether a workload has no rollout of its own that would explain a deleted pod."""
+    return before["ready"] >= before["desired"] and before["generation"] == after["generation"] and after["generation"] > 0
+
+
+def shortfalls(
+    before: Mapping[str, WorkloadReadiness], after: Mapping[str, WorkloadReadiness], is_early: bool = False
+) -> dict[str, str]:
+    """
+    Describe the workloads that have fewer ready pods than before. A workload that was scaled down or deleted needs fewer.
+
+    For a workload of a Kubernetes operator, only the pods are known, not the desired number. With ``is_early``, a missing pod of
+    such a workload counts as yet to be created.
+    """
+    result = {}
+    for key in sorted(before.keys() & after.keys()):
+        namespace, kind, name = key.split("/")
+        desired = (before if is_early and not before[key]["generation"] else after)[key]["desired"]
+        if after[key]["ready"] < (needed := min(before[key]["ready"], desired)):
+            result[key] = f"{kind} {namespace}/{name} has {after[key]['ready']} of {needed} pods ready"
+    return result

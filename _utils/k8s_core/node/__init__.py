@@ -1,1 +1,0 @@
-"""What runs on a controller. It never imports from ``master``."""
