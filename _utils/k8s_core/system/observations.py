@@ -51,9 +51,13 @@ def observed(probe: Callable[P, T]) -> Callable[P, T]:
     return cached
 
 
+def forget() -> None:
+    facts().clear()
+
+
 def pause(seconds: float) -> None:
     time.sleep(seconds)
-    facts().clear()
+    forget()
 
 
 def parallel(probe: Callable[[K], T], subjects: Iterable[K], at_once: int = 8) -> dict[K, T]:

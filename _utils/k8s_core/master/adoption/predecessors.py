@@ -3,7 +3,6 @@
 import base64
 import json
 import os
-import time
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -19,7 +18,7 @@ from k8s_core.model.adoption.keys import Material
 from k8s_core.model.backups import sealed
 from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import pem
-from k8s_core.system import files
+from k8s_core.system import files, waiting
 
 MAX_BYTES = 32 << 20  # of an inspection
 
@@ -31,10 +30,13 @@ def inspect(transport: Transport, nodes: Sequence[str]) -> dict[str, Inspection]
     The responses are encrypted for a key that exists only during this call.
     """
     private, responses = sealed.new_key(), dict[str, Any]()
-    for attempt in range(survey.RETRIES):  # until a minion uses the code that it was just sent
-        if pending := [node for node in nodes if not isinstance(responses.get(node), dict) and node not in transport.silent]:
-            time.sleep(survey.RETRY_S if attempt else 0)
-            responses |= transport.call(pending, "k8s_adoption.inspect", sealed.public(private))
+    pending = [node for node in nodes if node not in transport.silent]
+    for _ in waiting.tries(survey.RETRIES, survey.RETRY_S) if pending else ():  # until a minion uses the code that it was sent
+        responses |= transport.call(pending, "k8s_adoption.inspect", sealed.public(private))
+        if not (
+            pending := [node for node in nodes if not isinstance(responses.get(node), dict) and node not in transport.silent]
+        ):
+            break
     errors = minion_keys.no_responses([node for node in nodes if node not in responses], minion_keys.known(transport.opts))
     errors += [f"{node}: {error_of(response)}" for node, response in responses.items() if not isinstance(response, dict)]
     if errors:

@@ -23,6 +23,7 @@ from k8s_core.model.controllers import tasks
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs.record import Record
 from k8s_core.model.runs.request import Request
+from k8s_core.system.waiting import Deadline
 
 RECONNECT_S, RETRY_S = 120, 5  # after a start of the master, its minions need a while
 STAGGER_S = 60  # the longest that a cluster waits for the previous cluster
@@ -118,10 +119,10 @@ def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Decl
 
 def _wait_for_minions(request: Request, declaration: Declaration, stop: threading.Event) -> None:
     """Wait up to ``RECONNECT_S`` until all controllers respond. The run that follows reports those that still do not."""
-    deadline = time.monotonic() + RECONNECT_S
+    deadline = Deadline(RECONNECT_S, stop.is_set)
     with suppress(CommandExecutionError):
         nodes = {*declaration.resolve(declaration.declared(request.cluster))["controllers"]}
-        while nodes and time.monotonic() < deadline and not stop.is_set():
+        while nodes and not deadline.is_over():
             transport = Transport(declaration.opts)
             with suppress(FormulaError):  # the master is not up yet
                 nodes -= transport.call(sorted(nodes), "test.ping", timeout_s=RETRY_S, give_up=stop.is_set).keys()

@@ -18,7 +18,7 @@ from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
-from k8s_core.system import pillar
+from k8s_core.system import pillar, waiting
 from k8s_core.system.pki import fingerprints, kubeconfig
 
 DELIVERY_S, RETRY_S = 30, 2
@@ -159,15 +159,14 @@ class AwaitCertificates(PkiStep):
         pki, statuses = run.config["pki"], run.cluster.controllers
         host_dirs = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
         host_dirs = {node: directory for node, directory in host_dirs.items() if node not in self.excluded}
-        missing, deadline = _missing(host_dirs, statuses), time.monotonic() + (0 if run.test else DELIVERY_S)
-        while missing:
+        missing = _missing(host_dirs, statuses)
+        for _ in waiting.attempts(0 if run.test else DELIVERY_S, RETRY_S) if missing else ():
             for node, status in survey.ask(run, [node for node in missing if node not in run.cluster.unsynced]).items():
                 if isinstance(status, dict) and not status["errors"]:  # the members are as the first survey found them
                     statuses[node] = cast(ControllerStatus, {**status, "member": statuses.get(node, {}).get("member", {})})
             missing = _missing(host_dirs, statuses)
-            if not missing or time.monotonic() > deadline or run.transport.silent >= {*missing}:
+            if not missing or run.transport.silent >= {*missing}:
                 break
-            time.sleep(RETRY_S)
         if not missing:
             return Result(f"Delivered to {', '.join(host_dirs)}.")
         if not run.test:

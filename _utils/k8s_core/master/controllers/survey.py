@@ -1,6 +1,5 @@
 """This module runs the survey: one job that asks all controllers for the facts that a plan depends on."""
 
-import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, cast
 
@@ -16,7 +15,7 @@ from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, F
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.model.util import messages
-from k8s_core.system import pillar, synced
+from k8s_core.system import pillar, synced, waiting
 from k8s_core.system.run import last_line
 
 RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
@@ -45,11 +44,12 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     outdated = [node for node, response in responses.items() if not _is_current(response, formula)]
     if outdated and not run.test:
         errors += formula.install(run.transport, outdated)
-        for attempt in range(1 if errors else RETRIES):
-            time.sleep(RETRY_S if attempt and outdated else 0)
+        for _ in waiting.tries(1 if errors else RETRIES, RETRY_S):
             responses = {node: response for node, response in responses.items() if node not in outdated}
             responses |= ask(run, outdated, **question)
             outdated = [node for node in outdated if node in responses and not _is_current(responses[node], formula)]
+            if not outdated:
+                break
         errors = errors or grouped({node: [_why_outdated(responses[node])] for node in outdated})
     statuses = {node: cast(ControllerStatus, responses[node]) for node in nodes if node in responses and node not in outdated}
     problems = {node: _node_errors(run, node, status, controllers) for node, status in statuses.items()}

@@ -41,6 +41,7 @@ from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
 from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
+from k8s_core.system.waiting import Deadline
 
 NO_RENEWAL = "No renewal is scheduled, so certificates expire unless you renew them."
 TOOL, CLONE = "tools/configure-master", "/srv/formulas/kubernetes_controller"
@@ -49,7 +50,7 @@ RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its resp
 
 def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
     """Diagnose all controllers in one job, and return their reports and the problems."""
-    nodes, give_up = list(run.config["controllers"]), run.give_up_after(timeout_s or math.inf)
+    nodes, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
     pillar.forget(run.transport.opts, nodes)
     responses = run.transport.call(nodes, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up)
     reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}
@@ -76,7 +77,7 @@ def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], lis
             [node.minion for node in minion_nodes],
             is_brief=True,
             timeout_s=timeout_s,
-            give_up=run.give_up_after(timeout_s),
+            give_up=run.deadline(timeout_s).is_over,
             meanwhile=lambda: results.append(diagnose(run, timeout_s)),
         )
         inventory.add_machines(run, minion_nodes, responses)
@@ -125,7 +126,7 @@ class ShowStatus(Step):
     part = "status"
 
     def execute(self, run: Run) -> Result:
-        timeout_s, deadline = run.request.timeout_s, time.monotonic() + run.request.timeout_s + 1
+        timeout_s, deadline = run.request.timeout_s, Deadline(run.request.timeout_s + 1)
         listing = offsite.start_listing(run, timeout_s) if run.config["backups"]["destination"] else None
         reports, problems = _diagnose_all(run, timeout_s)
         copies, errors = catalog.copies(run, [catalog.MASTER])
@@ -139,7 +140,7 @@ class ShowStatus(Step):
         uploaded: Copy | None = None
         try:
             if listing:
-                uploaded = catalog.newest(run, listing.result(max(deadline - time.monotonic(), 0)), complete=False)
+                uploaded = catalog.newest(run, listing.result(deadline.left_s), complete=False)
                 findings += offsite.findings(run, uploaded, log.state(tasks.UPLOAD), states.get(tasks.UPLOAD), now)
         except (FormulaError, concurrent.futures.TimeoutError) as exc:
             findings.append(Finding(Cause.DESTINATION, f"The destination cannot be listed: {str(exc) or 'timed out.'}"))

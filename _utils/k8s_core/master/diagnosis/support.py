@@ -122,7 +122,7 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
 
 def _collect(run: Run, nodes: list[str], function: str, **keywords: Any) -> list[tuple[str, Any]]:
     try:
-        responses = run.transport.call(nodes, function, give_up=run.give_up_after(COLLECT_S), **keywords) if nodes else {}
+        responses = run.transport.call(nodes, function, give_up=run.deadline(COLLECT_S).is_over, **keywords) if nodes else {}
     except FormulaError as exc:
         responses = dict.fromkeys(nodes, str(exc))
     run.stop_if_requested()

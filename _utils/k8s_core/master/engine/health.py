@@ -1,11 +1,11 @@
 """Collects the health of the controllers for the record of a run."""
 
-import time
 from collections.abc import Mapping
 from typing import Any, cast
 
 from k8s_core.master.engine.step import Run
 from k8s_core.model.controllers.status import Health
+from k8s_core.system.waiting import Deadline
 
 HEALTH_S = 20  # a short timeout, because the result is needed only for the record
 
@@ -13,8 +13,7 @@ HEALTH_S = 20  # a short timeout, because the result is needed only for the reco
 def complete(run: Run) -> None:
     """Fetch the health of the controllers that have not reported it since they were last changed."""
     nodes = [node for node in run.cluster.controllers if node not in run.health]
-    deadline = time.monotonic() + HEALTH_S
-    note(run, run.transport.call(nodes, "k8s_controller.health", give_up=lambda: time.monotonic() > deadline))
+    note(run, run.transport.call(nodes, "k8s_controller.health", give_up=Deadline(HEALTH_S).is_over))
 
 
 def note(run: Run, responses: Mapping[str, Any]) -> None:

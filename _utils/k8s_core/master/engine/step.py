@@ -1,7 +1,6 @@
 """Defines the immutable steps of which a workflow consists, and the run in which the engine executes them."""
 
 import contextlib
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, TypeVar
@@ -22,6 +21,7 @@ from k8s_core.model.runs.request import Request
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 from k8s_core.system.run import last_line
+from k8s_core.system.waiting import Deadline
 
 CONFIRM = "To do it, run this again with confirm=True."
 STOPPED = "Stopped, as requested."
@@ -70,10 +70,9 @@ class Run:
         if self.stop_requested():
             raise Stopped
 
-    def give_up_after(self, timeout_s: float) -> Callable[[], bool]:
-        """Return a ``give_up`` callback for the transport, which is true after the timeout or a request to stop."""
-        deadline = time.monotonic() + timeout_s
-        return lambda: self.stop_requested() or time.monotonic() > deadline
+    def deadline(self, timeout_s: float) -> Deadline:
+        """Return a deadline that a request to stop ends, too."""
+        return Deadline(timeout_s, self.stop_requested)
 
     @property
     def test(self) -> bool:

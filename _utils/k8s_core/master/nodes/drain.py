@@ -1,7 +1,6 @@
 """This module has the steps that drain nodes and uncordon them."""
 
 import itertools
-import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -17,6 +16,8 @@ from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
+from k8s_core.system import waiting
+from k8s_core.system.waiting import Deadline
 
 REPEAT_S = 10  # how often a wait is explained; soon enough to come before the reporter's less specific message
 RECOVERY_S, POLL_S = 30, 1
@@ -86,17 +87,16 @@ def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
     run.undo[:] = [*(step for step in run.undo if not isinstance(step, Uncordon)), *([uncordon(but)] if but else [])]
 
 
-def wait_until(run: Run, pending: Callable[[], list[str]], deadline: float, advice: Callable[[], str]) -> None:
+def wait_until(run: Run, pending: Callable[[], list[str]], deadline: Deadline, advice: Callable[[], str]) -> None:
     """Wait until ``pending`` returns no lines. At the ``deadline``, raise FormulaError with its lines and the ``advice``."""
-    explained = time.monotonic()
-    while lines := pending():
+    is_due = waiting.every(REPEAT_S)
+    for _ in deadline.attempts(POLL_S):
+        if not (lines := pending()):
+            return
         run.stop_if_requested()
-        if time.monotonic() > deadline:
-            raise FormulaError("\n".join([*lines, advice()]))
-        if time.monotonic() - explained > REPEAT_S:
-            explained = time.monotonic()
+        if not deadline.is_over() and is_due():
             run.say(f"Waiting for {lines[0]}" + (f" ({len(lines) - 1} more)" if lines[1:] else ""))
-        time.sleep(POLL_S)
+    raise FormulaError("\n".join([*lines, advice()]))
 
 
 @dataclass(frozen=True)
@@ -122,7 +122,7 @@ class Drain(Step):
             return Result("Left out, as requested.")
         if run.test:
             return Result("Its pods would be moved off the node.", Outcome.PLANNED)
-        deadline, objects = time.monotonic() + timeout_s, self._await_kubelets(run, timeout_s)
+        deadline, objects = Deadline(timeout_s), self._await_kubelets(run, timeout_s)
         keep_cordoned(run, but=[*objects, *self.waiting])
         if self.waiting:
             jobs.ask(run, "cordon", list(self.waiting))
@@ -136,7 +136,7 @@ class Drain(Step):
             return Result("See the warning.", warnings=[text])
         return Result("All pods were moved off the node.")
 
-    def _evict(self, run: Run, names: list[str], deadline: float) -> list[str]:
+    def _evict(self, run: Run, names: list[str], deadline: Deadline) -> list[str]:
         """Move the pods off the nodes through the Eviction API. Return the nodes whose kubelets still report at the end."""
         uids: list[str] | None = None
         blockers: dict[str, list[rules.Blocker]] = {}
@@ -162,15 +162,14 @@ class Drain(Step):
 
         A Node may be NotReady for a moment, for example after a restart of its API server.
         """
-        give_up = run.give_up_after(min(RECOVERY_S, timeout_s))
         names = [name for name in self.names if not run.nodes[name].is_broken]
-        while True:
+        for _ in run.deadline(min(RECOVERY_S, timeout_s)).attempts(2):
             objects = jobs.listed(run, names) if names else {}
             able = {name: node for name, node in objects.items() if node_reports.can_drain(node)}
-            if able.keys() == objects.keys() or give_up():
-                run.stop_if_requested()
-                return able
-            time.sleep(2)
+            if able.keys() == objects.keys():
+                break
+        run.stop_if_requested()
+        return able
 
     def _timeout(self, run: Run, advice: str) -> str:
         return (

@@ -24,6 +24,8 @@ from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX, Impact
 from k8s_core.model.nodes.node_reports import Vitals
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.result import Result
+from k8s_core.system import waiting
+from k8s_core.system.waiting import Deadline
 
 TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
 MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
@@ -166,25 +168,24 @@ class GateVerdict:
 def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_stop: bool = True) -> dict[str, GateVerdict]:
     """Wait until the nodes that have a trial of this action work as before, and return the verdict on each node."""
     pending = [node for node in members if action in node.trials]
-    verdicts, began = {node.name: GateVerdict() for node in pending}, time.monotonic()
-    deadline, explained = began + (0 if is_ignored(run) else timeout_s), began
-    while pending:
-        _judge(run, action, pending, verdicts, deadline - time.monotonic())
+    verdicts = {node.name: GateVerdict() for node in pending}
+    deadline, is_due = Deadline(0 if is_ignored(run) else timeout_s), waiting.every(drain.REPEAT_S)
+    for _ in waiting.repeatedly(drain.POLL_S) if pending else ():
+        _judge(run, action, pending, verdicts, deadline.left_s)
         pending = [
             node
             for node in pending
             for verdict in [verdicts[node.name]]
             if (verdict.losses or verdict.skips == 1) and not verdict.killed
         ]
-        if time.monotonic() >= deadline:
+        if deadline.is_over():
             pending = [node for node in pending if not verdicts[node.name].losses]
-        if pending:
-            if may_stop:
-                run.stop_if_requested()
-            if time.monotonic() - explained > drain.REPEAT_S and (error := verdicts[pending[0].name].error):
-                explained = time.monotonic()
-                run.say(f"Waiting for {pending[0].name}: {error}")
-            time.sleep(drain.POLL_S)
+        if not pending:
+            break
+        if may_stop:
+            run.stop_if_requested()
+        if (error := verdicts[pending[0].name].error) and is_due():
+            run.say(f"Waiting for {pending[0].name}: {error}")
     for name, verdict in verdicts.items():
         if verdict.losses and is_ignored(run):
             run.warnings.append(f"{name}: {verdict.error}. That is ignored, as requested.")
@@ -204,7 +205,7 @@ def watch(run: Run, action: str, verdicts: dict[str, GateVerdict], began: float,
     ]
     if (seconds := began + min(max(periods, default=0), MAX_WATCH_S) - time.monotonic()) > 0 and not is_ignored(run):
         run.say(f"Watching the pods of {some(node.name for node in members)} for {seconds:.0f} s, until their probes have run.")
-        time.sleep(seconds)
+        waiting.pause(seconds)
         verdicts |= wait(run, action, members, timeout_s, may_stop=False)
 
 
@@ -274,10 +275,10 @@ class AwaitWorkloads(Step):
             return Result("Nothing to wait for.")
         names, lines = some(node.name for node in self.members), list[str]()
 
-        early = time.monotonic() + min(OPERATOR_S, timeout_s / 2)
+        early = Deadline(min(OPERATOR_S, timeout_s / 2))
 
         def shortfalls() -> list[str]:
-            lines[:] = node_gate.shortfalls(before, jobs.ask(run, "readiness", [*before]), time.monotonic() < early).values()
+            lines[:] = node_gate.shortfalls(before, jobs.ask(run, "readiness", [*before]), not early.is_over()).values()
             return [f"{names}: {line}." for line in lines]
 
         def advice() -> str:
@@ -292,7 +293,7 @@ class AwaitWorkloads(Step):
             ])  # fmt: skip
 
         try:
-            drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, advice)
+            drain.wait_until(run, shortfalls, Deadline(timeout_s), advice)
         except FormulaError as exc:
             if self.is_required or not lines or isinstance(exc, Stopped):
                 raise

@@ -2,7 +2,6 @@
 
 import functools
 import itertools
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
@@ -25,6 +24,7 @@ from k8s_core.model.nodes import node_gate, node_reports
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind, Target, Trial
 from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
 from k8s_core.model.runs.result import Result
+from k8s_core.system import waiting
 
 UPDATE = "update"  # the action whose trials release 1.1 noted elsewhere
 SILENT = "The minion does not respond. Check that the machine is up, that salt-minion runs, and that its disk has room."
@@ -255,8 +255,8 @@ class SurveyNodes(Step):
             outdated = [name for name, response in responses.items() if isinstance(response, str)]
             if outdated and not run.test:
                 run.warnings += run.declaration.formula.install(run.transport, outdated)
-                for attempt in range(survey.RETRIES):
-                    time.sleep(survey.RETRY_S if attempt and outdated else 0)
+                for _ in waiting.tries(survey.RETRIES, survey.RETRY_S):
                     responses |= ask_machines(run, inventory, outdated)
-                    outdated = [name for name in outdated if isinstance(responses[name], str)]
+                    if not (outdated := [name for name in outdated if isinstance(responses[name], str)]):
+                        break
         return responses

@@ -1,6 +1,5 @@
 """This module runs Salt jobs with a time limit on nodes, and sends requests to the API through any controller that responds."""
 
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -13,6 +12,7 @@ from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.runs.result import Result
+from k8s_core.system.waiting import Deadline
 
 CHUNK = 50  # the most nodes in a job that has arguments for each node, because Salt repeats all arguments in every response
 # Each text completes "waiting for CONTROLLER to".
@@ -66,9 +66,10 @@ class ApplyOnNodes(Apply):
     activity = "finish the state run, which waits while another program holds the lock of apt"
 
     def execute(self, run: Run) -> Result:
-        limit_s, began = run.config["worker"]["install_timeout_s"], time.monotonic()
+        limit_s = run.config["worker"]["install_timeout_s"]
+        deadline = Deadline(limit_s)
         with run.transport.limited(limit_s):
             result = super().execute(run)
-        if not result.passed and time.monotonic() - began > limit_s:
+        if not result.passed and deadline.is_over():
             run.warnings.append(f"The state run took more than {limit_s:g} s ({PILLAR}:worker:install_timeout_s), and may go on.")
         return result

@@ -1,6 +1,5 @@
 """This module has the steps for manual workers, which joined with the files of ``k8s_rollout.worker``."""
 
-import time
 from collections.abc import Collection
 from dataclasses import dataclass
 
@@ -18,7 +17,7 @@ from k8s_core.model.controllers.status import certificate_identity
 from k8s_core.model.runs.request import WorkerArguments
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages, net
-from k8s_core.system import files, pillar
+from k8s_core.system import files, pillar, waiting
 from k8s_core.system.pki import issue, kubeconfig
 
 KUBELET_PORT = 10250
@@ -159,12 +158,11 @@ def _deliver(run: Run, names: list[str]) -> list[str]:
     """Send minions only their certificate and key. Return the minions whose kubelets then serve the new certificate."""
     pillar.forget(run.transport.opts, names)
     run.transport.apply(names, ["kubernetes_controller.worker"], ONLY_THE_PAIR, test=False)
-    deadline = time.monotonic() + RELOAD_S
-    while True:
+    for _ in waiting.attempts(RELOAD_S, 1):
         outdated, silent = ask_kubelets(run, names)
-        if not (outdated or silent) or time.monotonic() > deadline:
-            return [name for name in names if name not in outdated + silent]
-        time.sleep(1)
+        if not (outdated or silent):
+            break
+    return [name for name in names if name not in outdated + silent]
 
 
 def _port(path: str) -> int:

@@ -17,6 +17,7 @@ from k8s_core.model.runs.operation import Data, Operation, OperationKind, Reboot
 from k8s_core.model.runs.request import Request, command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import clock
+from k8s_core.system import waiting
 
 POLL_S, CONTACT_S = 1, 4
 
@@ -114,25 +115,26 @@ class RebootStep(Step):
         If the machine has not rebooted, its components are started again.
         """
         transport, timeout_s = run.transport, run.request.reboot.timeout_s
-        give_up = run.give_up_after(timeout_s)
-        while True:
+        deadline = run.deadline(timeout_s)
+        for _ in deadline.attempts(POLL_S):
             # The transport would skip a minion that it knows as silent, and wait long for a minion that it knows as alive.
             transport.silent.discard(self.node)
             transport.alive.discard(self.node)
             contact_s = max(CONTACT_S, transport.opts.get("timeout", 0) / 3)  # or a slow minion would never count as back
-            responses = transport.call([self.node], "k8s_reboot.status", activity="boot", timeout_s=contact_s, give_up=give_up)
+            responses = transport.call(
+                [self.node], "k8s_reboot.status", activity="boot", timeout_s=contact_s, give_up=deadline.is_over
+            )
             response = responses.get(self.node)
             if isinstance(response, dict) and not response["pending"]:
                 break
-            if give_up():
-                transport.silent.add(self.node)
-                run.stop_if_requested()
-                state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not respond"
-                raise FormulaError(
-                    f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
-                    "No other machine is rebooted until it is ready."
-                )
-            time.sleep(POLL_S)
+        else:
+            transport.silent.add(self.node)
+            run.stop_if_requested()
+            state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not respond"
+            raise FormulaError(
+                f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
+                "No other machine is rebooted until it is ready."
+            )
         if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
             return True
         _start(run, self.node)
@@ -217,7 +219,7 @@ class Settle(RebootStep):
     def execute(self, run: Run) -> Result:
         if not run.test:
             run.call(self.node, "k8s_reboot.settle", bool)
-            time.sleep(run.config["rollout"]["turn"]["settle_s"])
+            waiting.pause(run.config["rollout"]["turn"]["settle_s"])
         return Result("Passed.")
 
 

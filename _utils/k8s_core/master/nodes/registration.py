@@ -1,7 +1,6 @@
 """This module sets the labels and taints of Nodes, and lets pods onto a new Node once a test pod has started there."""
 
 import collections
-import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -19,6 +18,7 @@ from k8s_core.model.nodes.node_health import CHECKS, Impact
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import net
+from k8s_core.system.waiting import Deadline
 
 UNTESTED = "no test pod has run there yet"
 CLEARINGS, CLEARING_S = 3, 5  # a pod network may set the former range up again until its own pod has restarted
@@ -141,16 +141,16 @@ class Admit(Step):
         A node that only lacks a pod network, and has no failing pod, is left out: the pod network may be waiting for the removal
         of the taint.
         """
-        deadline, clearings = time.monotonic() + run.config["worker"]["ready_timeout_s"], collections.Counter[str]()
+        deadline, clearings = Deadline(run.config["worker"]["ready_timeout_s"], run.stop_if_requested), collections.Counter[str]()
         obstacles, observations = dict[str, str](), dict[str, Observation]()
-        while members:
+        for _ in deadline.attempts(lambda _: CLEARING_S if any(clearings.values()) else drain.POLL_S) if members else ():
             reports = gate.vitals(run, members)
             testing = [
                 name
                 for name, report in reports.items()
                 if not _stale(run.nodes[name], report["pod_ranges"]) or clearings[name] >= CLEARINGS
             ]
-            observations = gate.observe(run, reports, testing, deadline - time.monotonic(), {})
+            observations = gate.observe(run, reports, testing, deadline.left_s, {})
             obstacles = {name: _obstacle(observation) for name, observation in observations.items()}
             for name, report in gate.vitals(run, members).items():  # the test pod itself may have got a former address
                 if (ranges := _stale(run.nodes[name], report["pod_ranges"])) and clearings[name] < CLEARINGS:
@@ -165,10 +165,8 @@ class Admit(Step):
                 if not obstacles[name]:
                     run.warnings += [f"{name}: not checked: {text}." for text in _gaps(observation)]
             members = [node for node in members if obstacles.get(node.name)]
-            if not members or time.monotonic() > deadline:
+            if not members:
                 break
-            run.stop_if_requested()
-            time.sleep(CLEARING_S if any(clearings.values()) else drain.POLL_S)
         idle = {
             name
             for name, observation in observations.items()
@@ -189,9 +187,8 @@ class CheckReconnected(Step):
     part, changes_nodes = "nodes", True
 
     def execute(self, run: Run) -> Result:
-        names, give_up = [node.name for node in self.members if node.name not in run.stranded], run.give_up_after(gate.TEST_POD_S)
-        obstacles = dict.fromkeys(names, "")
-        while obstacles:
+        obstacles = {node.name: "" for node in self.members if node.name not in run.stranded}
+        for _ in run.deadline(gate.TEST_POD_S).attempts(drain.POLL_S) if obstacles else ():
             try:
                 observations = gate.observe(run, gate.vitals(run, [run.nodes[name] for name in obstacles]), obstacles, 0, {})
             except FormulaError as exc:
@@ -201,10 +198,11 @@ class CheckReconnected(Step):
                 for name, observation in observations.items()
                 if not node_reports.lacks_only_network(observation["node"]) and (error := _obstacle(observation))
             }
-            if obstacles and give_up():
-                text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
-                return Result("See the warning.", warnings=[text], pending=f"has not brought {some(obstacles)} back")
-            time.sleep(drain.POLL_S if obstacles else 0)
+            if not obstacles:
+                break
+        if obstacles:
+            text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
+            return Result("See the warning.", warnings=[text], pending=f"has not brought {some(obstacles)} back")
         return Result("Passed.")
 
 

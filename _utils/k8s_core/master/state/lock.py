@@ -4,11 +4,10 @@ import contextlib
 import fcntl
 import logging
 import os
-import time
 from collections.abc import Callable, Iterator
 
 from k8s_core.errors import suppress
-from k8s_core.system import files
+from k8s_core.system import files, waiting
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +31,9 @@ def run_lock(directory: str, holder: str, keep_waiting: Callable[[str], bool]) -
         yield True
         return
     with handle:
-        while not _acquire(handle.fileno()):
+        for _ in waiting.repeatedly(POLL_S):
+            if _acquire(handle.fileno()):
+                break
             handle.seek(0)
             other = handle.read()
             # The runner of release 0.2.0 takes the lock itself, and starts the orchestration in a child process.
@@ -42,7 +43,6 @@ def run_lock(directory: str, holder: str, keep_waiting: Callable[[str], bool]) -
             if not keep_waiting(other or "another run"):
                 yield False
                 return
-            time.sleep(POLL_S)
         with suppress(OSError):
             handle.truncate(0)
             os.write(handle.fileno(), f"{holder} {_signature(os.getpid())}".encode())

@@ -9,7 +9,7 @@ import json
 import logging
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -25,6 +25,7 @@ from k8s_core.model.runs.record import Record
 from k8s_core.model.runs.request import Request, Workflow, command
 from k8s_core.model.util import messages
 from k8s_core.system import calendar, files
+from k8s_core.system.waiting import Deadline
 
 log = logging.getLogger(__name__)
 
@@ -101,7 +102,7 @@ class TaskLog:
         transport, errors = Transport(self._declaration.opts, self._request.saltenv, self._request.pillarenv), []
         try:
             for node in nodes:
-                results, failures = orders.ask_any(transport, [node], "publish", {"tasks": states}, _after(PUBLISH_S))
+                results, failures = orders.ask_any(transport, [node], "publish", {"tasks": states}, Deadline(PUBLISH_S).is_over)
                 if results:
                     self._write(PUBLISHED, {"tasks": states, "nodes": nodes})
                     return
@@ -149,8 +150,3 @@ def record(request: Request, declaration: Declaration, result: Record) -> None:
             task_log.fail(name, advice if succeeded else summary.failures(result))
         if succeeded or name and request.scheduled:
             task_log.publish(only_changes=request.workflow is Workflow.DEPLOY)  # a restore may have brought back an old copy
-
-
-def _after(seconds: float) -> Callable[[], bool]:
-    deadline = time.monotonic() + seconds
-    return lambda: time.monotonic() > deadline

@@ -1,5 +1,7 @@
 """A rollout waits until each controller has its files from the master."""
 
+import time
+
 import pytest
 
 from k8s_core.master.controllers import certificates, survey
@@ -82,7 +84,7 @@ def test_node_without_a_status_lacks_all(surveyed, monkeypatch, response):
 def test_silent_node_is_not_waited_for(surveyed, minions, monkeypatch):
     run = surveyed({"files": {}})
     minions.unreachable = {"controller-2"}
-    monkeypatch.setattr(certificates.time, "sleep", lambda seconds: pytest.fail("it waits"))
+    monkeypatch.setattr(time, "sleep", lambda seconds: pytest.fail("it waits"))
     assert AwaitCertificates().attempt(run).outcome is Outcome.FAILED
 
 
