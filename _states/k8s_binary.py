@@ -27,7 +27,7 @@ def reachable(name: str, rows: list[Download]) -> Outcome:
 
     .. code-block:: yaml
 
-        The mirror of kubernetes_controller:binaries:mirror answers:
+        The mirror of kubernetes_controller:binaries:mirror responds:
           k8s_binary.reachable:
             - name: kubernetes_controller:binaries:mirror
             - rows: [{name: kubectl, source: https://dl.k8s.io/…}]
@@ -128,7 +128,7 @@ def unlinked(name: str, rows: list[Download]) -> Outcome:
 
     .. code-block:: yaml
 
-        The programs of before the adoption are in their places:
+        The former installer's programs are back in place:
           k8s_binary.unlinked:
             - rows: {{ cfg.downloads | json }}
     """

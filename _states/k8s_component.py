@@ -54,7 +54,7 @@ def renewed(name: str, components: Components) -> Outcome:
 
     .. code-block:: yaml
 
-        No certificate expires for a refused change:
+        Expiring certificates are renewed even if a change fails:
           k8s_component.renewed:
             - components: {{ cfg.components | json }}
     """
@@ -89,7 +89,7 @@ def switched(name: str, component: Component) -> Outcome:
 
     .. code-block:: yaml
 
-        kube-scheduler is stopped with its next generation:
+        kube-scheduler is switched to its declared generation without a start:
           k8s_component.switched:
             - name: kube-scheduler
             - component: {{ cfg.components["kube-scheduler"] | json }}
@@ -117,7 +117,7 @@ def removed(name: str, component: Component) -> Outcome:
 
     .. code-block:: yaml
 
-        kube-scheduler is off this node:
+        kube-scheduler is uninstalled:
           k8s_component.removed:
             - name: kube-scheduler
             - component: {{ cfg.components["kube-scheduler"] | json }}

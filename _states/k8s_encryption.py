@@ -22,7 +22,7 @@ def rewritten(name: str, api: Component) -> Outcome:
 
     .. code-block:: yaml
 
-        Every stored object is under the present key:
+        All stored objects are encrypted with the current key:
           k8s_encryption.rewritten:
             - api: {{ cfg.components["kube-apiserver"] | json }}
     """

@@ -84,7 +84,7 @@ def defragmented(name: str, component: Component) -> Outcome:
 
     .. code-block:: yaml
 
-        This node's member of etcd is defragmented:
+        This controller's etcd member is defragmented:
           k8s_etcd.defragmented:
             - component: {{ cfg.components["etcd"] | json }}
     """
@@ -110,7 +110,7 @@ def dispensable(name: str, component: Component) -> Outcome:
 
     .. code-block:: yaml
 
-        The cluster can do without the member of this node:
+        etcd keeps its quorum without this controller:
           k8s_etcd.dispensable:
             - component: {{ cfg.components["etcd"] | json }}
     """
@@ -132,7 +132,7 @@ def left(name: str, component: Component) -> Outcome:
 
     .. code-block:: yaml
 
-        The member of this node has left etcd:
+        This controller's member has left etcd:
           k8s_etcd.left:
             - component: {{ cfg.components["etcd"] | json }}
     """
@@ -178,7 +178,7 @@ def backup_unit_loaded(name: str) -> Outcome:
 
     .. code-block:: yaml
 
-        systemd has read the service of scheduled backups:
+        systemd has loaded the current backup service:
           k8s_etcd.backup_unit_loaded:
             - name: kubernetes-backup.service
     """

@@ -35,7 +35,7 @@ def passed(name: str, components: Components, notes: Sequence[str] = (), shared:
 
     .. code-block:: yaml
 
-        This node passes the preflight:
+        This controller passes the preflight:
           k8s_preflight.passed:
             - components: {{ cfg.components | json }}
     """

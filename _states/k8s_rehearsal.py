@@ -34,7 +34,7 @@ def passed(name: str, components: Components, preview: bool = False) -> Outcome:
 
     .. code-block:: yaml
 
-        This node's generations passed their rehearsal:
+        This controller's generations passed their rehearsal:
           k8s_rehearsal.passed:
             - components: {{ cfg.components | json }}
     """

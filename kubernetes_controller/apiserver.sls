@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# The API server of this node, running the generation that the pillar declares. #}
+{# Runs this controller's API server from the generation that the pillar declares. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}

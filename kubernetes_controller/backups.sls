@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# The scheduled backups of this node: a program and a timer of systemd, which need neither master nor minion. #}
+{# Installs the systemd timer and the program that take scheduled backups, or removes them if backups:schedule is not set.
+    The timer needs neither the master nor a running minion. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -23,12 +24,12 @@ include:
     - makedirs: True
     - show_changes: False
     - contents: {{ quoted(text) }}
-{# The program runs under the unit of an earlier release, but that release's script would not run under this unit. #}
+{# The order is settings, program, units. The new program also works with an older formula's unit, but not the other way round. #}
     - {{ "require_in" if path.endswith(".json") else "require" }}:
       - k8s_etcd: The program of scheduled backups is installed
 {% if path.endswith(".service") %}
     - require_in:
-      - k8s_etcd: systemd has read the service of scheduled backups
+      - k8s_etcd: systemd has loaded the current backup service
 {% elif path.endswith(timer) %}
     - watch_in:
       - service: Backups are taken on schedule
@@ -54,12 +55,12 @@ The destination of backups is configured:
     - require_in:
       - service: Backups are taken on schedule
 {% else %}
-No credentials of a destination are here:
+The credentials of a former backup destination are removed:
   file.absent:
     - name: {{ quoted(cfg.conf_dir ~ "/backup-rclone.conf") }}
 {% endif %}
 
-systemd has read the service of scheduled backups:
+systemd has loaded the current backup service:
   k8s_etcd.backup_unit_loaded:
     - name: kubernetes-backup.service
 
@@ -68,13 +69,13 @@ Backups are taken on schedule:
     - name: {{ timer }}
     - enable: True
     - require:
-      - k8s_etcd: systemd has read the service of scheduled backups
+      - k8s_etcd: systemd has loaded the current backup service
 {% elif salt["file.file_exists"]("/etc/systemd/system/" ~ timer) %}
-{% from "kubernetes_controller/macros.jinja" import no_backups %}
-{{ no_backups(cfg) }}
+{% from "kubernetes_controller/macros.jinja" import remove_backup_timer %}
+{{ remove_backup_timer(cfg) }}
 {% else %}
 
-No backup is declared:
+No scheduled backups are declared:
   test.succeed_without_changes: []
 {% endif %}
 {% endif %}

@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# Without a salt-master: the CAs, keys and certificates of the cluster, each controller's share of them for file_tree, and the
-    operator's kubeconfig. A master has orchestrate/pki.sls for that. #}
+{# Creates and renews the cluster's CAs, keys and certificates on a controller that has no master. It also writes each
+    controller's host directory and the admin kubeconfig. With a master, use orchestrate/pki.sls instead. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}

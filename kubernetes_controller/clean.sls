@@ -1,34 +1,35 @@
 #!jinja|yaml
-{# Takes the formula off a machine that is no controller any more: what runs is stopped and removed, its member leaves etcd. Data
-    and keys are moved aside. Logs, snapshots and accounts stay. #}
+{# Uninstalls a controller that was removed from the pillar: its member leaves etcd, and its components are stopped and removed.
+    Data and keys are moved aside. Logs, snapshots and accounts stay. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
-{% from "kubernetes_controller/macros.jinja" import no_backups, no_endpoint %}
+{% from "kubernetes_controller/macros.jinja" import remove_backup_timer, remove_shared_address %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
+{# Each state requires the one before it, so a failure stops the removal. #}
 {% set last = namespace(requisite="") %}
 
 include:
   - kubernetes_controller.flush
 {% if "etcd" in cfg.components %}
 
-The cluster can do without the member of this node:
+etcd keeps its quorum without this controller:
   k8s_etcd.dispensable:
     - component: {{ quoted(cfg.components["etcd"]) }}
-{% set last.requisite = "k8s_etcd: The cluster can do without the member of this node" %}
+{% set last.requisite = "k8s_etcd: etcd keeps its quorum without this controller" %}
 {% endif %}
 {% for name in cfg.components | reverse %}
 {% if name == "etcd" %}
 
-The member of this node has left etcd:
+This controller's member has left etcd:
   k8s_etcd.left:
     - component: {{ quoted(cfg.components["etcd"]) }}
     - require:
       - {{ last.requisite }}
-{% set last.requisite = "k8s_etcd: The member of this node has left etcd" %}
+{% set last.requisite = "k8s_etcd: This controller's member has left etcd" %}
 {% endif %}
 
-{{ name }} is off this node:
+{{ name }} is uninstalled:
   k8s_component.removed:
     - name: {{ name }}
     - component: {{ quoted(cfg.components[name]) }}
@@ -36,10 +37,10 @@ The member of this node has left etcd:
     - require:
       - {{ last.requisite }}
 {% endif %}
-{% set last.requisite = "k8s_component: " ~ name ~ " is off this node" %}
+{% set last.requisite = "k8s_component: " ~ name ~ " is uninstalled" %}
 {% endfor %}
 
-No release is left on this node:
+The downloaded releases are removed:
   k8s_binary.removed:
     - rows: {{ quoted(cfg.downloads) }}
     - require:
@@ -50,12 +51,12 @@ needrestart has no exemption for the control plane:
   file.absent:
     - name: /etc/needrestart/conf.d/kubernetes_controller.conf
     - require:
-      - k8s_binary: No release is left on this node
+      - k8s_binary: The downloaded releases are removed
 {% endif %}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}
-{{ no_backups(cfg, after="k8s_binary: No release is left on this node") }}
+{{ remove_backup_timer(cfg, after="k8s_binary: The downloaded releases are removed") }}
 {% endif %}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
-{{ no_endpoint(cfg.conf_dir, after="k8s_binary: No release is left on this node") }}
+{{ remove_shared_address(cfg.conf_dir, after="k8s_binary: The downloaded releases are removed") }}
 {% endif %}
 {% endif %}

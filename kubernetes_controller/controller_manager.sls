@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# The controller manager of this node, running the generation that the pillar declares. #}
+{# Runs this controller's controller manager from the generation that the pillar declares. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -13,7 +13,7 @@ kube-controller-manager runs as declared:
   k8s_component.running:
     - name: kube-controller-manager
     - component: {{ quoted(cfg.components["kube-controller-manager"]) }}
-{# With failhard, Salt would return from a failure elsewhere while this one still restarts. #}
+{# Not in parallel with failhard: a failure of another state would end the run while this component is still restarting. #}
     - parallel: {{ not opts.failhard }}
     - require:
       - sls: kubernetes_controller.prepare

@@ -51,7 +51,7 @@ apiserver:
     shutdown-send-retry-after: true # without it each restart takes 60 s more
     shutdown-watch-termination-grace-period: 1ms # ends watches at once; with 0, the port would be closed 2 s longer
     tls-cert-file: "{live}/tls.crt"
-    tls-cipher-suites: &ciphers # of TLS 1.2; those of 1.3 cannot be chosen
+    tls-cipher-suites: &ciphers # for TLS 1.2; the suites of TLS 1.3 cannot be configured
       - TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
       - TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
       - TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256
@@ -65,7 +65,7 @@ apiserver:
   # reload: the component rereads the file by itself, and the gate can verify that. A change of any other file causes a restart.
   # fits: keep only the certificate that matches this key, because a file used for signing must have exactly one certificate.
   files:
-    ca.crt: {pki: [kubernetes-ca.crt]} # what the gate verifies the API server against
+    ca.crt: {pki: [kubernetes-ca.crt]} # the CA with which the gate verifies the API server
     client-ca.crt: {pki: [kubernetes-ca.crt, signer-ca.crt]}
     kubelet-ca.crt: {pki: [kubernetes-ca.crt, signer-ca.crt]}
     tls.crt: {pki: [apiserver.crt], reload: true}
@@ -142,7 +142,7 @@ apiserver:
       After: [network-online.target, etcd.service]
       StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it exits
     Service:
-      Type: notify # the API server and etcd report to systemd that they are up; the others do not
+      Type: notify # only the API server and etcd tell systemd when they are up
       LimitNOFILE: 65536 # open files
       # The API server needs chown, because it gives a new audit log the owner of the previous log.
       SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"]
@@ -227,7 +227,7 @@ scheduler:
     bind-address: "{address}"
     client-ca-file: "{live}/client-ca.crt"
     config: "{live}/scheduler.yaml"
-    profiling: false # deprecated, but the CIS benchmark looks only here
+    profiling: false # deprecated, but the CIS benchmark checks only this flag
     requestheader-allowed-names: [front-proxy-client]
     requestheader-client-ca-file: "{live}/front-proxy-ca.crt"
     secure-port: "{port}"
@@ -334,7 +334,7 @@ unit:
     Group: "{group}"
     Restart: always
     RestartSec: 1 # seconds
-    OOMScoreAdjust: -998 # if memory is short, the kernel kills the highest first; guaranteed pods have -997
+    OOMScoreAdjust: -998 # if memory is short, the kernel kills the highest score first; guaranteed pods have -997
     # The following options limit what the processes can do, see systemd.exec(5). The formula also hides the directories of
     # the other components (InaccessiblePaths), except those that a flag names.
     CapabilityBoundingSet: "" # a port below 1024 needs CAP_NET_BIND_SERVICE here and in AmbientCapabilities
@@ -461,7 +461,7 @@ worker:
       rotateCertificates: true
       tlsCertFile: /etc/kubernetes/kubelet.crt
       tlsPrivateKeyFile: /etc/kubernetes/kubelet.key
-      tlsCipherSuites: # of TLS 1.2, spelled as the CIS benchmark has them
+      tlsCipherSuites: # for TLS 1.2, spelled as in the CIS benchmark
         - TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
         - TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
         - TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305

@@ -1,22 +1,25 @@
 #!jinja|yaml
-{# The address of the cluster, which one of the controllers has, and a load balancer on each. #}
+{# Runs keepalived, which gives the shared address to one of the controllers, and HAProxy, which forwards requests to the API
+    servers. It removes both if endpoint:managed is false. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif cfg.rollout.mode != "automatic" %}
 
-The address of the cluster waits for a rollout:
+Changes of the shared address wait for an operator's deploy:
   test.succeed_without_changes: []
 {% elif cfg.endpoint.managed %}
-{# The orchestration says which addresses nobody has any more, and that all others know this controller by now. #}
-{% set others = salt["k8s_config.endpoint"](pillar.get("kubernetes_controller_left", [])) %}
-{% if others.unknown and not pillar.get("kubernetes_controller_known") %}
+{# The master sets two keys. kubernetes_controller_left lists the addresses of removed controllers that run no keepalived any more.
+    kubernetes_controller_known confirms that the other controllers have this one as a keepalived peer. Until they do, a new
+    controller would get no advertisements from the holder, and would claim the shared address as well. #}
+{% set peering = salt["k8s_config.endpoint"](pillar.get("kubernetes_controller_left", [])) %}
+{% if peering.unknown and not pillar.get("kubernetes_controller_known") %}
 
-The address of the cluster waits until the other controllers know this one:
+keepalived waits until the other controllers have this one as a peer:
   test.succeed_without_changes: []
 {% else %}
-{% set words = dict(cfg.endpoint, id=cfg.node.id, controllers=cfg.controllers, peers=others.peers, api_port=cfg.apiserver.port,
-                     interface=cfg.interface) %}
+{% set template_values = dict(cfg.endpoint, id=cfg.node.id, controllers=cfg.controllers, peers=peering.peers,
+                              api_port=cfg.apiserver.port, interface=cfg.interface) %}
 
 include:
   - kubernetes_controller.flush
@@ -25,11 +28,11 @@ include:
 HAProxy and keepalived run as declared:
   k8s_endpoint.running:
     - api: {{ quoted(cfg.components["kube-apiserver"]) }}
-    - words: {{ quoted(words) }}
+    - words: {{ quoted(template_values) }}
     - require:
       - k8s_component: kube-apiserver runs as declared
 
-The address of the cluster answers:
+The shared address responds:
   k8s_health.ready:
     - components: {{ quoted({"kube-apiserver": cfg.components["kube-apiserver"]}) }}
     - endpoint: {{ quoted(cfg.endpoint) }}
@@ -38,13 +41,13 @@ The address of the cluster answers:
       - k8s_endpoint: HAProxy and keepalived run as declared
 {% endif %}
 {% elif salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
-{% from "kubernetes_controller/macros.jinja" import no_endpoint %}
+{% from "kubernetes_controller/macros.jinja" import remove_shared_address %}
 
 include:
   - kubernetes_controller.flush
-{{ no_endpoint(cfg.conf_dir) }}
+{{ remove_shared_address(cfg.conf_dir) }}
 {% else %}
 
-No address of the cluster is declared:
+No shared address is declared:
   test.succeed_without_changes: []
 {% endif %}

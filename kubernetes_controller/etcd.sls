@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# The etcd member of this node, where etcd:managed is true, running the generation that the pillar declares. #}
+{# Runs this controller's etcd member from the generation that the pillar declares. It has no states if etcd is external. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}

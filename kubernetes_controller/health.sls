@@ -1,6 +1,7 @@
 #!jinja|yaml
-{# Whether every component of this node serves, asked at the address that it really binds; changes nothing.
-    pillar='{"kubernetes_controller_mended_before": true}' comes from a run whose earlier steps start what does not serve. #}
+{# Checks that each component of this controller serves at the address that it listens on. It changes nothing.
+    The master sets kubernetes_controller_mended_before if earlier steps of its run restart the components that are down. A dry
+    run then reports such a component as unknown, and does not fail. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# A whole controller: binaries, accounts, every component in its order, the cluster's objects, links, the shared address, backups, health. #}
+{# Sets up a whole controller: binaries, accounts, each component in turn, the cluster's objects, links, the shared address and
+    scheduled backups. It ends with a health check. docs/pillar.md lists the SLS files that it includes. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -22,13 +23,14 @@ include:
   - kubernetes_controller.health
   - kubernetes_controller.renewal
 
-{# The order must not depend on state_auto_order. A require_any waits for all that it lists, but needs only one to succeed. #}
+{# These requisites fix the order, so that it does not depend on Salt's setting state_auto_order. A require_any waits for all the
+    states that it lists, but needs only one of them to succeed. #}
 extend:
 {% for name in cfg.components %}
   {{ name }} runs as declared:
     k8s_component:
       - require:
-        - k8s_rehearsal: This node's generations passed their rehearsal
+        - k8s_rehearsal: This controller's generations passed their rehearsal
 {% if name in cfg.after %}
         - k8s_component: {{ cfg.after[name] }} runs as declared
 {% endif %}
@@ -43,7 +45,7 @@ extend:
 {% endif %}
 {% endif %}
 {% endfor %}
-  No certificate expires for a refused change:
+  Expiring certificates are renewed even if a change fails:
     k8s_component:
       - onfail:
 {% for name in cfg.components %}
@@ -54,7 +56,7 @@ extend:
       - mended_before: True
       - require_any:
         - sls: kubernetes_controller.endpoint
-        - k8s_preflight: This node passes the preflight
+        - k8s_preflight: This controller passes the preflight
       - require:
 {% for name in cfg.components %}
         - k8s_component: {{ name }} runs as declared

@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# Links in bin_dir for people, to the declared releases once they run; a refused release leaves them as they are. #}
+{# Links the binaries of the declared releases into bin_dir, for use in a shell. The links change only once a release runs, so
+    a release that was refused or rolled back leaves them as they are. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,6 +1,8 @@
 #!jinja|yaml
-{# Controllers that left, or lost their data, are no members of etcd any more; run on one controller that stays. With
-    pillar='{"kubernetes_controller_release": true}' also those that still answer: no API server names them any more. #}
+{# Internal. Removes the etcd members of controllers that are no longer declared, or that have lost their data. A rollout applies
+    this to one of the remaining controllers.
+    By default it removes only members that are down. Once no API server uses the others, the master sets
+    kubernetes_controller_release, which removes them, too. That key has nothing to do with a release of Kubernetes. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}

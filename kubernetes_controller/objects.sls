@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# The objects that the cluster needs from its installer; any controller applies what it finds different. #}
+{# Creates or updates the Kubernetes objects that the pillar key `objects` declares, such as RBAC bindings. Any controller that
+    finds one missing or different applies it. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -25,7 +26,7 @@ include:
 {% endfor %}
 {% if not cfg.objects.values() | selectattr("metadata.name", "equalto", "cluster-info") | list %}
 
-Machines that join by kube-public/cluster-info get the present CA:
+The ConfigMap kube-public/cluster-info has the current CA:
   k8s_object.cluster_info:
     - api: {{ quoted(cfg.components["kube-apiserver"].api) }}
     - require:

@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# What the components need of this machine: accounts, the directory of their logs, no restarts by needrestart, and the
-    distribution's packages for encrypted backups and for a shared address. An account that is there is left as it is. #}
+{# Prepares the machine for the components: their accounts and log directory, an exemption from needrestart, and the packages
+    that the shared address and scheduled backups need. An existing account is left as it is. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -10,7 +10,7 @@ include:
   - kubernetes_controller.flush
   - kubernetes_controller.preflight
 
-{# Others may use a directory that exists, so it only gets the permission to pass: the lowest bit of its mode. #}
+{# Other programs may use an existing directory, so it keeps its mode and only gets o+x, which makes the mode an odd number. #}
 {% set mode = salt["file.get_mode"](cfg.log_dir) | int if salt["file.directory_exists"](cfg.log_dir) else 755 %}
 {{ quoted(cfg.log_dir ~ " holds the logs of the components") }}:
   file.directory:
@@ -18,12 +18,12 @@ include:
     - mode: "{{ '%04d' | format(mode if mode is odd else mode + 1) }}"
     - makedirs: True
     - require:
-      - k8s_preflight: This node passes the preflight
+      - k8s_preflight: This controller passes the preflight
 
-{% set before_packages = "k8s_preflight: This node passes the preflight" %}
+{% set before_packages = "k8s_preflight: This controller passes the preflight" %}
 {% if salt["file.directory_exists"]("/etc/needrestart") %}
 
-needrestart leaves the control plane alone:
+needrestart does not restart the control plane:
   file.managed:
     - name: /etc/needrestart/conf.d/kubernetes_controller.conf
     - mode: "0644"
@@ -31,13 +31,13 @@ needrestart leaves the control plane alone:
     - contents: {{ quoted(cfg.needrestart) }}
     - require:
       - {{ before_packages }}
-{% set before_packages = "file: needrestart leaves the control plane alone" %}
+{% set before_packages = "file: needrestart does not restart the control plane" %}
 {% endif %}
 
 {% for program in ("haproxy", "keepalived") if cfg.endpoint.managed and cfg.rollout.mode == "automatic" %}
 {% if not salt["cmd.which"](program) %}
 
-{{ program }} does not start as the distribution has it:
+{{ program }} is masked so that its package does not start it:
   service.masked:
     - name: {{ program }}
     - require:
@@ -47,7 +47,7 @@ needrestart leaves the control plane alone:
   pkg.installed:
     - name: {{ program }}
     - require:
-      - service: {{ program }} does not start as the distribution has it
+      - service: {{ program }} is masked so that its package does not start it
 {% endif %}
 {% endfor %}
 
@@ -69,11 +69,10 @@ needrestart leaves the control plane alone:
     - name: {{ quoted(component.group) }}
     - system: True
     - require:
-      - k8s_preflight: This node passes the preflight
+      - k8s_preflight: This controller passes the preflight
 
-{# A state that is there and skipped would make Salt load every state module that it has, two seconds on each node. #}
-{% set missing = not salt["user.info"](component.user) %}
-{% if missing %}
+{# This is no `unless`, because skipping a state makes Salt load all its state modules, which takes two seconds. #}
+{% if not salt["user.info"](component.user) %}
 
 {{ name }} has an account:
   user.present:

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# Whether what is declared for this node works, shown beside what runs; asked before any component is touched. #}
+{# Tries this controller's new generations in a sandbox, on a copy of etcd's data, before any running component changes. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -9,7 +9,7 @@ include:
   - kubernetes_controller.flush
   - kubernetes_controller.prepare
 
-This node's generations passed their rehearsal:
+This controller's generations passed their rehearsal:
   k8s_rehearsal.passed:
     - components: {{ quoted(cfg.components) }}
 {% if pillar.get("kubernetes_controller_preview") %}

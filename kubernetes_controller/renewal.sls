@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# Renewed certificates in the place of expiring ones, with all else as it is live. It needs no preflight to pass. #}
+{# Replaces expiring certificates, and keeps the live release, flags and other files. init.sls runs this only after a change was
+    refused or rolled back, so it does not require the preflight. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -8,7 +9,7 @@
 include:
   - kubernetes_controller.flush
 
-No certificate expires for a refused change:
+Expiring certificates are renewed even if a change fails:
   k8s_component.renewed:
     - components: {{ quoted(cfg.components) }}
 {% endif %}

@@ -1,21 +1,22 @@
 #!jinja|yaml
-{# Gives the components of an unfinished adoption back to their static pods or units; a step of `k8s_rollout.abandon adoption`.
-    etcd goes first, because kubeadm's API server uses only the member beside it. Releases and accounts stay. #}
+{# Internal. Gives the components of an unfinished adoption back to the former installer's static pods or units. It is a step of
+    `k8s_rollout.abandon adoption`. Downloaded releases and accounts stay.
+    etcd goes first, because kubeadm's API server uses only the member on its own machine. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
-{% from "kubernetes_controller/macros.jinja" import no_backups %}
+{% from "kubernetes_controller/macros.jinja" import remove_backup_timer %}
 {% if not cfg %}
 {{ unready }}
 {% elif salt["k8s_adoption.stages"]().values() | reject("eq", "finishing") | list %}
-{% set last = namespace(requisite="k8s_binary: The programs of before the adoption are in their places") %}
+{% set last = namespace(requisite="k8s_binary: The former installer's programs are back in place") %}
 
 include:
   - kubernetes_controller.flush
 
-The programs of before the adoption are in their places:
+The former installer's programs are back in place:
   k8s_binary.unlinked:
     - rows: {{ quoted(cfg.downloads) }}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}
-{{ no_backups(cfg, after=last.requisite) }}
+{{ remove_backup_timer(cfg, after=last.requisite) }}
 {% endif %}
 {% for name in ("etcd", "kube-scheduler", "kube-controller-manager", "kube-apiserver") if name in cfg.components %}
 
@@ -29,6 +30,6 @@ The programs of before the adoption are in their places:
 {% endfor %}
 {% else %}
 
-This node has nothing to go back to:
+This controller has no adoption to abandon:
   test.nop: []
 {% endif %}

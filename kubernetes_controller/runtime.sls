@@ -1,17 +1,18 @@
 #!jinja|yaml
-{# What a kubelet needs of its machine. A rollout applies this to the nodes on which machine/kubelet/machine.py misses some of it. #}
-{% from "kubernetes_controller/macros.jinja" import refused with context %}
+{# Prepares a node for its kubelet: containerd, CNI plugins, packages and kernel settings. A rollout applies this to each node
+    whose survey reports one of them as missing. #}
+{% from "kubernetes_controller/macros.jinja" import fail with context %}
 {% set manifest = pillar.get("kubernetes_worker", {}).get("node.json") %}
 {% set needs = salt["k8s_node.needs"](manifest | load_json) if manifest and "k8s_node.needs" in salt else {} %}
 {% if not needs %}
 
-A rollout has prepared this node:
-{{ refused("This node lacks its files from the master, or the formula's modules. Declare the node in "
-            ~ "kubernetes_controller:workers, and run on the master: salt-run k8s_rollout.deploy") }}
+This node has its files and modules from the master:
+{{ fail("This node lacks its files from the master, or the formula's modules. Declare the node in "
+        ~ "kubernetes_controller:workers, and run on the master: salt-run k8s_rollout.deploy") }}
 {% elif needs.error %}
 
 Only root can change the CNI plugins:
-{{ refused(needs.error) }}
+{{ fail(needs.error) }}
 {% else %}
 {% set mark = "/etc/kubernetes/node/runtime" %}
 {% for path in needs.exposed %}
@@ -25,7 +26,7 @@ Only root can change the CNI plugins:
 {% endfor %}
 {% if needs.needrestart %}
 
-needrestart leaves kubelet, kube-proxy and containerd alone:
+needrestart does not restart kubelet, kube-proxy or containerd:
   file.managed:
     - name: /etc/needrestart/conf.d/kubernetes_node.conf
     - contents: {{ needs.needrestart | yaml_dquote }}
@@ -34,29 +35,30 @@ needrestart leaves kubelet, kube-proxy and containerd alone:
     - order: 1
 {% endif %}
 {% if needs.containerd %}
+{# The mark comes first. After a power cut, a containerd without it would pass for one that somebody else has installed. #}
 
-The formula manages containerd here:
+containerd is marked as managed by the formula:
   file.managed:
     - name: {{ mark }}
     - contents: kubernetes_controller has installed containerd, and manages /etc/containerd/config.toml.
     - makedirs: True
 
-That is on disk before containerd is:
+The mark of containerd is on disk:
   cmd.run:
     - name: sync --file-system /etc
     - onchanges:
       - file: {{ mark }}
 
-{# A downloaded containerd runs in this package's unit, and falls back on its programs. #}
+{# A downloaded containerd needs the package, too: it runs in the package's unit, which has the package's programs in its PATH. #}
 containerd is installed:
   pkg.installed:
     - pkgs: [containerd, containernetworking-plugins]
     - install_recommends: False
     - require:
-      - cmd: That is on disk before containerd is
+      - cmd: The mark of containerd is on disk
 {% endif %}
 
-kube-proxy, the gate and pod networks have their programs:
+The packages for kube-proxy, the gate and pod networks are installed:
   pkg.installed:
     - pkgs: {{ (["nftables"] + needs.packages + (["containernetworking-plugins"] if needs.plugins else [])) | unique | list | json }}
     - install_recommends: False
@@ -65,10 +67,10 @@ kube-proxy, the gate and pod networks have their programs:
 The CNI plugins are where pod networks expect them:
   k8s_cni.installed:
     - require:
-      - pkg: kube-proxy, the gate and pod networks have their programs
+      - pkg: The packages for kube-proxy, the gate and pod networks are installed
 {% endif %}
 
-{# Many guides use the same file name, so it may list other modules. #}
+{# Many guides use the same file name, so the file may already list other modules, which must stay. #}
 The kernel modules are loaded at boot:
   file.append:
     - name: /etc/modules-load.d/kubernetes.conf
@@ -82,7 +84,7 @@ The kernel modules are loaded:
     - unless: test -d /proc/sys/net/bridge && test -e /proc/sys/net/netfilter/nf_conntrack_count && grep -qw overlay /proc/filesystems
 {% for name, value in needs.sysctls.items() %}
 
-The kernel has {{ name }} as pods need it:
+The kernel setting {{ name }} has the value that pods need:
   sysctl.present:
     - name: {{ name }}
     - value: {{ value }}

@@ -1,23 +1,24 @@
 #!jinja|yaml
-{# Components that are to run another generation stand still with it, until k8s_component.start: used where all controllers have to
-    change together. Only the workflow that starts them again says so. #}
+{# Internal. Stops each component whose generation has changed, and promotes the new generation without starting it.
+    To replace keys without an overlap, the master applies this to all controllers, and then calls k8s_component.start. It sets
+    kubernetes_controller_together to say so. Without that key this SLS fails, because it would leave the cluster down. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
-{% from "kubernetes_controller/macros.jinja" import refused with context %}
+{% from "kubernetes_controller/macros.jinja" import fail with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif not pillar.get("kubernetes_controller_together") %}
 
-Somebody starts again what stops here:
-{{ refused("This SLS only stops what has changed. It is a step of orchestrations that exchange keys without overlap. To bring a "
-            ~ "change to the controllers, run `salt-run k8s_rollout.deploy`. Nothing was touched.") }}
+This SLS is applied by a command that starts the components again:
+{{ fail("This SLS only stops what has changed. It is a step of orchestrations that exchange keys without overlap. To bring a "
+        ~ "change to the controllers, run `salt-run k8s_rollout.deploy`. Nothing was touched.") }}
 {% else %}
 {% for name in cfg.components | reverse %}
 
-{{ name }} is stopped with its next generation:
+{{ name }} is switched to its declared generation without a start:
   k8s_component.switched:
     - name: {{ name }}
     - component: {{ quoted(cfg.components[name]) }}
-{# No requisite, because one that fails must not keep the others on their old generation. #}
+{# This is no requisite, because a component that fails must not keep the others on their old generations. #}
     - order: {{ loop.index }}
 {% endfor %}
 {% endif %}

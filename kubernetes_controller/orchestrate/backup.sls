@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# One file from which the whole cluster can be rebuilt. #}
+{# Takes a backup: one file from which the whole cluster can be rebuilt. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# Every declared controller has this version of the formula, answers, and finds its own pillar in order. #}
+{# Checks that each declared controller responds, has this version of the formula, and has a valid pillar. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# Each member of etcd gives back the space that its data do not use, the leader last. #}
+{# Defragments the etcd members one at a time, the leader last. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# From a pillar to a healthy control plane. With pillar='{"scheduled": true}', rollout:mode decides what waits for an operator. #}
+{# Brings the cluster to the state that the pillar declares. With pillar='{"scheduled": true}', rollout:mode decides which
+    changes wait for an operator. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

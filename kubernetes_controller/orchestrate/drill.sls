@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# A backup is proven by starting an API server on it. The pillar key kubernetes_controller_restore has `source` (file),
-    `identity` and `signer`, as k8s_rollout.drill takes them. #}
+{# Proves a backup by starting an API server on it. The pillar key kubernetes_controller_restore takes `source` (file),
+    `identity` and `signer`, as k8s_rollout.drill does. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# A machine that somebody took over loses all that it had: pillar='{"evict": "controller-2", "confirm": true}'. #}
+{# Locks a compromised machine out of the cluster: pillar='{"evict": "controller-2", "confirm": true}'. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

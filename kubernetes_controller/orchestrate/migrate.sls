@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# All stored objects are in their current storage version. #}
+{# Rewrites all stored objects in their current storage version. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# The CAs, keys and certificates of the cluster are on the master, and each controller has its share of them. #}
+{# Issues the cluster's CAs, keys and certificates on the master, and puts each controller's files into its host directory. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

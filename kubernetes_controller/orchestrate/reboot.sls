@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# The controllers are rebooted one at a time. It needs `confirm` in the pillar. The key kubernetes_controller_reboot has
-    `nodes`, `if_required`, `sls` and `timeout_s`, as k8s_rollout.reboot takes them. #}
+{# Reboots the controllers one at a time. It needs `confirm` in the pillar. The key kubernetes_controller_reboot takes `nodes`,
+    `if_required`, `sls` and `timeout_s`, as k8s_rollout.reboot does. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

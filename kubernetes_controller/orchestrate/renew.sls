@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# Certificates that are due are renewed and rolled out; with pillar='{"force": true}' all leaf certificates are.
-    Fit for a schedule of the master: with pillar='{"scheduled": true}' what else waits is left to rollout:mode. #}
+{# Renews the certificates that are due, and rolls them out. pillar='{"force": true}' renews all leaf certificates.
+    In a schedule, pass pillar='{"scheduled": true}': rollout:mode then decides whether other pending changes are applied, too. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

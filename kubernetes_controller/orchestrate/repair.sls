@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# What is safe to repair is repaired: a broken member of etcd, and the RBAC defaults. It needs `confirm` in the pillar. #}
+{# Repairs what is safe to repair: a broken etcd member, and the default RBAC objects. It needs `confirm` in the pillar. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# From one CA to another: pillar='{"authority": "kubernetes"}', or a list, or all. The other keys (until, overlap, confirm,
-    ignore_pods) are the arguments of k8s_rollout.rotate_ca. #}
+{# Replaces a CA: pillar='{"authority": "kubernetes"}', or a list of CAs, or "all". The pillar also takes `until`, `overlap`,
+    `confirm` and `ignore_pods`, as k8s_rollout.rotate_ca does. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# From one issuer of service-account tokens to another that the pillar lists before it. #}
+{# Changes the issuer of service-account tokens to the one that the pillar now lists first. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

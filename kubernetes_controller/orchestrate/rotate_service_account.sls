@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# From one service-account key to another. The pillar takes the arguments of k8s_rollout.rotate_service_account. #}
+{# Replaces the key that signs service-account tokens. The pillar takes the arguments of k8s_rollout.rotate_service_account. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -1,5 +1,6 @@
 #!jinja|yaml
-{# What a machine needs to join as a worker. The pillar key kubernetes_controller_worker has `name`, `address` and `server`. #}
+{# Makes the files with which a machine joins as a worker. The pillar key kubernetes_controller_worker takes `name`, `address`
+    and `server`. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

@@ -18,7 +18,7 @@ HOMES = {
 }
 SERVICES = ["apparmor", "chrony", "cron", "dbus", "rsyslog", "ssh", "systemd-logind", "systemd-networkd", "systemd-udevd"]
 SLICE = "/sys/fs/cgroup/kubernetes_rehearsal.slice"
-REHEARSAL = "This node's generations passed their rehearsal"
+REHEARSAL = "This controller's generations passed their rehearsal"
 MIB = 1 << 20
 
 

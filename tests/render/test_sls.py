@@ -180,8 +180,8 @@ def test_needrestart_is_told_of_the_units_before_a_package_is_installed(renderin
     minion.fake("cmd.which", return_value=None)
     minion.fake("file.directory_exists", lambda path: path == "/etc/needrestart")
     chunks = {chunk["__id__"]: chunk for chunk in minion.low("kubernetes_controller.prepare")[0]}
-    exemption = chunks["needrestart leaves the control plane alone"]
-    assert chunks["haproxy does not start as the distribution has it"]["require"] == [{"file": exemption["__id__"]}]
+    exemption = chunks["needrestart does not restart the control plane"]
+    assert chunks["haproxy is masked so that its package does not start it"]["require"] == [{"file": exemption["__id__"]}]
     pattern = re.search(r"^\$nrconf\{override_rc\}\{qr/(.*)/\} = 0;$", exemption["contents"], re.M)[1]
     ours = ["kube-apiserver", "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", *["etcd"] * is_managed]
     assert {unit for unit in [*ours, "etcd", "haproxy", "kubelet"] if re.search(pattern, f"{unit}.service")} == {*ours}
@@ -284,8 +284,8 @@ def test_only_an_orchestration_that_starts_them_again_stops_components(rendering
 
 
 ENDED = {
-    "No backup is taken on schedule": ["kubernetes-backup.timer"],
-    "No address of the cluster is on this node": ["kubernetes-keepalived.service", "kubernetes-haproxy.service"],
+    "The backup timer is stopped": ["kubernetes-backup.timer"],
+    "HAProxy and keepalived are stopped": ["kubernetes-keepalived.service", "kubernetes-haproxy.service"],
 }
 
 
@@ -300,7 +300,7 @@ def test_what_is_not_declared_any_more_ends_and_a_node_that_may_not_be_cleaned_k
         (arguments,) = high[state_id].values()
         said = {name: value for argument in arguments for name, value in argument.items()}
         assert (said["names"], said["enable"]) == (ENDED[state_id], False)
-        assert said.get("require") == ([{"k8s_binary": "No release is left on this node"}] if sls == "clean" else None)
+        assert said.get("require") == ([{"k8s_binary": "The downloaded releases are removed"}] if sls == "clean" else None)
         assert f"/etc/systemd/system/{ENDED[state_id][0]} is gone" in high
 
 
@@ -322,7 +322,7 @@ def test_a_scheduled_run_leaves_the_shared_address_to_the_operator(rendering, mo
     one = rendering({"endpoint": {"managed": True, "address": "10.8.0.100"}, "rollout": {"mode": mode}})
     high = one.render("kubernetes_controller.endpoint")[1]
     assert ("HAProxy and keepalived run as declared" in high) is (mode == "automatic")
-    assert ("The address of the cluster waits for a rollout" in high) is (mode != "automatic")
+    assert ("Changes of the shared address wait for an operator's deploy" in high) is (mode != "automatic")
 
 
 @pytest.mark.parametrize("known", [False, True])
@@ -334,7 +334,7 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     one.fake("machine.generation.cluster_mark.mark", return_value=mark)
     high = one.render("kubernetes_controller.endpoint")[1]
     assert ("HAProxy and keepalived run as declared" in high) is known
-    assert ("The address of the cluster waits until the other controllers know this one" in high) is not known
+    assert ("keepalived waits until the other controllers have this one as a peer" in high) is not known
 
 
 @pytest.mark.parametrize(

@@ -139,7 +139,7 @@ def test_a_minion_that_was_never_synced_gets_the_modules_by_state_apply_and_the_
     sls = "kubernetes_controller.encryption"
     states = salted.apply(sls)
     assert all(state["result"] for state in states.values()), said(states)
-    assert f"{sls} is applied with them" in states
+    assert f"{sls} is applied with the synced modules" in states
     assert "k8s_config.load" in salted.functions()
     again = salted.apply(sls)
     assert list(again) == ["Every stored object is under the present key"]

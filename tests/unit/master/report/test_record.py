@@ -39,7 +39,7 @@ def component(result, changes=None, comment="", name="kube-scheduler", function=
 
 def preflight(comment):
     state = {"__sls__": "kubernetes_controller.preflight", "result": False, "comment": comment}
-    return {"k8s_preflight_|-This node passes the preflight_|-a_|-passed": state}
+    return {"k8s_preflight_|-This controller passes the preflight_|-a_|-passed": state}
 
 
 def state_run(recorder, responses, title="a state run", part="scheduler"):
