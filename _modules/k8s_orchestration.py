@@ -44,7 +44,7 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
     return {
         "serving": rollout.serving,
         "installed": rollout.installed,
-        "phases": [[phase.sls, phase.nodes] for phase in rollout.phases],
+        "phases": [[phase.sls, phase.controllers] for phase in rollout.phases],
         "unsynced": run.cluster.unsynced,
         "mode": rollout.mode,
         "ignore": ignore,

@@ -779,7 +779,7 @@ def adopt(
     if finish and until:
         raise ConfigError(["until: finishing cannot pause. Leave it out."])
     if not generates:
-        return _run(Workflow.ADOPT, confirm=confirm, nodes=tuple(nodes or ()), until=until, finish=finish, **common)
+        return _run(Workflow.ADOPT, confirm=confirm, controllers=tuple(nodes or ()), until=until, finish=finish, **common)
     if path and os.path.lexists(path):
         raise ConfigError([f"path: {path} exists. Name a new file."])
     declaration = RUNNER.declaration(common.get("saltenv"), common.get("pillarenv"))

@@ -239,7 +239,7 @@ def test_saltenv(salted, command):
 # -- how code gets to where it runs -----------------------------------------------------------------------------------
 
 
-def node_code(directory):
+def minion_code(directory):
     return {path for path in synced.installed(directory) if not path.startswith(synced.MASTER_ONLY)}
 
 
@@ -260,7 +260,7 @@ def test_archive_replaces_the_former_layout(salted, master):
     salted.call("saltutil.refresh_modules")
     states, status = salted.orchestrate(CONTROLLERS)
     assert status == 0, states
-    assert set(synced.installed(root)) == node_code(master.config["extension_modules"])
+    assert set(synced.installed(root)) == minion_code(master.config["extension_modules"])
     assert (root / "modules/site.py").exists()
 
 

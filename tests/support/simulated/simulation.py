@@ -47,7 +47,7 @@ from tests.support.simulated.simulated_nodes import Kubelet, public_keys
 DEFAULTS = TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
 BUNDLES = ("kubernetes-ca.crt", "signer-ca.crt", "etcd-ca.crt", "front-proxy-ca.crt", "service-account.pub")  # the first signs
 FORMULA = SimpleNamespace(
-    saltenv="base", node_digests={}, defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: []
+    saltenv="base", minion_digests={}, defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: []
 )
 NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "recreate")} | {"until": ""}
 RESPONSES = {  # that do not depend on the node, by function

@@ -183,4 +183,4 @@ def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
 def test_repair_restarts_one_server():
     listed = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
     _, _, _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
-    assert [(step.node, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]
+    assert [(step.controller, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]

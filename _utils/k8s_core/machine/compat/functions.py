@@ -67,7 +67,7 @@ def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict
     declared, unread = normalise.read(declared)
     config, incomplete = merge.over(defaults, normalise.without(declared, unread))
     errors = normalise.sentences(unread, incomplete, consistency.of_keys(config))
-    return config, errors or (consistency.of_node(config, node, is_declared=True) if node else [])
+    return config, errors or (consistency.of_controller(config, node, is_declared=True) if node else [])
 
 
 def is_etcd_leader(job: Job) -> bool:

@@ -57,9 +57,9 @@ def judge(pki: Pki, reports: Mapping[str, Any]) -> list[LeftoverVerdict]:
         [] if pki["authorities"]["etcd"]["managed"] else _keys(f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}")
     )
     known, verdicts = authorities(pki), []
-    for node, report in ((node, report) for node, report in reports.items() if isinstance(report, list)):
-        others = {verdict.path for verdict in leftovers.judge(node, report, authorities(pki, brought))} if brought else None
-        for verdict in leftovers.judge(node, report, known):
+    for controller, report in ((controller, report) for controller, report in reports.items() if isinstance(report, list)):
+        others = {verdict.path for verdict in leftovers.judge(controller, report, authorities(pki, brought))} if brought else None
+        for verdict in leftovers.judge(controller, report, known):
             if others is None or verdict.path in others or (verdict.certificate and verdict.file["authorities"]):
                 verdicts.append(verdict)
     return verdicts
@@ -67,9 +67,9 @@ def judge(pki: Pki, reports: Mapping[str, Any]) -> list[LeftoverVerdict]:
 
 def survey(run: Run) -> tuple[list[LeftoverVerdict], list[str]]:
     """Ask the controllers for their leftovers. Return the verdicts, and an error for each controller that has sent no list."""
-    nodes = [node for node in run.config["controllers"] if node not in run.cluster.unsynced]
-    responses = run.transport.call(nodes, "k8s_adoption.leftovers")
-    errors = [f"{node}: {error_of(responses.get(node))}" for node in nodes if not isinstance(responses.get(node), list)]
+    controllers = [controller for controller in run.config["controllers"] if controller not in run.cluster.unsynced]
+    responses = run.transport.call(controllers, "k8s_adoption.leftovers")
+    errors = [f"{name}: {error_of(responses.get(name))}" for name in controllers if not isinstance(responses.get(name), list)]
     verdicts = judge(run.config["pki"], responses)
     if not (run.test or errors or run.cluster.unsynced):
         _withdraw_approvals(run.config["pki"], verdicts)
@@ -82,11 +82,11 @@ def _withdraw_approvals(pki: Pki, verdicts: Sequence[LeftoverVerdict]) -> None:
 
     Otherwise, an old public certificate would be enough to get a new certificate signed.
     """
-    path, present = f"{pki['directory']}/{APPROVED}", {(verdict.node, verdict.path) for verdict in verdicts}
+    path, present = f"{pki['directory']}/{APPROVED}", {(verdict.controller, verdict.path) for verdict in verdicts}
     approved = files.load(path)
     kept = {
-        node: {file: identity for file, identity in identities.items() if (node, file) in present}
-        for node, identities in approved.items()
+        controller: {file: identity for file, identity in identities.items() if (controller, file) in present}
+        for controller, identities in approved.items()
     }
     if kept != approved:
         files.write(path, json.dumps(kept, indent=1) + "\n")
@@ -107,16 +107,16 @@ def unapproved(pki: Pki, verdicts: Iterable[LeftoverVerdict]) -> list[LeftoverVe
     return [
         verdict
         for verdict in verdicts
-        if verdict.certificate and approved.get(verdict.node, {}).get(verdict.path) != verdict.identity
+        if verdict.certificate and approved.get(verdict.controller, {}).get(verdict.path) != verdict.identity
     ]
 
 
-def endings(verdicts: Iterable[LeftoverVerdict], node: str) -> dict[str, expiry.Expiry]:
+def endings(verdicts: Iterable[LeftoverVerdict], controller: str) -> dict[str, expiry.Expiry]:
     """Return when the certificates of a controller expire, by path."""
     return {
         verdict.path: {"days": math.floor(verdict.days_left(time.time())), "until": verdict.until, "subject": verdict.identity}
         for verdict in verdicts
-        if verdict.node == node and verdict.certificate
+        if verdict.controller == controller and verdict.certificate
     }
 
 
@@ -131,8 +131,8 @@ def findings(pki: Pki, verdicts: Sequence[LeftoverVerdict]) -> Iterator[tuple[st
     reasons: dict[str, list[str]] = {}
     for verdict in sorted(verdicts, key=lambda verdict: verdict.days_left(0)):
         if (reason := verdict.reason(days, time.time())) and not (verdict.defect and verdict.authority in rotating):
-            reasons.setdefault(verdict.node, []).append(f"{verdict.path} {reason}")
-    yield from ((node, Finding(Cause.LEFTOVER, f"{messages.some(texts, MAX_PATHS)}.")) for node, texts in reasons.items())
+            reasons.setdefault(verdict.controller, []).append(f"{verdict.path} {reason}")
+    yield from ((minion, Finding(Cause.LEFTOVER, f"{messages.some(texts, MAX_PATHS)}.")) for minion, texts in reasons.items())
     yield from holders(verdicts)
 
 
@@ -142,7 +142,7 @@ def holders(verdicts: Iterable[LeftoverVerdict]) -> Iterator[tuple[str, Finding]
         for pid, program in verdict.file["holders"].items():
             detail = f"{program} (process {pid}) still has the former {verdict.path}."
             restart = f"systemctl restart {program}" if re.fullmatch(r"\w[\w@.-]*\.service", str(program)) else f"kill {pid}"
-            yield verdict.node, Finding(Cause.LEFTOVER_IN_USE, detail, restart)
+            yield verdict.controller, Finding(Cause.LEFTOVER_IN_USE, detail, restart)
 
 
 @dataclass(frozen=True)
@@ -155,7 +155,7 @@ class ApproveLeftovers(Step):
     def execute(self, run: Run) -> Result:
         directory, identities = run.config["pki"]["directory"], dict[str, dict[str, str]]()
         for verdict in (verdict for verdict in self.verdicts if verdict.certificate):
-            identities.setdefault(verdict.node, {})[verdict.path] = verdict.identity
+            identities.setdefault(verdict.controller, {})[verdict.path] = verdict.identity
         path = os.path.join(directory, APPROVED)
         if not run.test:
             steps.store(directory, {path: json.dumps(files.load(path) | identities, indent=1) + "\n"})
@@ -171,7 +171,7 @@ class RenewLeftovers(Step):
     is not ``required``, a failure is only a warning.
     """
 
-    node: str
+    controller: str
     verdicts: Sequence[LeftoverVerdict] = field(repr=False)
     required: bool = True
     part = "certificates"
@@ -180,26 +180,26 @@ class RenewLeftovers(Step):
         paths = [verdict.path for verdict in self.verdicts]
         names = messages.some(paths, steps.MAX_NAMES)
         if run.test:
-            return Result(f"Would renew {names}.", run.changed, changes={self.node: paths})
+            return Result(f"Would renew {names}.", run.changed, changes={self.controller: paths})
         try:
             self._renew(run)
         except FormulaError as exc:
             if self.required:
                 raise
             text = f"The former installer's certificates were not renewed: {exc}"
-            return Result("See the warning.", warnings=[text], unrenewed=[self.node])
-        return Result(f"Renewed {names}.", changes={self.node: paths})
+            return Result("See the warning.", warnings=[text], unrenewed=[self.controller])
+        return Result(f"Renewed {names}.", changes={self.controller: paths})
 
     def _renew(self, run: Run) -> None:
         pki = run.config["pki"]
         key_type = {"algorithm": pki["algorithm"], "key_size_bits": pki["key_size_bits"]}
         paths = [verdict.path for verdict in self.verdicts if verdict.certificate]
-        public = run.call(self.node, "k8s_adoption.new_keys", dict, paths, key_type)
+        public = run.call(self.controller, "k8s_adoption.new_keys", dict, paths, key_type)
         renewals = {
             verdict.path: {"certificate": _sign(pki, verdict, str(public.get(verdict.path))), "authorities": verdict.bundle}
             for verdict in self.verdicts
         }
-        run.call(self.node, "k8s_adoption.install", bool, renewals)
+        run.call(self.controller, "k8s_adoption.install", bool, renewals)
 
 
 def _sign(pki: Pki, verdict: LeftoverVerdict, public_key: str) -> str:
@@ -209,6 +209,6 @@ def _sign(pki: Pki, verdict: LeftoverVerdict, public_key: str) -> str:
     try:
         key = serialization.load_pem_public_key(public_key.encode())
     except pem.UNREADABLE:
-        raise FormulaError(f"{verdict.node}: has sent no key for {verdict.path}.") from None
+        raise FormulaError(f"{verdict.controller}: has sent no key for {verdict.path}.") from None
     names = x509.SubjectAlternativeName(sans) if (sans := leftovers.alternative_names(former)) else None
     return issue.leaf(pki, verdict.authority, former.subject, key, leftovers.usages(former), pki["days_valid"], names)

@@ -23,33 +23,32 @@ from k8s_core.system import files, waiting
 MAX_BYTES = 32 << 20  # of an inspection
 
 
-def inspect(transport: Transport, nodes: Sequence[str]) -> dict[str, Inspection]:
+def inspect(transport: Transport, minions: Sequence[str]) -> dict[str, Inspection]:
     """
     Return what the former installer runs on each controller. Raises FormulaError unless all controllers respond.
 
     The responses are encrypted for a key that exists only during this call.
     """
     private, responses = sealed.new_key(), dict[str, Any]()
-    pending = [node for node in nodes if node not in transport.silent]
+    pending = [minion for minion in minions if minion not in transport.silent]
     for _ in waiting.tries(survey.RETRIES, survey.RETRY_S) if pending else ():  # until a minion uses the code that it was sent
         responses |= transport.call(pending, "k8s_adoption.inspect", sealed.public(private))
-        if not (
-            pending := [node for node in nodes if not isinstance(responses.get(node), dict) and node not in transport.silent]
-        ):
+        pending = [name for name in minions if not isinstance(responses.get(name), dict) and name not in transport.silent]
+        if not pending:
             break
-    errors = minion_keys.no_responses([node for node in nodes if node not in responses], minion_keys.known(transport.opts))
-    errors += [f"{node}: {error_of(response)}" for node, response in responses.items() if not isinstance(response, dict)]
+    errors = minion_keys.no_responses([name for name in minions if name not in responses], minion_keys.known(transport.opts))
+    errors += [f"{minion}: {error_of(response)}" for minion, response in responses.items() if not isinstance(response, dict)]
     if errors:
         raise FormulaError("\n".join(errors))
-    return {node: _unseal(node, responses[node], private) for node in nodes}
+    return {minion: _unseal(minion, responses[minion], private) for minion in minions}
 
 
-def _unseal(node: str, response: Mapping[str, str], private: bytes) -> Inspection:
+def _unseal(minion: str, response: Mapping[str, str], private: bytes) -> Inspection:
     try:
         data = sealed.decrypt(sealed.unwrap(response["key"], private), 0, base64.b64decode(response["data"]))
         inspection: Inspection = json.loads(zlib.decompressobj().decompress(data, MAX_BYTES))
     except (KeyError, TypeError, ValueError, zlib.error):
-        raise FormulaError(f"{node}: its response cannot be decrypted. Run this again.") from None
+        raise FormulaError(f"{minion}: its response cannot be decrypted. Run this again.") from None
     return inspection
 
 
@@ -111,7 +110,7 @@ def _brought(pki: Pki, material: Mapping[str, Material]) -> Iterator[tuple[str, 
     for row in pki["deliveries"]:
         if row["minion"] and row["sources"][0].startswith(f"{pki['directory']}/brought/"):
             reference = references.get(row["name"], row["name"])
-            texts = {node: contents[reference] for node, contents in material.items() if reference in contents}
+            texts = {minion: contents[reference] for minion, contents in material.items() if reference in contents}
             if len({*texts.values()}) == 1:
                 yield row["sources"][-1], next(iter(texts.values()))
             elif texts:

@@ -27,10 +27,10 @@ ARCHIVE = "adopted"  # in pki:directory
 MARK = f"{ARCHIVE}/README"
 
 
-def ask(run: Run, nodes: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
+def ask(run: Run, minions: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
     """Call a function of ``k8s_adoption`` on controllers, and return the results. Raises FormulaError if any call fails."""
-    responses = run.transport.call(nodes, f"k8s_adoption.{function}", *arguments)
-    failures = {node: [error_of(responses.get(node))] for node in nodes if not isinstance(responses.get(node), (list, bool))}
+    responses = run.transport.call(minions, f"k8s_adoption.{function}", *arguments)
+    failures = {name: [error_of(responses.get(name))] for name in minions if not isinstance(responses.get(name), (list, bool))}
     if failures:
         raise FormulaError("\n".join(survey.grouped(failures)))
     return responses
@@ -105,12 +105,12 @@ class MarkAdoption(Step):
 class RecordPredecessors(Step):
     """Lets each controller record the former installer's static pods and units, so that they can be started again."""
 
-    nodes: Sequence[str]
+    controllers: Sequence[str]
     part = "adoption"
 
     def execute(self, run: Run) -> Result:
-        ask(run, self.nodes, "record")
-        return Result(f"Recorded on {', '.join(self.nodes)}.")
+        ask(run, self.controllers, "record")
+        return Result(f"Recorded on {', '.join(self.controllers)}.")
 
 
 @dataclass(frozen=True)
@@ -170,14 +170,14 @@ class RemovePredecessors(Step):
         pki = run.config["pki"]
         directory = f"{pki['directory']}/{ARCHIVE}"
         texts = {
-            f"{directory}/{node}/{path.strip('/').replace('/', '_')}": text
-            for node, sources in self.sources.items()
+            f"{directory}/{minion}/{path.strip('/').replace('/', '_')}": text
+            for minion, sources in self.sources.items()
             for path, text in sources.items()
         }
         store(pki["directory"], texts)
         run.flush()
         deleted = ask(run, [*self.sources], "finish", predecessors.authority_keys(pki))
-        lines = survey.grouped({node: [f"deleted {', '.join(paths)}."] if paths else [] for node, paths in deleted.items()})
+        lines = survey.grouped({minion: [f"deleted {', '.join(paths)}."] if paths else [] for minion, paths in deleted.items()})
         return Result(" ".join([f"The manifests and units are in {directory}.", *lines]), changes={directory: "made"})
 
 
@@ -185,12 +185,12 @@ class RemovePredecessors(Step):
 class EndAdoption(Step):
     """Deletes the generations that had a CA key, and ends the operation."""
 
-    nodes: Sequence[str]
+    controllers: Sequence[str]
     remains: str  # what stays on the controllers
     part = "adoption"
 
     def execute(self, run: Run) -> Result:
-        ask(run, self.nodes, "purge")
+        ask(run, self.controllers, "purge")
         if run.operation:
             operations.end(run, run.operation)
         message = "The adoption is finished. docs/adopt.md says who upgrades kubelets, kube-proxy and CoreDNS from now on."

@@ -66,10 +66,10 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
             elif place == CONTROLLERS:
                 results, failures = orders.ask_any(run.transport, [*run.config["controllers"]], "list", {})
                 errors += failures
-                for node, result in results.items():
+                for controller, result in results.items():
                     with suppress(AttributeError, KeyError, TypeError, ValueError):
                         sizes = {name: int(size) for name, size in result["sizes"].items()}
-                        listed += backup.copies(node, settings["directory"], sizes, result["notes"])
+                        listed += backup.copies(controller, settings["directory"], sizes, result["notes"])
         except (FormulaError, OSError) as exc:
             errors.append(files.explain(exc))
     return listed, errors
@@ -173,8 +173,8 @@ def _fetched(run: Run, copy: Copy) -> Iterator[str]:
             run.say(f"downloading {copy['path']}: {backup.size(copy['size'])}")
             destination(run).download(copy, path)
         else:
-            node = copy["location"]
-            transfer.fetch(run, node, orders.ask(run.transport, [node], "offer", {"file": file})[node], path)
+            controller = copy["location"]
+            transfer.fetch(run, controller, orders.ask(run.transport, [controller], "offer", {"file": file})[controller], path)
         yield path
     finally:
         files.remove(path)

@@ -40,22 +40,22 @@ def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
 
 def prove(run: Run, source: str) -> str:
     """Run a drill, record the proof, and return a message on what was proven. Raises FormulaError if the backup fails."""
-    pki, node = run.config["pki"], controller(run)
+    pki, controller = run.config["pki"], choose_controller(run)
     chosen, copies = choose(run, source)
     contents = catalog.open_backup(run, chosen)
     keys.require(contents)
     keys.verify(contents, pki)
-    document = keys.encryption_config(contents, pki, run.config["encryption"], node)
+    document = keys.encryption_config(contents, pki, run.config["encryption"], controller)
     order: Order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
     path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
     run.cleanup.callback(files.remove, path)
     try:
-        transfer.deliver(run, [node], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
+        transfer.deliver(run, [controller], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
         files.write(path, go_yaml.dump(document))
-        transfer.deliver(run, [node], {**order, "what": "encryption"}, path)
-        result = orders.ask(run.transport, [node], "drill", order)[node]
+        transfer.deliver(run, [controller], {**order, "what": "encryption"}, path)
+        result = orders.ask(run.transport, [controller], "drill", order)[controller]
     finally:
-        orders.ask_any(run.transport, [node], "clear", order)
+        orders.ask_any(run.transport, [controller], "clear", order)
     if errors := fingerprints.errors(pki, contents.texts, run.cluster.keys):
         run.warnings.append(
             f"The cluster's keys have changed since this backup, so make a new one. In its pki/: {' '.join(errors)}"
@@ -64,16 +64,16 @@ def prove(run: Run, source: str) -> str:
     resources = ", ".join(dict.fromkeys(name for entry in document["resources"] for name in entry["resources"]))
     return (
         f"{contents.label} is proven ({contents.taken}, revision {result.get('revision')}). With the keys in that file, an API "
-        f"server started on it in the sandbox of {node} and read all {resources}."
+        f"server started on it in the sandbox of {controller} and read all {resources}."
     )
 
 
-def controller(run: Run) -> str:
+def choose_controller(run: Run) -> str:
     """Return a controller that has an API server, if possible a healthy one that does not lead etcd."""
-    statuses = {node: status for node, status in run.cluster.controllers.items() if API in status["live"]}
+    statuses = {minion: status for minion, status in run.cluster.controllers.items() if API in status["live"]}
     if not statuses:
         raise FormulaError("\n".join(["This needs a controller on which an API server is installed.", *run.cluster.errors]))
-    return min(statuses, key=lambda node: (API not in statuses[node]["runs"], bool(statuses[node]["member"].get("leads"))))
+    return min(statuses, key=lambda minion: (API not in statuses[minion]["runs"], bool(statuses[minion]["member"].get("leads"))))
 
 
 def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None:

@@ -36,7 +36,7 @@ class Written(NamedTuple):
     largest: int  # the size of the largest object as JSON, in bytes
 
 
-def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tuple[str, dict[str, Any]]:
+def fetch(run: Run, controller: str, contents: Contents, selection: Selection) -> tuple[str, dict[str, Any]]:
     """
     Have a controller read the selected objects from the staged backup, and fetch them.
 
@@ -47,27 +47,27 @@ def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tupl
     for file in (encryption, path, f"{path}.part"):
         files.remove(file)  # left by a run that was killed
         run.cleanup.callback(files.remove, file)
-    files.write(encryption, go_yaml.dump(encryption_config(contents, run.config, node)))
+    files.write(encryption, go_yaml.dump(encryption_config(contents, run.config, controller)))
     sent: dict[Payload, str] = {"snapshot": catalog.staged(run), "encryption": encryption}
     sha256s = [checksums.digests(file)["sha256"] for file in sent.values()]
     try:
         for what, file in sent.items():
             run.stop_if_requested()
             unpacked = contents.size if what == "snapshot" else 0
-            transfer.deliver(run, [node], {**order, "what": what, "unpacked": unpacked}, file)
+            transfer.deliver(run, [controller], {**order, "what": what, "unpacked": unpacked}, file)
         run.stop_if_requested()
-        run.say(f"{node} reads the backup in its sandbox")
+        run.say(f"{controller} reads the backup in its sandbox")
         wanted = {"namespaces": [*selection.namespaces], "kinds": [*selection.kinds], "names": [*selection.names]}
-        report = orders.ask(run.transport, [node], "extract", {**order, "selection": wanted})[node]
+        report = orders.ask(run.transport, [controller], "extract", {**order, "selection": wanted})[controller]
         run.stop_if_requested()
-        transfer.fetch(run, node, report["offer"], path)
+        transfer.fetch(run, controller, report["offer"], path)
     finally:
-        if errors := orders.ask_any(run.transport, [node], "discard", {**order, "sha256s": sha256s})[1]:
+        if errors := orders.ask_any(run.transport, [controller], "discard", {**order, "sha256s": sha256s})[1]:
             run.warnings.append(f"The snapshot may be left in rollout:snapshots:directory until the next backup. {errors[0]}")
     return path, report
 
 
-def encryption_config(contents: Contents, config: Config, node: str) -> dict[str, Any]:
+def encryption_config(contents: Contents, config: Config, controller: str) -> dict[str, Any]:
     """
     Return an EncryptionConfiguration that reads any resource with any key of the backup or the master.
 
@@ -81,7 +81,7 @@ def encryption_config(contents: Contents, config: Config, node: str) -> dict[str
     for texts in (fingerprints.read(pki["directory"]), contents.texts):  # if both have a key of one name, the backup's wins
         names = [os.path.basename(path) for path in texts if path.startswith(("shared/", "brought/"))]
         for name in sorted({*names, *(references.get(name, name) for name in names)}):
-            if _key_bytes(secret := texts.get(fingerprints.secret_path(pki, texts, name, node), "").strip()):
+            if _key_bytes(secret := texts.get(fingerprints.secret_path(pki, texts, name, controller), "").strip()):
                 secrets[name] = secret
     pairs = [[kind, name] for kind, sizes in KEY_BYTES.items() for name in secrets if _key_bytes(secrets[name]) in sizes]
     entries = contents.facts.get("encryption", config["encryption"]) if contents.pki else config["encryption"]

@@ -158,7 +158,7 @@ def undeclared(contents: Contents, encryption: list[configuration.Entry]) -> lis
     return sorted(missing)
 
 
-def encryption_config(contents: Contents, pki: Pki, fallback: list[configuration.Entry], node: str) -> dict[str, Any]:
+def encryption_config(contents: Contents, pki: Pki, fallback: list[configuration.Entry], controller: str) -> dict[str, Any]:
     """
     Build an EncryptionConfiguration from the keys in a backup. The result contains these secret keys.
 
@@ -167,7 +167,7 @@ def encryption_config(contents: Contents, pki: Pki, fallback: list[configuration
     texts = contents.texts
 
     def path(name: str) -> str:
-        return fingerprints.secret_path(pki, texts, name, node)
+        return fingerprints.secret_path(pki, texts, name, controller)
 
     def secret(name: str) -> str:
         if path(name) not in texts:
@@ -185,9 +185,9 @@ def encryption_config(contents: Contents, pki: Pki, fallback: list[configuration
 
 def _expected(pki: Pki, names: list[str], live: fingerprints.Reports) -> fingerprints.Reports:
     texts, reports = fingerprints.read(pki["directory"]), {}
-    for node, report in live.items():
-        paths = {name: fingerprints.secret_path(pki, texts, name, node) for name in names}
+    for controller, report in live.items():
+        paths = {name: fingerprints.secret_path(pki, texts, name, controller) for name in names}
         known = {name: fingerprints.of_secret(texts[path]) for name, path in paths.items() if path in texts}
         known |= report["encryption"]
-        reports[node] = InUse(encryption={name: known[name] for name in names if name in known}, trusted={})
+        reports[controller] = InUse(encryption={name: known[name] for name in names if name in known}, trusted={})
     return reports

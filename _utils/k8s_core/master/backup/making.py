@@ -35,7 +35,7 @@ class WrittenBackup(NamedTuple):
     """Describes a backup that was just written."""
 
     path: str
-    node: str  # the controller that provided the snapshot
+    controller: str  # that provided the snapshot
     warnings: list[str]
     pruned: list[str]  # messages about the older backups that were pruned
 
@@ -59,16 +59,16 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
     if not cluster.controllers and not cluster.unsynced:
         raise FormulaError("\n".join(cluster.errors))
     require_keys(config, cluster)
-    statuses = {node: status for node, status in cluster.controllers.items() if status["live"]} or cluster.controllers
-    stopped = [node for node, status in statuses.items() if config["etcd"]["managed"] and "etcd" not in status["runs"]]
-    isolated = [node for node, status in statuses.items() if node not in stopped and status["member"].get("isolated")]
+    statuses = {controller: status for controller, status in cluster.controllers.items() if status["live"]} or cluster.controllers
+    stopped = [minion for minion, status in statuses.items() if config["etcd"]["managed"] and "etcd" not in status["runs"]]
+    isolated = [minion for minion, status in statuses.items() if minion not in stopped and status["member"].get("isolated")]
     problems = [
         *cluster.errors,
-        *(f"{node}: etcd does not run." for node in stopped),
-        *(f"{node}: its etcd member has no leader." for node in isolated),
+        *(f"{controller}: etcd does not run." for controller in stopped),
+        *(f"{controller}: its etcd member has no leader." for controller in isolated),
     ]
-    nodes = sorted(statuses, key=lambda node: (not statuses[node]["member"].get("leads"), node in stopped, node in isolated))
-    return nodes, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
+    ranked = sorted(statuses, key=lambda name: (not statuses[name]["member"].get("leads"), name in stopped, name in isolated))
+    return ranked, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
 def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
@@ -78,14 +78,14 @@ def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
     With ``resume``, continue to fetch the snapshot of an interrupted backup, if it is recent and no key has changed.
     """
     settings = run.config["backups"]
-    nodes, warnings = sources(run.config, run.cluster)
+    controllers, warnings = sources(run.config, run.cluster)
     encrypt = bool(settings["recipients"]) and (age.is_installed() or bool(settings["destination"]))
     if encrypt and not age.is_installed():
         raise FormulaError(age.MISSING)
     if settings["recipients"] and not encrypt:
         warnings.append(f"{NOT_ENCRYPTED}: {age.MISSING}")
     catalog.provide(settings["sets"])
-    pending = _fetch_snapshot(run, nodes, warnings, resume)
+    pending = _fetch_snapshot(run, controllers, warnings, resume)
     try:
         path = _write(run, pending, encrypt, warnings)
     finally:
@@ -105,7 +105,7 @@ def _origin(config: Config, pending: dict[str, Any]) -> str:
 
 
 def _owner(config: Config, url: str) -> str:
-    return next((node for node, address in config["controllers"].items() if address == net.host(url)), url)
+    return next((controller for controller, address in config["controllers"].items() if address == net.host(url)), url)
 
 
 def upload(run: Run, path: str, urgent: bool = False) -> Upload:
@@ -122,25 +122,25 @@ def upload(run: Run, path: str, urgent: bool = False) -> Upload:
     return result
 
 
-def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: bool) -> dict[str, Any]:
+def _fetch_snapshot(run: Run, minions: list[str], warnings: list[str], resume: bool) -> dict[str, Any]:
     """Fetch a snapshot to the master, preferably from a member with a quorum. Return its ``name``, ``node`` and ``offer``."""
     directory, errors = run.config["backups"]["sets"], []
     pending = files.load(os.path.join(directory, PENDING)) if resume else {}
     if (
-        pending.get("node") in nodes
+        pending.get("node") in minions
         and 0 <= time.time() - pending["at"] < RESUME_S
         and pending["keys"] == _keys(run, pending["node"])
     ):
-        node = pending["node"]
-        if offer := orders.ask_any(run.transport, [node], "offer", {"name": pending["name"]})[0].get(node):
+        minion = pending["node"]
+        if offer := orders.ask_any(run.transport, [minion], "offer", {"name": pending["name"]})[0].get(minion):
             return _fetch(run, {**pending, "offer": {**pending["offer"], **offer}})
-    for quorum, node in itertools.product((True, False), nodes):
+    for quorum, minion in itertools.product((True, False), minions):
         _remove_unfinished(directory)
         name = backups.new_stamp(directory)
         try:
-            pending = {"name": name, "node": node, "at": time.time(), "keys": _keys(run, node)}
+            pending = {"name": name, "node": minion, "at": time.time(), "keys": _keys(run, minion)}
             pending = _fetch(
-                run, {**pending, "offer": orders.ask(run.transport, [node], "save", {"name": name, "quorum": quorum})[node]}
+                run, {**pending, "offer": orders.ask(run.transport, [minion], "save", {"name": name, "quorum": quorum})[minion]}
             )
         except Stopped:
             raise
@@ -153,21 +153,21 @@ def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: boo
 
 
 def _fetch(run: Run, pending: dict[str, Any]) -> dict[str, Any]:
-    directory, node = run.config["backups"]["sets"], pending["node"]
+    directory, controller = run.config["backups"]["sets"], pending["node"]
     try:
         size = pending["offer"].get("size")
         backups.require_room(directory, 2 * size if isinstance(size, int) else 0, "the backup")
     except FormulaError:
-        orders.ask_any(run.transport, [node], "clear", {"name": pending["name"]})
+        orders.ask_any(run.transport, [controller], "clear", {"name": pending["name"]})
         raise
     files.write(os.path.join(directory, PENDING), json.dumps(pending))
-    transfer.fetch(run, node, pending["offer"], os.path.join(directory, f".{pending['name']}.db.gz"))
-    orders.ask_any(run.transport, [node], "clear", {"name": pending["name"]})
+    transfer.fetch(run, controller, pending["offer"], os.path.join(directory, f".{pending['name']}.db.gz"))
+    orders.ask_any(run.transport, [controller], "clear", {"name": pending["name"]})
     return pending
 
 
-def _keys(run: Run, node: str) -> Any:
-    return json.loads(json.dumps(run.cluster.keys[node]))
+def _keys(run: Run, controller: str) -> Any:
+    return json.loads(json.dumps(run.cluster.keys[controller]))
 
 
 def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]) -> str:

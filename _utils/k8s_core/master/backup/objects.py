@@ -30,15 +30,15 @@ class ExtractObjects(Step):
     part = "extraction"
 
     def execute(self, run: Run) -> Result:
-        path, node = _output(run), drill.controller(run)
+        path, controller = _output(run), drill.choose_controller(run)
         if run.test:
             file = catalog.find(run, self.source)["path"] if catalog.is_name(self.source) else self.source
             if file == self.source and not os.path.isfile(file):
                 raise FormulaError(f"There is no file {file}. Next: `salt-run k8s_rollout.backups`")
-            message = f"{node} would read {file}, and the objects with {self.selection} would be written to {path}."
+            message = f"{controller} would read {file}, and the objects with {self.selection} would be written to {path}."
             return Result(message, Outcome.PLANNED, summary=message)
         contents = catalog.open_backup(run, self.source)
-        fetched, report = extraction.fetch(run, node, contents, self.selection)
+        fetched, report = extraction.fetch(run, controller, contents, self.selection)
         origin, remarks = f"{contents.label} ({contents.taken})", _remarks(report)
         unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] if report["unreadable"] else []
         if not report["count"]:

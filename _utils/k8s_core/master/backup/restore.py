@@ -48,14 +48,14 @@ class RestoreStep(Step):
             restoring.write(run.config["backups"]["sets"], {**plan, **facts})
 
     def ask(
-        self, run: Run, nodes: Sequence[str], step: str, order: Order | None = None
+        self, run: Run, controllers: Sequence[str], step: str, order: Order | None = None
     ) -> tuple[dict[str, dict[str, Any]], list[str]]:
         """Run a step of this restore on controllers, and return their results and the errors."""
-        return orders.ask_any(run.transport, nodes, step, self._named(order)) if nodes else ({}, [])
+        return orders.ask_any(run.transport, controllers, step, self._named(order)) if controllers else ({}, [])
 
-    def require(self, run: Run, nodes: Sequence[str], step: str, order: Order | None = None) -> dict[str, dict[str, Any]]:
+    def require(self, run: Run, controllers: Sequence[str], step: str, order: Order | None = None) -> dict[str, dict[str, Any]]:
         """Run a step of this restore on controllers, and return their results. Raises FormulaError if any fails."""
-        return orders.ask(run.transport, nodes, step, self._named(order)) if nodes else {}
+        return orders.ask(run.transport, controllers, step, self._named(order)) if controllers else {}
 
     def _named(self, order: Order | None) -> Order:
         return {**(order or Order()), "name": self.name}
@@ -134,11 +134,11 @@ class EndWayBack(RestoreStep):
 class ControllersStep(RestoreStep):
     """Serves as the base of the restore steps that change controllers."""
 
-    nodes: Sequence[str]
+    controllers: Sequence[str]
     changes_nodes = True
 
-    def changed(self, message: str, nodes: Sequence[str]) -> Result:
-        return Result(f"{message} {', '.join(nodes)}.", changes=dict.fromkeys(nodes, self.title))
+    def changed(self, message: str, controllers: Sequence[str]) -> Result:
+        return Result(f"{message} {', '.join(controllers)}.", changes=dict.fromkeys(controllers, self.title))
 
 
 @dataclass(frozen=True)
@@ -151,9 +151,11 @@ class PrepareData(ControllersStep):
 
     def execute(self, run: Run) -> Result:
         plan = self.plan(run)
-        restore_preview.deliver(run, plan, list(self.nodes))
-        self.require(run, self.nodes, "prepare", {"bump": plan["bump"], "token": f"{run.config['cluster']['name']}-{self.name}"})
-        return self.changed("Prepared on", self.nodes)
+        restore_preview.deliver(run, plan, list(self.controllers))
+        self.require(
+            run, self.controllers, "prepare", {"bump": plan["bump"], "token": f"{run.config['cluster']['name']}-{self.name}"}
+        )
+        return self.changed("Prepared on", self.controllers)
 
 
 @dataclass(frozen=True)
@@ -164,8 +166,8 @@ class StopControlPlane(ControllersStep):
 
     def execute(self, run: Run) -> Result:
         run.outage = self.recovery
-        self.require(run, self.nodes, "stop")
-        return self.changed("Stopped on", self.nodes)
+        self.require(run, self.controllers, "stop")
+        return self.changed("Stopped on", self.controllers)
 
 
 @dataclass(frozen=True)
@@ -177,9 +179,9 @@ class ExchangeData(ControllersStep):
     def execute(self, run: Run) -> Result:
         run.outage = self.recovery
         cluster.note_restore(run.config)
-        self.require(run, self.nodes, "replace")
+        self.require(run, self.controllers, "replace")
         self.note(run, {"committed": True})
-        return self.changed("The previous data were moved aside on", self.nodes)
+        return self.changed("The previous data were moved aside on", self.controllers)
 
 
 @dataclass(frozen=True)
@@ -188,10 +190,10 @@ class StartControlPlane(ControllersStep):
 
     def execute(self, run: Run) -> Result:
         run.outage = None  # if this fails, there is nothing else to try
-        notes = self.require(run, self.nodes, "start").values()
+        notes = self.require(run, self.controllers, "start").values()
         away_s = restoring.away_s([note.get("stopped") for note in notes], [note.get("ready") for note in notes])
         self.note(run, {"away_s": away_s})
-        return self.changed("Serving on", self.nodes)
+        return self.changed("Serving on", self.controllers)
 
 
 @dataclass(frozen=True)
@@ -199,12 +201,12 @@ class Recovery(ControllersStep):
     """Starts the control plane again after a failed step, without waiting for controllers that have stopped responding."""
 
     def responding(self, run: Run) -> list[str]:
-        return [node for node in self.nodes if node not in run.transport.silent]
+        return [controller for controller in self.controllers if controller not in run.transport.silent]
 
-    def start(self, run: Run, nodes: Sequence[str], data: str, order: Order | None = None) -> Result:
-        started, errors = self.ask(run, nodes, "start", order)
+    def start(self, run: Run, controllers: Sequence[str], data: str, order: Order | None = None) -> Result:
+        started, errors = self.ask(run, controllers, "start", order)
         sentences = [f"Serving again, with {data}: {', '.join(started)}."] if started else []
-        if others := [node for node in self.nodes if node not in started]:
+        if others := [controller for controller in self.controllers if controller not in started]:
             sentences.append(f"The control plane may be down on {', '.join(others)} until the restore is finished or abandoned.")
         message = " ".join(sentences)
         return Result(message, changes=dict.fromkeys(started, self.title), warnings=["\n".join([message, *errors])])
@@ -262,16 +264,16 @@ class AbandonRestore(RestoreStep):
     changes_nodes = True
 
     def execute(self, run: Run) -> Result:
-        nodes = [node for node, state in self.states.items() if state.get("step")]
-        whole = [node for node in nodes if self.states[node]["whole"]]
+        controllers = [controller for controller, state in self.states.items() if state.get("step")]
+        whole = [controller for controller in controllers if self.states[controller]["whole"]]
         self.note(run, {"abandoned": True})
         if self.forward:
             cluster.note_restore(run.config)
-            self.require(run, nodes, "replace")
+            self.require(run, controllers, "replace")
             errors = self.ask(run, whole, "start")[1]
         else:
-            self.require(run, nodes, "rollback")
-            errors = self.ask(run, [node for node in whole if _was_stopped(self.states[node])], "start", {"back": True})[1]
+            self.require(run, controllers, "rollback")
+            errors = self.ask(run, [minion for minion in whole if _was_stopped(self.states[minion])], "start", {"back": True})[1]
         self.require(run, list(self.states), "finish")
         if self.plan(run).get("state") == restoring.BEGUN:
             restoring.remove(run.config["backups"]["sets"])
@@ -280,7 +282,7 @@ class AbandonRestore(RestoreStep):
         message = f"The restore {self.name} has ended. The cluster has {data}."
         if self.forward:
             message += f"\n  To undo the restore: {restoring.command(run.request, {'former': self.name})}"
-        return Result(message, changes=dict.fromkeys(nodes, data), warnings=errors, summary=message)
+        return Result(message, changes=dict.fromkeys(controllers, data), warnings=errors, summary=message)
 
 
 def _was_stopped(state: Mapping[str, Any]) -> bool:

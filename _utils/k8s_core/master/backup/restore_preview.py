@@ -109,23 +109,23 @@ class TrySnapshot(PreviewStep):
             restoring.write(directory, plan)
         finally:
             restoring.clear(directory)
-            self._clear_nodes(run, {name, earlier["name"]} if earlier.get("state") == restoring.ASKED else {name})
+            self._clear_controllers(run, {name, earlier["name"]} if earlier.get("state") == restoring.ASKED else {name})
         text = restoring.question(plan, run.request, config["controllers"], keys.notes(contents, config["pki"]))
         return Result(text, summary=text, pending="has not begun: no data were changed yet")
 
-    def _clear_nodes(self, run: Run, names: set[str]) -> None:
+    def _clear_controllers(self, run: Run, names: set[str]) -> None:
         """
         Remove the snapshots of previews that can no longer be confirmed from the controllers.
 
         A controller that does not respond removes its own copy once that is old.
         """
-        nodes = [node for node in run.config["controllers"] if node not in run.transport.silent]
-        if not nodes:
+        controllers = [controller for controller in run.config["controllers"] if controller not in run.transport.silent]
+        if not controllers:
             return
         current = restoring.plan(run.config["backups"]["sets"]).get("name")
         for name in names - {current}:
             with suppress(CommandExecutionError):
-                orders.ask_any(run.transport, nodes, "clear", {"name": name})
+                orders.ask_any(run.transport, controllers, "clear", {"name": name})
 
     def _command(self, run: Run) -> str:
         secrets = {"identity": run.request.identity, "signer": run.request.signer}
@@ -133,7 +133,7 @@ class TrySnapshot(PreviewStep):
         return request.command(run.request, "restore", *words, **secrets) if words else ""
 
     def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> restoring.RestorePlan:
-        config, transport, nodes = run.config, run.transport, list(run.config["controllers"])
+        config, transport, controllers = run.config, run.transport, list(run.config["controllers"])
         path, order = restoring.snapshot_path(config["backups"]["sets"], name), Order(name=name)
         if contents:
             files.move(catalog.staged(run), path)
@@ -142,27 +142,28 @@ class TrySnapshot(PreviewStep):
             if contents
             else _fetch_own(run, name, self.source, path)
         )
-        deliver(run, {**facts, "name": name, "path": path}, nodes)
-        facts |= cast(restoring.RestorePlan, orders.ask(transport, nodes, "check", order)[nodes[0]])
-        states = orders.ask(transport, nodes, "known", {**order, "preview": True})
-        in_use = {node: state["keys"] for node, state in states.items() if "keys" in state}
+        deliver(run, {**facts, "name": name, "path": path}, controllers)
+        facts |= cast(restoring.RestorePlan, orders.ask(transport, controllers, "check", order)[controllers[0]])
+        states = orders.ask(transport, controllers, "known", {**order, "preview": True})
+        in_use = {controller: state["keys"] for controller, state in states.items() if "keys" in state}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
             keys.refuse_older(contents, config["pki"], in_use)
         # A new master distributes no keys yet, so it cannot rehearse on a controller whose live API server lacks one.
-        able = [node for node, state in states.items() if state["whole"] and not (adopts and state["joins"])]
-        down = [node for node, status in run.cluster.controllers.items() if status["member"].get("down")]
-        able = sorted(able, key=lambda node: node in down)[:1]  # only a member that responds can tell what would be lost
+        able = [controller for controller, state in states.items() if state["whole"] and not (adopts and state["joins"])]
+        down = [controller for controller, status in run.cluster.controllers.items() if status["member"].get("down")]
+        able = sorted(able, key=lambda name: name in down)[:1]  # only a member that responds can tell what would be lost
         if contents and not able:
             _refuse_unreadable(config, contents, adopts)
-        if any(states[node]["joins"] for node in able):
+        if any(states[controller]["joins"] for controller in able):
             run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
             pillar.forget(transport.opts, able)
-        for node in able:
+        for controller in able:
             facts |= cast(
-                restoring.RestorePlan, orders.ask(transport, able, "rehearse", {**order, "member_down": node in down})[node]
+                restoring.RestorePlan,
+                orders.ask(transport, able, "rehearse", {**order, "member_down": controller in down})[controller],
             )
-            facts["node"] = node
-        if contents:  # the rehearsal used the node's keys, not the backup's
+            facts["node"] = controller
+        if contents:  # the rehearsal used the controller's keys, not the backup's
             keys.verify(contents, config["pki"], in_use)
         return {**facts, "path": path}
 
@@ -175,9 +176,9 @@ def opened(run: Run, file: str) -> Contents | None:
     return run.backup
 
 
-def deliver(run: Run, plan: restoring.RestorePlan, nodes: list[str]) -> None:
+def deliver(run: Run, plan: restoring.RestorePlan, minions: list[str]) -> None:
     """Send the snapshot to controllers. Each needs room for the snapshot, and for the data that is restored from it."""
-    transfer.deliver(run, nodes, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
+    transfer.deliver(run, minions, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
 
 
 def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None:
@@ -205,16 +206,16 @@ def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> res
     if source.get("from") not in (None, *controllers):
         raise FormulaError(f"from={source['from']}: expected one of {', '.join(controllers)}")
     offers, errors = dict[str, dict[str, Any]](), []
-    for node in [source["from"]] if source.get("from") else controllers:
+    for controller in [source["from"]] if source.get("from") else controllers:
         try:
-            offers |= orders.ask(run.transport, [node], "save", order)
+            offers |= orders.ask(run.transport, [controller], "save", order)
         except CommandExecutionError as exc:  # a machine that is new has no former data
             errors.append(str(exc))
     if not offers:
         raise FormulaError("\n".join(errors))
-    newest = max(offers, key=lambda node: offers[node]["revision"])
+    newest = max(offers, key=lambda controller: offers[controller]["revision"])
     transfer.fetch(run, newest, offers[newest], path)
-    orders.ask(run.transport, [node for node in offers if node != newest], "clear", {"name": name})
+    orders.ask(run.transport, [controller for controller in offers if controller != newest], "clear", {"name": name})
     return {
         "taken": f"the {'previous' if 'former' in source else 'current'} data of {newest}",
         "size": offers[newest].get("totalSize", 0),

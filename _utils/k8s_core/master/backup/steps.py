@@ -35,7 +35,7 @@ class WriteBackup(Step):
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
         new_backup = making.make(run, resume=True)
         size = backup.size(os.path.getsize(new_backup.path))
-        message = f"Wrote {new_backup.path} ({size}, snapshot from {new_backup.node}).{_caution(new_backup.path)}"
+        message = f"Wrote {new_backup.path} ({size}, snapshot from {new_backup.controller}).{_caution(new_backup.path)}"
         try:
             upload = making.upload(run, new_backup.path) if run.config["backups"]["destination"] else None
         except FormulaError as exc:
@@ -138,22 +138,22 @@ class RefreshBackupKeys(Step):
         )
         digest, compared = master_part.digest(config), 1 if self.keys_only else 2
         digests = {
-            node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only
+            minion: status.get("backup_keys", "") for minion, status in statuses.items() if status["live"] or not self.keys_only
         }
-        nodes = [node for node in digests if digests[node].split(":")[:compared] != digest.split(":")[:compared]]
-        if not nodes:
+        controllers = [minion for minion in digests if digests[minion].split(":")[:compared] != digest.split(":")[:compared]]
+        if not controllers:
             return Result("Up to date.", warnings=master_part.warnings)
-        changes = dict.fromkeys(nodes, "the master's part of backups")
-        message = f"{', '.join(nodes)} {'would get' if run.test else 'got'} the keys and the pillar for backups, encrypted."
+        changes = dict.fromkeys(controllers, "the master's part of backups")
+        message = f"{', '.join(controllers)} {'would get' if run.test else 'got'} the keys and the pillar for backups, encrypted."
         if run.test:
             return Result(message, run.changed, changes)
         making.require_keys(config, run.cluster)  # otherwise an outdated master would replace correct keys with wrong ones
         with tempfile.NamedTemporaryFile() as file:
             file.write(part.as_archive(part.seal(config, master_part, part.facts(config, _live_encryption(run)))))
             file.flush()
-            transfer.deliver(run, nodes, {"what": "keys"}, file.name)
-        for node in nodes:
-            statuses[node]["backup_keys"] = digest
+            transfer.deliver(run, controllers, {"what": "keys"}, file.name)
+        for controller in controllers:
+            statuses[controller]["backup_keys"] = digest
         return Result(message, changes=changes, warnings=master_part.warnings)
 
 
@@ -176,8 +176,10 @@ def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
 def _live_encryption(run: Run) -> list[configuration.Entry]:
     """Return the encryption providers that any controller reads with. Ignore reports with keys that the master does not know."""
     names, entries = material.key_names(run.config), list[configuration.Entry]()
-    for node, live in run.transport.call(run.cluster.controllers, "k8s_encryption.live").items():
-        if not configuration.judged({node: live}, names) and live["providers"] != configuration.flat(run.config["encryption"]):
+    for controller, live in run.transport.call(run.cluster.controllers, "k8s_encryption.live").items():
+        if not configuration.judged({controller: live}, names) and live["providers"] != configuration.flat(
+            run.config["encryption"]
+        ):
             entries = configuration.reading_also(entries, live["providers"])
     return entries or run.config["encryption"]
 

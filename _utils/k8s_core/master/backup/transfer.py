@@ -60,7 +60,7 @@ class TransferProgress:
             raise Stopped
 
 
-def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
+def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
     """
     Fetch the file that a controller offers to the path ``target``, resuming from ``target``.part if that exists.
 
@@ -72,26 +72,26 @@ def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
         if size < 0:
             raise ValueError("its size is negative")
         with open(partial, "a+b", opener=files.private) as file:
-            backups.require_room(os.path.dirname(target), size - file.tell(), f"the file from {node}")
+            backups.require_room(os.path.dirname(target), size - file.tell(), f"the file from {minion}")
             file.truncate(min(file.tell(), size) // PIECE * PIECE)
             file.seek(0)
             while block := file.read(backup.MIB):
                 digest.update(block)
-            for piece in _pieces(run, node, offer, file.tell(), size):
+            for piece in _pieces(run, minion, offer, file.tell(), size):
                 digest.update(piece)
                 file.write(piece)
         if digest.hexdigest() != offer["sha256"]:
             raise ValueError("its checksum differs")
     except (KeyError, TypeError, ValueError) as exc:
         files.remove(partial)
-        raise FormulaError(f"{node} did not send the file that it offered: {exc}. Run this again.") from exc
+        raise FormulaError(f"{minion} did not send the file that it offered: {exc}. Run this again.") from exc
     files.move(partial, target)
 
 
-def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:
+def _pieces(run: Run, minion: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:
     opts, failures = run.transport.opts, 0
     limit = int(opts.get("file_recv_max_size", 0)) * backup.MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
-    progress, advised = TransferProgress(run, f"fetching from {node}", size, offset), False
+    progress, advised = TransferProgress(run, f"fetching from {minion}", size, offset), False
     while offset < size:
         if not limit and not advised and size > EVENT_WINDOW:
             run.say(NO_PUSH)
@@ -99,8 +99,8 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
         before, length = offset, min(WINDOW, limit) or EVENT_WINDOW
         has_room = limit and min(shutil.disk_usage(opts["cachedir"]).free, offer.get("free", 0)) > 2 * PUSHES * length
         end = min(size, offset + (PUSHES if has_room else 1) * length)
-        windows = [_window(node, offer, start, min(end, start + length)) for start in range(offset, end, length)]
-        for piece in _pushed(run, node, windows) if limit else _published(run, node, *windows[0]):
+        windows = [_window(minion, offer, start, min(end, start + length)) for start in range(offset, end, length)]
+        for piece in _pushed(run, minion, windows) if limit else _published(run, minion, *windows[0]):
             if len(piece) != min(PIECE, end - offset) or not piece:
                 raise ValueError("a piece has the wrong size")
             offset += len(piece)
@@ -108,26 +108,26 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
         if offset == before and limit:  # cp.push failed, as below a syndic or if the master was not restarted; use events
             limit = 0
         elif offset == before and (failures := failures + 1) == ATTEMPTS:
-            raise FormulaError(f"The events of {node} do not reach this master. Is max_event_size below its default of 1 MiB?")
+            raise FormulaError(f"The events of {minion} do not reach this master. Is max_event_size below its default of 1 MiB?")
         progress.reached(offset)
 
 
-def _window(node: str, offer: Mapping[str, Any], offset: int, end: int) -> tuple[Order, bytes]:
+def _window(minion: str, offer: Mapping[str, Any], offset: int, end: int) -> tuple[Order, bytes]:
     """Return the order that asks a controller for a window, and the window's key."""
     key = sealed.new_key()
-    return {"path": offer["path"], "offset": offset, "end": end, "keys": {node: sealed.wrap(key, offer["public"])}}, key
+    return {"path": offer["path"], "offset": offset, "end": end, "keys": {minion: sealed.wrap(key, offer["public"])}}, key
 
 
-def _pushed(run: Run, node: str, windows: Sequence[tuple[Order, bytes]]) -> Iterator[bytes]:
+def _pushed(run: Run, minion: str, windows: Sequence[tuple[Order, bytes]]) -> Iterator[bytes]:
     """Yield the decrypted pieces of windows that the controller uploads with ``cp.push``, up to the first incomplete window."""
     cache = run.transport.opts["cachedir"]
-    directory = os.path.join(cache, "minions", node, "files", DIRECTORY)
+    directory = os.path.join(cache, "minions", minion, "files", DIRECTORY)
     shutil.rmtree(directory, ignore_errors=True)  # left by a run that was killed
     backups.require_room(cache, sum(order["end"] - order["offset"] for order, _ in windows), "the transfer")
     uploads = {secrets.token_hex(8): window for window in windows}
     try:
         orders.ask_at_once(
-            run.transport, node, "give", [{**order, "upload": f"/{DIRECTORY}/{name}"} for name, (order, _) in uploads.items()]
+            run.transport, minion, "give", [{**order, "upload": f"/{DIRECTORY}/{name}"} for name, (order, _) in uploads.items()]
         )
         for name, (order, key) in uploads.items():
             path = os.path.join(directory, name)
@@ -140,7 +140,7 @@ def _pushed(run: Run, node: str, windows: Sequence[tuple[Order, bytes]]) -> Iter
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def _published(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
+def _published(run: Run, minion: str, order: Order, key: bytes) -> Iterator[bytes]:
     """
     Yield the decrypted pieces of a window that the controller sends as events, up to the first missing piece.
 
@@ -154,14 +154,14 @@ def _published(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]
                 pieces[event["offset"]] = sealed.decrypt(key, int(event["offset"]), base64.b64decode(event["piece"]))
 
     with run.transport.listening(sealed.EVENT, receive):
-        orders.ask(run.transport, [node], "give", {**order, "upload": ""})
+        orders.ask(run.transport, [minion], "give", {**order, "upload": ""})
     for offset in offsets:
         if offset not in pieces:
             return
         yield pieces.pop(offset)
 
 
-def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
+def deliver(run: Run, minions: Sequence[str], order: Order, source: str) -> bool:
     """
     Send a file from the master to the controllers that lack it. Return whether any controller lacked it.
 
@@ -170,8 +170,8 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
     room = size + min(size, WINDOW) + order.get("unpacked", 0)
-    states = orders.ask(run.transport, nodes, "expect", {**order, "size": size, "sha256": sha256, "room": room})
-    offsets = {node: int(state["offset"]) // PIECE * PIECE for node, state in states.items() if state["offset"] < size}
+    states = orders.ask(run.transport, minions, "expect", {**order, "size": size, "sha256": sha256, "room": room})
+    offsets = {minion: int(state["offset"]) // PIECE * PIECE for minion, state in states.items() if state["offset"] < size}
     if not offsets:
         return False
     offset = min(offsets.values())
@@ -180,15 +180,15 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
         served = directory  # becomes None if a controller cannot get a window from the file server
         while offset < size:
             key, end = sealed.new_key(), min(size, offset + (WINDOW if served else PIECE))
-            waiting = [node for node in offsets if offsets[node] < end]
+            waiting = [minion for minion in offsets if offsets[minion] < end]
             window: Order = {"offset": offset, "size": size, "sha256": sha256}
-            window["keys"] = {node: sealed.wrap(key, states[node]["public"]) for node in waiting}
-            window["paths"] = {node: states[node]["path"] for node in waiting}
-            window["targets"] = {node: states[node]["target"] for node in waiting}
+            window["keys"] = {minion: sealed.wrap(key, states[minion]["public"]) for minion in waiting}
+            window["paths"] = {minion: states[minion]["path"] for minion in waiting}
+            window["targets"] = {minion: states[minion]["target"] for minion in waiting}
             pieces = sealed.seal(file, key, offset, end)
             window |= _serve(*served, pieces) if served else {"data": sealed.as_text(b"".join(pieces))}
             results = orders.ask(run.transport, waiting, "take", window)
-            offsets |= {node: end for node in waiting if results[node]["received"]}
+            offsets |= {minion: end for minion in waiting if results[minion]["received"]}
             if min(offsets.values()) < end:
                 if not served:
                     raise FormulaError(f"{', '.join(waiting)} did not take the file. Run this again.")

@@ -63,8 +63,8 @@ def run_as_state(name: str, request: Request, declaration: Declaration, jid: str
         separator = "\n" if "\n" in result.message else " "  # its last line may be a command
         # Salt adds up all durations, and the state that is returned has that of the whole run.
         steps.append({**state, "low": low, "comment": f"{result.message}{separator}({seconds:.1f} s)", "duration": 0})
-        if result.changes or result.affected_nodes and result.passed:
-            changes[title] = result.affected_nodes or result.message
+        if result.changes or result.affected_minions and result.passed:
+            changes[title] = result.affected_minions or result.message
     passed = None if request.test and any(step["result"] is None for step in steps) else True
     comment = terminal.layout("\n".join(filter(None, [text, reporter.location])))
     return {

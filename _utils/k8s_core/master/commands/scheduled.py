@@ -121,10 +121,10 @@ def _wait_for_minions(request: Request, declaration: Declaration, stop: threadin
     """Wait up to ``RECONNECT_S`` until all controllers respond. The run that follows reports those that still do not."""
     deadline = Deadline(RECONNECT_S, stop.is_set)
     with suppress(CommandExecutionError):
-        nodes = {*declaration.resolve(declaration.declared(request.cluster))["controllers"]}
-        while nodes and not deadline.is_over():
+        controllers = {*declaration.resolve(declaration.declared(request.cluster))["controllers"]}
+        while controllers and not deadline.is_over():
             transport = Transport(declaration.opts)
             with suppress(FormulaError):  # the master is not up yet
-                nodes -= transport.call(sorted(nodes), "test.ping", timeout_s=RETRY_S, give_up=stop.is_set).keys()
+                controllers -= transport.call(sorted(controllers), "test.ping", timeout_s=RETRY_S, give_up=stop.is_set).keys()
             transport.close()
-            stop.wait(RETRY_S if nodes else 0)
+            stop.wait(RETRY_S if controllers else 0)

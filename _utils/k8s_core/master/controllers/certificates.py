@@ -64,8 +64,8 @@ class IssueCertificates(PkiStep):
         if run.test and files:
             run.planned_paths.update(files)
             run.planned_files = forecast.coming(pki, self.force)
-            for node in run.planned_files.keys() & run.cluster.controllers.keys():
-                run.cluster.controllers[node].update({"due": list(ORDER), "converged": False})
+            for minion in run.planned_files.keys() & run.cluster.controllers.keys():
+                run.cluster.controllers[minion].update({"due": list(ORDER), "converged": False})
         rotations = "".join(f" {text}" for text in rotation.status(directory).values())
         if not files:
             return Result(f"{directory} is as declared.{rotations}", warnings=warnings)
@@ -101,11 +101,11 @@ def cluster_existence(run: Run) -> tuple[str, Mark]:
     homes = {API: config["conf_dir"], **({"etcd": config["etcd"]["conf_dir"]} if config["etcd"]["managed"] else {})}
 
     def has_link(component: str, link: str) -> dict[str, bool | None]:
-        unsurveyed = [node for node in controllers if node not in run.cluster.controllers]  # they may have no modules
+        unsurveyed = [minion for minion in controllers if minion not in run.cluster.controllers]  # they may have no modules
         links = run.transport.call(unsurveyed, "file.is_link", f"{homes[component]}/{link}")
-        for node, status in run.cluster.controllers.items():
-            links[node] = component in (status["live"] if link == "live" else status["good"])
-        return {node: links[node] if isinstance(links.get(node), bool) else None for node in controllers}
+        for minion, status in run.cluster.controllers.items():
+            links[minion] = component in (status["live"] if link == "live" else status["good"])
+        return {minion: links[minion] if isinstance(links.get(minion), bool) else None for minion in controllers}
 
     good = [exists for component in homes for exists in has_link(component, "good").values()]
     evidence = "" if begun else cluster.evidence(has_link(API, "live"), f"{homes[API]}/live")
@@ -157,13 +157,13 @@ class AwaitCertificates(PkiStep):
 
     def execute(self, run: Run) -> Result:
         pki, statuses = run.config["pki"], run.cluster.controllers
-        host_dirs = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
-        host_dirs = {node: directory for node, directory in host_dirs.items() if node not in self.excluded}
+        host_dirs = {minion: f"{pki['directory']}/hosts/{minion}/{pki['pillar']}" for minion in run.config["controllers"]}
+        host_dirs = {minion: directory for minion, directory in host_dirs.items() if minion not in self.excluded}
         missing = _missing(host_dirs, statuses)
         for _ in waiting.attempts(0 if run.test else DELIVERY_S, RETRY_S) if missing else ():
-            for node, status in survey.ask(run, [node for node in missing if node not in run.cluster.unsynced]).items():
+            for minion, status in survey.ask(run, [minion for minion in missing if minion not in run.cluster.unsynced]).items():
                 if isinstance(status, dict) and not status["errors"]:  # the members are as the first survey found them
-                    statuses[node] = cast(ControllerStatus, {**status, "member": statuses.get(node, {}).get("member", {})})
+                    statuses[minion] = cast(ControllerStatus, {**status, "member": statuses.get(minion, {}).get("member", {})})
             missing = _missing(host_dirs, statuses)
             if not missing or run.transport.silent >= {*missing}:
                 break
@@ -172,21 +172,21 @@ class AwaitCertificates(PkiStep):
         if not run.test:
             raise FormulaError(self._undelivered(run, host_dirs, missing))
         # A test run cannot judge files that a real one would have made by now, nor controllers without the formula's code.
-        current = [node for node, status in statuses.items() if run.declaration.formula.matches(status["code"])]
+        current = [minion for minion, status in statuses.items() if run.declaration.formula.matches(status["code"])]
         certain = {
-            node: names
-            for node in missing.keys() & current
-            if (names := [name for name in missing[node] if f"{host_dirs[node]}/{name}" not in run.planned_paths])
+            minion: names
+            for minion in missing.keys() & current
+            if (names := [name for name in missing[minion] if f"{host_dirs[minion]}/{name}" not in run.planned_paths])
         }
         if certain:
             raise FormulaError(self._undelivered(run, host_dirs, certain))
-        listed = "; ".join(f"{node} ({messages.some(names, MAX_NAMES)})" for node, names in missing.items())
+        listed = "; ".join(f"{minion} ({messages.some(names, MAX_NAMES)})" for minion, names in missing.items())
         return Result(f"These files from the master are still missing: {listed}.", Outcome.PLANNED)
 
     @staticmethod
     def _undelivered(run: Run, shares: Mapping[str, str], missing: Mapping[str, Sequence[str]]) -> str:
         pki, key = run.config["pki"], run.config["pki"]["pillar"]
-        lines = [f"{node}: pillar {key} lacks {messages.some(missing[node], MAX_NAMES)} of {shares[node]}." for node in missing]
+        lines = [f"{name}: pillar {key} lacks {messages.some(missing[name], MAX_NAMES)} of {shares[name]}." for name in missing]
         advice = (
             "The new files did not reach these controllers, so nothing was rolled out. The ext_pillar of their master needs "
             f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (docs/salt.md), and no other source of {key} "
@@ -199,13 +199,13 @@ class AwaitCertificates(PkiStep):
 def _missing(shares: Mapping[str, str], statuses: Mapping[str, ControllerStatus]) -> dict[str, list[str]]:
     """Return the files of each controller's host directory that its pillar lacks. Additional files in the pillar are ignored."""
     missing: dict[str, list[str]] = {}
-    for node, directory in shares.items():
-        held = statuses[node]["files"] if node in statuses else {}
+    for minion, directory in shares.items():
+        held = statuses[minion]["files"] if minion in statuses else {}
         for name in sorted(os.listdir(directory)) if os.path.isdir(directory) else ():
             if os.path.isfile(path := os.path.join(directory, name)) and not name.startswith("."):
                 with open(path, "rb") as file:
                     if held.get(name) != file_fingerprint(file.read()):
-                        missing.setdefault(node, []).append(name)
+                        missing.setdefault(minion, []).append(name)
     return missing
 
 

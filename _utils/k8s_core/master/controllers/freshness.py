@@ -32,27 +32,27 @@ def verify(run: Run, statuses: Mapping[str, ControllerStatus]) -> dict[str, list
 
     This takes a job only if a pillar differs at first sight, because the master may lack the grains that it depends on.
     """
-    used = {node: status["pillar"] for node, status in statuses.items() if "pillar" in status}
-    suspects = [node for node in used if not _matches(run, node, used[node])]
+    used = {minion: status["pillar"] for minion, status in statuses.items() if "pillar" in status}
+    suspects = [minion for minion in used if not _matches(run, minion, used[minion])]
     grains, errors = run.transport.call(suspects, "grains.items") if suspects else {}, dict[str, list[str]]()
-    for node in suspects:
+    for minion in suspects:
         note = ""
         try:
-            names = _outdated(run, node, used[node], grains[node] if isinstance(grains.get(node), dict) else None)
+            names = _outdated(run, minion, used[minion], grains[minion] if isinstance(grains.get(minion), dict) else None)
         except Unrendered as exc:
-            if run.transport.opts.get("pillar_cache") and not used[node]["has_extra_data"]:  # the copy is from before the mistake
-                errors[node] = exc.errors
+            if run.transport.opts.get("pillar_cache") and not used[minion]["has_extra_data"]:  # the copy predates the mistake
+                errors[minion] = exc.errors
             else:  # an ext_pillar may need something that only the salt-master's own process has
                 note = " ".join(exc.errors)
         else:
-            if names and used[node]["has_extra_data"]:
+            if names and used[minion]["has_extra_data"]:
                 note = EXTRA_DATA.format(names=messages.some(names, MAX_NAMES))
-            elif names and not run.transport.opts.get("pillar_cache") and not _has_own(names, used[node]):
+            elif names and not run.transport.opts.get("pillar_cache") and not _has_own(names, used[minion]):
                 note = REFERENCED.format(names=messages.some(names, MAX_NAMES))
             elif names:
-                errors[node] = [OUTDATED.format(names=messages.some(names, MAX_NAMES))]
+                errors[minion] = [OUTDATED.format(names=messages.some(names, MAX_NAMES))]
         if note:
-            statuses[node]["notes"] = [*statuses[node]["notes"], UNVERIFIED.format(reason=note)]
+            statuses[minion]["notes"] = [*statuses[minion]["notes"], UNVERIFIED.format(reason=note)]
     return errors
 
 
@@ -61,20 +61,20 @@ def _has_own(names: list[str], used: UsedPillar) -> bool:
     return any(name.partition(":")[0] in (PILLAR, used["share"]) for name in names)
 
 
-def _matches(run: Run, node: str, used: UsedPillar) -> bool:
+def _matches(run: Run, minion: str, used: UsedPillar) -> bool:
     try:
-        return _fingerprints(run, node, used, None) == used["fingerprints"]
+        return _fingerprints(run, minion, used, None) == used["fingerprints"]
     except Unrendered:
         return False
 
 
-def _outdated(run: Run, node: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> list[str]:
+def _outdated(run: Run, minion: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> list[str]:
     """Return the parts that differ. A part that is new in each compilation, such as a temporary password, cannot be judged."""
-    present, again = (_fingerprints(run, node, used, grains) for _ in range(2))
+    present, again = (_fingerprints(run, minion, used, grains) for _ in range(2))
     volatile = pillar_parts.differing(present, again)
     names = [name for name in pillar_parts.differing(present, used["fingerprints"]) if name not in volatile]
     return [used["share"]] if used["share"] in names else names  # other keys change every fingerprint
 
 
-def _fingerprints(run: Run, node: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> dict[str, str]:
-    return pillar_parts.fingerprints(run.declaration.of_minion(node, used["saltenv"], used["pillarenv"], grains), used["share"])
+def _fingerprints(run: Run, minion: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> dict[str, str]:
+    return pillar_parts.fingerprints(run.declaration.of_minion(minion, used["saltenv"], used["pillarenv"], grains), used["share"])

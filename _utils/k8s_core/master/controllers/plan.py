@@ -37,7 +37,7 @@ class Phase:
     """Holds the SLS that are applied to one controller after another before the next phase begins."""
 
     sls: list[str]  # below kubernetes_controller
-    nodes: list[str]  # the controllers, in their order
+    controllers: list[str]  # in their order
 
 
 @dataclass(frozen=True)
@@ -67,11 +67,11 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
     """Return the plan that brings the surveyed controllers to the declared configuration."""
     controllers, statuses = config["controllers"], cluster.controllers
     # A controller that did not report may still serve.
-    idle = [node for node, status in statuses.items() if API not in status["runs"]]
+    idle = [controller for controller, status in statuses.items() if API not in status["runs"]]
     installed = len(idle) < len(controllers) or any(API in status["live"] for status in statuses.values())
-    members = {node: status["member"] for node, status in statuses.items()} if installed and config["etcd"]["managed"] else {}
+    members = {minion: status["member"] for minion, status in statuses.items()} if installed and config["etcd"]["managed"] else {}
     stopped, blank = _without_member(config, cluster)
-    stopped += [node for node, member in members.items() if member.get("ended")]
+    stopped += [controller for controller, member in members.items() if member.get("ended")]
     lost = blank if cluster.state.get("members") else []
     # A member that is started alone waits for the others, so without a quorum all start at once.
     serving = len(idle) < len(controllers) and _has_quorum(config, cluster.state, {*lost, *stopped})
@@ -79,11 +79,11 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
 
     # Controllers that do not serve come first, then those with a new address, because the others wait for them. etcd's leader
     # comes last.
-    moved = [node for node, address in controllers.items() if cluster.state.get("nodes", {}).get(node, address) != address]
-    order = sorted(controllers, key=lambda node: (node not in idle, node not in moved))
-    leaders = [node for node, member in members_serving.items() if member.get("leads")]
+    moved = [minion for minion, address in controllers.items() if cluster.state.get("nodes", {}).get(minion, address) != address]
+    order = sorted(controllers, key=lambda controller: (controller not in idle, controller not in moved))
+    leaders = [controller for controller, member in members_serving.items() if member.get("leads")]
     # No member joins while another is stopped.
-    etcd_order = sorted(order, key=lambda node: (node not in stopped, node not in blank, node in leaders))
+    etcd_order = sorted(order, key=lambda controller: (controller not in stopped, controller not in blank, controller in leaders))
     phases = [Phase(sls, etcd_order if sls == ["etcd"] else order) for sls in config["phases"]]
     # No component may be newer than its API server (https://kubernetes.io/releases/version-skew-policy/), so API servers come
     # last in a downgrade. But an API server that is down has to be repaired first: no component passes its gate beside it.
@@ -93,7 +93,7 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
     membership = _membership(config, cluster, members_serving)
     if mode(config, scheduled) != "automatic":  # only a run that the operator has started removes a machine
         membership = replace(membership, remove_first=False, remove_last=False, leaving=[], vacated=[], refusal="")
-    newcomers = [node for node, address in controllers.items() if bootstrap.is_new_place(cluster.state, address)]
+    newcomers = [controller for controller, address in controllers.items() if bootstrap.is_new_place(cluster.state, address)]
     # The survey's test run knew nothing of machines that come or go.
     steady = not (newcomers or membership.changes or membership.remove_last or membership.leaving or membership.vacated)
     return RolloutPlan(
@@ -104,7 +104,7 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
         etcd_full=any(member.get("full") for member in members.values()),
         newcomers=newcomers if config["endpoint"]["managed"] else [],
         membership=membership,
-        converged=[node for node, status in statuses.items() if status.get("converged") and serving and steady],
+        converged=[controller for controller, status in statuses.items() if status.get("converged") and serving and steady],
     )
 
 
@@ -161,23 +161,23 @@ def replaced(config: Config, cluster: ClusterStatus) -> list[str]:
 def _kept(config: Config, cluster: ClusterStatus) -> list[str]:
     """Return the controllers in ``rollout:replace`` that keep their member because they still have etcd data."""
     named = config["rollout"]["replace"] if config["etcd"]["managed"] else []
-    return [node for node in named if node in cluster.controllers and cluster.controllers[node]["data"]]
+    return [controller for controller in named if controller in cluster.controllers and cluster.controllers[controller]["data"]]
 
 
 def _without_member(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str]]:
     """Return the controllers whose etcd is installed but does not run, and those that have neither etcd nor its data."""
-    idle = [node for node, status in cluster.controllers.items() if API not in status["runs"]]
+    idle = [controller for controller, status in cluster.controllers.items() if API not in status["runs"]]
     if not config["etcd"]["managed"] or len(idle) == len(config["controllers"]):
         return [], []
-    down = {node: status for node, status in cluster.controllers.items() if "etcd" not in status["runs"]}
-    stopped = [node for node, status in down.items() if "etcd" in status["live"]]
-    return stopped, [node for node, status in down.items() if node not in stopped and not status["data"]]
+    down = {controller: status for controller, status in cluster.controllers.items() if "etcd" not in status["runs"]}
+    stopped = [controller for controller, status in down.items() if "etcd" in status["live"]]
+    return stopped, [controller for controller, status in down.items() if controller not in stopped and not status["data"]]
 
 
 def _has_quorum(config: Config, state: bootstrap.Mark, without: Collection[str]) -> bool:
-    names = {address: node for node, address in state.get("nodes", {}).items()}  # a machine may have another minion id now
+    names = {address: minion for minion, address in state.get("nodes", {}).items()}  # a machine may have another minion id now
     voters = set(state.get("members") or config["controllers"])
-    return len(voters - {names.get(config["controllers"][node], node) for node in without}) >= quorum(len(voters))
+    return len(voters - {names.get(config["controllers"][minion], minion) for minion in without}) >= quorum(len(voters))
 
 
 def _is_downgrade(status: ControllerStatus, config: Config) -> bool:
@@ -187,26 +187,26 @@ def _is_downgrade(status: ControllerStatus, config: Config) -> bool:
 def _membership(config: Config, cluster: ClusterStatus, members: dict[str, MemberStatus]) -> Membership:
     changes = next((member["changes"] for member in members.values() if member.get("changes")), [])
     kinds, lost = {change["how"] for change in changes}, replaced(config, cluster)
-    staying = [node for node in members if node not in lost and all(change["minion"] != node for change in changes)]
-    silent = [node for node, former in cluster.former.items() if not former.responds]
-    installed = [node for node, former in cluster.former.items() if former.installed]
+    staying = [minion for minion in members if minion not in lost and all(change["minion"] != minion for change in changes)]
+    silent = [controller for controller, former in cluster.former.items() if not former.responds]
+    installed = [controller for controller, former in cluster.former.items() if former.installed]
     # The restore may have been on other machines, so a former controller that still serves may be the original cluster.
     restored = cluster.state.get("members") == {}
-    originals = [node for node in installed if restored and cluster.former[node].serving is not False]
-    leaving = [node for node in installed if node not in originals]
-    may_return = [node for node in silent if not cluster.former[node].rejected]
+    originals = [controller for controller in installed if restored and cluster.former[controller].serving is not False]
+    leaving = [controller for controller in installed if controller not in originals]
+    may_return = [controller for controller in silent if not cluster.former[controller].rejected]
     places = [place for key in bootstrap.PLACES for place in (cluster.state.get(key) or {}).items()]
     notes = [
         *(change["said"] for change in changes),
-        *(f"{node} does not respond, and stays as it is. If it comes back: {CLEAN.format(node)}" for node in silent),
+        *(f"{minion} does not respond, and stays as it is. If it comes back: {CLEAN.format(minion)}" for minion in silent),
         *(
-            f"{node} still serves, maybe as the original of this copy, and stays. To remove it: {CLEAN.format(node)}"
-            for node in originals
+            f"{controller} still serves, maybe as the original of this copy, and stays. To remove it: {CLEAN.format(controller)}"
+            for controller in originals
         ),
         *(
-            f"kubernetes_controller:rollout:replace: {node} has data in {config['etcd']['data_dir']}/member, so its member "
-            f"stays. If the data is of no use, move it away, and run this again. Otherwise remove {node} from this list."
-            for node in _kept(config, cluster)
+            f"kubernetes_controller:rollout:replace: {controller} has data in {config['etcd']['data_dir']}/member, so its member "
+            f"stays. If the data is of no use, move it away, and run this again. Otherwise remove {controller} from this list."
+            for controller in _kept(config, cluster)
         ),
     ]
     return Membership(
@@ -217,17 +217,17 @@ def _membership(config: Config, cluster: ClusterStatus, members: dict[str, Membe
         remove_last=bool(config["etcd"]["managed"] and cluster.former or kinds & {"release", "vote"}),
         replace=lost,
         leaving=leaving,
-        vacated=sorted({address for node, address in places if node not in may_return} - {*config["controllers"].values()}),
+        vacated=sorted({address for minion, address in places if minion not in may_return} - {*config["controllers"].values()}),
         refusal="" if "names" in config["rollout"]["ignore"] else _workers_cut_off(cluster, leaving),
     )
 
 
 def _workers_cut_off(cluster: ClusterStatus, leaving: Collection[str]) -> str:
     return "\n".join(
-        f"kubernetes_controller:controllers: {node} is not declared any more, but workers know no other API server address "
+        f"kubernetes_controller:controllers: {controller} is not declared any more, but workers know no other API server address "
         f"({messages.some(former.workers, 5)}), and would be NotReady. Declare it again, give the API servers an address that "
         "stays (kubernetes_controller:endpoint), and roll out. Then point the workers at it (docs/workers.md, Point workers to "
-        f"another address), and remove {node}. {messages.override('names')}"
-        for node, former in cluster.former.items()
-        if node in leaving and former.workers and former.serving  # where no API server runs, nothing is lost
+        f"another address), and remove {controller}. {messages.override('names')}"
+        for controller, former in cluster.former.items()
+        if controller in leaving and former.workers and former.serving  # where no API server runs, nothing is lost
     )

@@ -121,8 +121,8 @@ class CheckPods(Step):
         signed = {name: rotation.noted(pki, name, "signed") for name in names}
         if not names:
             return []
-        for node in run.config["controllers"]:
-            response = run.transport.call([node], "k8s_controller.pods", signed).get(node)
+        for controller in run.config["controllers"]:
+            response = run.transport.call([controller], "k8s_controller.pods", signed).get(controller)
             if isinstance(response, dict):
                 if not run.test:
                     rotation.note(pki, [name for name in names if not signed[name]], {"signed": response["now"]})
@@ -178,9 +178,9 @@ class ListAccess(Step):
     title: str = "List privileged objects"
 
     def execute(self, run: Run) -> Result:
-        node, since = next(iter(run.config["controllers"])), run.request.since
-        command = f"salt {node} k8s_review.listed" + (f" since={since}" if since else "")
-        objects = run.transport.call([node], "k8s_review.listed", since=since).get(node)
+        controller, since = next(iter(run.config["controllers"])), run.request.since
+        command = f"salt {controller} k8s_review.listed" + (f" since={since}" if since else "")
+        objects = run.transport.call([controller], "k8s_review.listed", since=since).get(controller)
         lines = [f"Review what an intruder may have left in the cluster: `{command}`"]
         if isinstance(objects, dict):
             lines = [f"Review these objects, and delete all that nobody recognizes (`{command}` lists them again):"]

@@ -78,28 +78,28 @@ class CheckControllers(Step):
 def agreement(run: Run) -> Result:
     """Judge whether the surveyed controllers can take part in the run."""
     statuses, errors = run.cluster.controllers, list(run.cluster.errors)
-    if not (run.test or run.request.overrule_test) and (nodes := [node for node in statuses if statuses[node]["test"]]):
+    if not (run.test or run.request.overrule_test) and (names := [minion for minion in statuses if statuses[minion]["test"]]):
         errors.append(
-            f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
+            f"{', '.join(names)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
             "there. Remove it, or add test=False to a salt-run command."
         )
     if errors:
         return Result("\n".join([*errors, "Nothing was changed on the master or on any other machine."]), Outcome.FAILED)
-    if nodes := run.cluster.unsynced:
+    if names := run.cluster.unsynced:
         message = (
-            f"Not known yet: {', '.join(nodes)}: no modules of this version of the formula. A real run sends them. For a "
-            f"dry run, sync them first.\n  Next: salt -L {','.join(nodes)} saltutil.sync_all"
+            f"Not known yet: {', '.join(names)}: no modules of this version of the formula. A real run sends them. For a "
+            f"dry run, sync them first.\n  Next: salt -L {','.join(names)} saltutil.sync_all"
         )
         return Result(message, Outcome.UNKNOWN)
-    notes = survey.grouped({node: status["notes"] for node, status in statuses.items()})
+    notes = survey.grouped({minion: status["notes"] for minion, status in statuses.items()})
     return Result(f"{', '.join(statuses)}: responded, and the pillar is valid.", warnings=notes)
 
 
 @dataclass(frozen=True)
 class Apply(Step):
-    """Applies SLS in one state run, on all ``nodes`` at once."""
+    """Applies SLS in one state run, on all ``machines`` at once."""
 
-    nodes: Sequence[str]
+    machines: Sequence[str]
     sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
     options: Options = field(default_factory=Options)
     prefix: ClassVar[str] = f"{FORMULA}."
@@ -107,7 +107,7 @@ class Apply(Step):
 
     @property
     def minions(self) -> Sequence[str]:
-        return self.nodes
+        return self.machines
 
     @property
     def subject(self) -> str:
@@ -115,15 +115,15 @@ class Apply(Step):
 
     def execute(self, run: Run) -> Result:
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
-        if run.cluster.controllers.keys() >= {*self.nodes}:
+        if run.cluster.controllers.keys() >= {*self.machines}:
             values[synced.COMPARED] = True
         if run.request.is_renewal:
             values[KEEP_EDITS] = True
-        pillar.forget(run.transport.opts, self.nodes)
-        responses = run.transport.apply(self.nodes, [self.prefix + name for name in self.sls] or [FORMULA], values, run.test)
-        if failed := [node for node, response in responses.items() if result.failed(response)]:
+        pillar.forget(run.transport.opts, self.machines)
+        responses = run.transport.apply(self.machines, [self.prefix + name for name in self.sls] or [FORMULA], values, run.test)
+        if failed := [minion for minion, response in responses.items() if result.failed(response)]:
             return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
-        if changed := [node for node, response in responses.items() if result.changed(response)]:
+        if changed := [minion for minion, response in responses.items() if result.changed(response)]:
             return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)
         return Result("Passed.", responses=responses)
 
@@ -137,10 +137,10 @@ class CheckHealth(Apply):
 
     def execute(self, run: Run) -> Result:
         verdict = super().execute(run)
-        for node, response in verdict.responses.items() if verdict.passed and not run.test else ():
+        for minion, response in verdict.responses.items() if verdict.passed and not run.test else ():
             for state in result.states(response).values():
                 if isinstance(state.get("certificates"), dict):
-                    run.health[node] = {"serving": True, "certificates": state["certificates"]}
+                    run.health[minion] = {"serving": True, "certificates": state["certificates"]}
         return verdict
 
 
@@ -166,13 +166,14 @@ class StartAll(Step):
     changes_nodes = True
 
     def execute(self, run: Run) -> Result:
-        nodes = list(run.config["controllers"])
-        responses = run.transport.call(nodes, "k8s_component.start")
-        errors = {node: [str(responses.get(node, "no response"))] for node in nodes if not isinstance(responses.get(node), list)}
-        if errors:
+        minions = list(run.config["controllers"])
+        responses = run.transport.call(minions, "k8s_component.start")
+        if failed := [minion for minion in minions if not isinstance(responses.get(minion), list)]:
             run.outage = None  # the others are started
-            raise FormulaError("\n".join(survey.grouped(errors)))
-        return Result(f"Started on {', '.join(nodes)}.")
+            raise FormulaError(
+                "\n".join(survey.grouped({minion: [str(responses.get(minion, "no response"))] for minion in failed}))
+            )
+        return Result(f"Started on {', '.join(minions)}.")
 
 
 @dataclass(frozen=True)
@@ -206,7 +207,7 @@ class RecordCluster(Step):
         if run.test:
             return Result("cluster.json would be written as the controllers report it.", Outcome.PLANNED)
         responses = run.transport.call(controllers, "k8s_controller.report")
-        reports = {node: report for node, report in responses.items() if isinstance(report, dict)}
+        reports = {minion: report for minion, report in responses.items() if isinstance(report, dict)}
         written = cluster.write(pki, cluster.after_rollout(state, controllers, reports))
         # Otherwise the controllers may bootstrap for as long as their former pillar is cached.
         pillar.forget(run.transport.opts, controllers if written else ())

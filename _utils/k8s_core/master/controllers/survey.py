@@ -22,12 +22,12 @@ RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
 FORMER_S = 5  # how long to wait for a former controller, which may be gone for good
 
 
-def ask(run: Run, nodes: Sequence[str], **question: Any) -> dict[str, Any]:
+def ask(run: Run, controllers: Sequence[str], **question: Any) -> dict[str, Any]:
     """Return the responses to ``k8s_controller.survey``: a NodeStatus, or a string from a minion that cannot run it."""
-    pillar.forget(run.transport.opts, nodes)
-    responses = run.transport.call(nodes, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
+    pillar.forget(run.transport.opts, controllers)
+    responses = run.transport.call(controllers, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
     run.stop_if_requested()
-    health.note(run, {node: status.get("health") for node, status in responses.items() if isinstance(status, dict)})
+    health.note(run, {controller: status.get("health") for controller, status in responses.items() if isinstance(status, dict)})
     return responses
 
 
@@ -38,27 +38,27 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     ``bare`` says that the controllers probably have no code yet. They then get the code before the first question, because Salt
     takes seconds to find that it lacks a function.
     """
-    formula, nodes, errors = run.declaration.formula, list(controllers), list[str]()
+    formula, minions, errors = run.declaration.formula, list(controllers), list[str]()
     question.setdefault("known", bootstrap.traces(state))
-    responses = dict.fromkeys(nodes) if bare and not run.test else ask(run, nodes, **question)
-    outdated = [node for node, response in responses.items() if not _is_current(response, formula)]
+    responses = dict.fromkeys(minions) if bare and not run.test else ask(run, minions, **question)
+    outdated = [minion for minion, response in responses.items() if not _is_current(response, formula)]
     if outdated and not run.test:
         errors += formula.install(run.transport, outdated)
         for _ in waiting.tries(1 if errors else RETRIES, RETRY_S):
-            responses = {node: response for node, response in responses.items() if node not in outdated}
+            responses = {minion: response for minion, response in responses.items() if minion not in outdated}
             responses |= ask(run, outdated, **question)
-            outdated = [node for node in outdated if node in responses and not _is_current(responses[node], formula)]
+            outdated = [minion for minion in outdated if minion in responses and not _is_current(responses[minion], formula)]
             if not outdated:
                 break
-        errors = errors or grouped({node: [_why_outdated(responses[node])] for node in outdated})
-    statuses = {node: cast(ControllerStatus, responses[node]) for node in nodes if node in responses and node not in outdated}
-    problems = {node: _node_errors(run, node, status, controllers) for node, status in statuses.items()}
-    keys = minion_keys.known(run.transport.opts) if len(responses) < len(nodes) else {}
-    errors += minion_keys.no_responses([node for node in nodes if node not in responses], keys)
+        errors = errors or grouped({minion: [_why_outdated(responses[minion])] for minion in outdated})
+    statuses = {name: cast(ControllerStatus, responses[name]) for name in minions if name in responses and name not in outdated}
+    problems = {minion: _controller_errors(run, minion, status, controllers) for minion, status in statuses.items()}
+    keys = minion_keys.known(run.transport.opts) if len(responses) < len(minions) else {}
+    errors += minion_keys.no_responses([minion for minion in minions if minion not in responses], keys)
     # An outdated pillar explains every other error. Alone, it does not keep a controller from a step such as a backup.
     stale = freshness.verify(run, statuses)
     errors += grouped(problems | stale) if stale else _several_clusters(run, statuses.values()) or grouped(problems)
-    valid = {node: status for node, status in statuses.items() if not problems[node]}
+    valid = {minion: status for minion, status in statuses.items() if not problems[minion]}
     return ClusterStatus(valid, outdated if run.test else [], errors, state)
 
 
@@ -76,32 +76,32 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
     config, call = run.config, run.transport.call
     traces = bootstrap.traces(state) if state.get("state") == bootstrap.FOUNDED else {}
     addresses = {*config["controllers"].values()}
-    nodes = [node for node, known in traces.items() if node not in config["controllers"] and addresses.isdisjoint(known)]
-    nodes = [node for node in nodes if not links.other_cluster(config["pki"], node)]
-    if not nodes:
+    former = [minion for minion, known in traces.items() if minion not in config["controllers"] and addresses.isdisjoint(known)]
+    former = [minion for minion in former if not links.other_cluster(config["pki"], minion)]
+    if not former:
         return {}
-    responding = [node for node, response in call(nodes, "test.ping", timeout_s=FORMER_S).items() if response is True]
+    responding = [minion for minion, response in call(former, "test.ping", timeout_s=FORMER_S).items() if response is True]
     # Only Salt's own functions: a machine that was reinstalled has no modules, and maybe no pillar.
     empty = responding
     for directory in (config["conf_dir"], config["etcd"]["conf_dir"], config["release_dir"], config["etcd"]["release_dir"]):
-        empty = [node for node, exists in call(empty, "file.directory_exists", directory).items() if exists is False]
-    serving = call([node for node in responding if node not in empty], "service.status", "kube-apiserver")
+        empty = [minion for minion, exists in call(empty, "file.directory_exists", directory).items() if exists is False]
+    serving = call([minion for minion in responding if minion not in empty], "service.status", "kube-apiserver")
     rejected = minion_keys.known(run.transport.opts).get("minions_rejected", ())
     return {
-        node: FormerController(
-            responds=node in responding,
-            rejected=node in rejected,
-            installed=node in responding and node not in empty,
-            serving=serving[node] if isinstance(serving.get(node), bool) else None,
-            addresses=tuple(traces[node]),
+        minion: FormerController(
+            responds=minion in responding,
+            rejected=minion in rejected,
+            installed=minion in responding and minion not in empty,
+            serving=serving[minion] if isinstance(serving.get(minion), bool) else None,
+            addresses=tuple(traces[minion]),
         )
-        for node in nodes
+        for minion in former
     }
 
 
 def grouped(texts: Mapping[str, Sequence[str]]) -> list[str]:
     """Return one line for each distinct message, which begins with the names of all machines that have this message."""
-    return [f"{', '.join(nodes)}: {text}" for nodes, text in dict.fromkeys(messages.by_nodes(texts))]
+    return [f"{', '.join(machines)}: {text}" for machines, text in dict.fromkeys(messages.by_machines(texts))]
 
 
 def _is_current(response: object, formula: Formula) -> bool:
@@ -114,7 +114,7 @@ def _why_outdated(response: object) -> str:
     return last_line(str(response)).rpartition(" __virtual__ returned False: ")[2]  # drop Salt's prefix of the message
 
 
-def _node_errors(run: Run, node: str, status: ControllerStatus, controllers: Mapping[str, str]) -> list[str]:
+def _controller_errors(run: Run, controller: str, status: ControllerStatus, controllers: Mapping[str, str]) -> list[str]:
     formula = run.declaration.formula
     if status["saltenv"] != formula.saltenv and not _has_same_code(run, status["saltenv"], formula):
         return [
@@ -122,7 +122,7 @@ def _node_errors(run: Run, node: str, status: ControllerStatus, controllers: Map
             f"saltenv={status['saltenv']} or saltenv={formula.saltenv} to this command."
         ]
     if status.get("unrendered"):
-        return run.declaration.rendering_errors(node) or status["errors"]
+        return run.declaration.rendering_errors(controller) or status["errors"]
     if status["errors"] or status["controllers"] == controllers:
         return status["errors"]
     theirs = status["controllers"]

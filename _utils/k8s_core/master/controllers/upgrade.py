@@ -29,15 +29,15 @@ class CheckUpgrade(Step):
     part = "release"
 
     def execute(self, run: Run) -> Result:
-        nodes, target = [*api_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
-        responses = run.transport.call(nodes, "k8s_upgrade.usage", give_up=run.stop_requested)
+        controllers, target = [*api_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
+        responses = run.transport.call(controllers, "k8s_upgrade.usage", give_up=run.stop_requested)
         run.stop_if_requested()
-        usages = {node: cast(upgrade.ApiUsage, response) for node, response in responses.items() if isinstance(response, dict)}
+        usages = {name: cast(upgrade.ApiUsage, response) for name, response in responses.items() if isinstance(response, dict)}
         unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
         failures = {
-            node: [f"the API server could not be asked, so {unknown} are not checked: {error_of(responses.get(node))}"]
-            for node in nodes
-            if node not in usages
+            minion: [f"the API server could not be asked, so {unknown} are not checked: {error_of(responses.get(minion))}"]
+            for minion in controllers
+            if minion not in usages
         }
         errors, warnings = upgrade.judge(target, usages, self.ignore)
         warnings += survey.grouped(failures)
@@ -51,14 +51,14 @@ class MigrateObjects(Step):
     """Rewrites the stored objects in their current storage version, through the API server of one controller."""
 
     title: str = "Migrate the stored objects"
-    node: str = ""
+    controller: str = ""
     part = "migration"
 
     def execute(self, run: Run) -> Result:
         if not run.test:
-            run.say(f"Migrating through {self.node}. This can take minutes: see `kubectl get storageversionmigrations`.")
+            run.say(f"Migrating through {self.controller}. This can take minutes: see `kubectl get storageversionmigrations`.")
         try:
-            response = run.call(self.node, "k8s_upgrade.migrate", dict, activity="migrate every resource", test=run.test)
+            response = run.call(self.controller, "k8s_upgrade.migrate", dict, activity="migrate every resource", test=run.test)
         except FormulaError as exc:
             raise FormulaError(f"{exc}\nRun this command again: it is safe to repeat.") from exc
         migration = cast(upgrade.Migration, response)
@@ -74,4 +74,4 @@ class MigrateObjects(Step):
 
 def api_releases(cluster: ClusterStatus) -> dict[str, str]:
     """Return the release of the live API server, by controller."""
-    return {node: release for node, status in cluster.controllers.items() if (release := status["live"].get(API))}
+    return {controller: release for controller, status in cluster.controllers.items() if (release := status["live"].get(API))}

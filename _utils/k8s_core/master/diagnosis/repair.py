@@ -11,18 +11,18 @@ from k8s_core.model.runs.result import Outcome, Result
 class Repair(Step):
     """Calls a function of ``k8s_repair`` on a controller, which checks again that the repair is needed and safe."""
 
-    node: str
+    controller: str
     function: str
     part = "repair"
     changes_nodes = True
 
     def execute(self, run: Run) -> Result:
         if run.test:
-            return Result(f"Would be done on {self.node}.", Outcome.PLANNED)
-        return self.describe(run, run.call(self.node, f"k8s_repair.{self.function}", list, activity="finish the repair"))
+            return Result(f"Would be done on {self.controller}.", Outcome.PLANNED)
+        return self.describe(run, run.call(self.controller, f"k8s_repair.{self.function}", list, activity="finish the repair"))
 
     def describe(self, run: Run, response: list[str]) -> Result:
-        return Result(f"{self.node}: {' '.join(response)}", changes={self.node: response})
+        return Result(f"{self.controller}: {' '.join(response)}", changes={self.controller: response})
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class MoveDataAside(Repair):
         """Describe the repair, as a phrase that follows "It would"."""
         directory = config["etcd"]["data_dir"]
         text = (
-            f"stop etcd on {self.node}, and rebuild the member from the others. Its data are kept in "
+            f"stop etcd on {self.controller}, and rebuild the member from the others. Its data are kept in "
             f"{directory}.before-repair-TIME, or inside {directory} if that is a mount."
         )
         if self.may_have_own_writes:
@@ -45,16 +45,18 @@ class MoveDataAside(Repair):
 
     def execute(self, run: Run) -> Result:
         if run.test:
-            return Result(f"Would be done on {self.node}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"])
+            return Result(
+                f"Would be done on {self.controller}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"]
+            )
         return super().execute(run)
 
     def describe(self, run: Run, response: list[str]) -> Result:
         rollout = run.config["rollout"]
-        rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.node])]  # for the rollout that follows
+        rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.controller])]  # for the rollout that follows
         advice = (
             "Writes that only this member accepted exist nowhere else now. Keep these data until you know that none is missing."
             if self.may_have_own_writes
             else "Delete them when all is well."
         )
-        notes = [f"{self.node}: the previous etcd data are in {place}. {advice}" for place in response]
-        return Result("The data were moved aside.", changes={self.node: response}, warnings=notes)
+        notes = [f"{self.controller}: the previous etcd data are in {place}. {advice}" for place in response]
+        return Result("The data were moved aside.", changes={self.controller: response}, warnings=notes)

@@ -50,17 +50,19 @@ RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its resp
 
 def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
     """Diagnose all controllers in one job, and return their reports and the problems."""
-    nodes, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
-    pillar.forget(run.transport.opts, nodes)
-    responses = run.transport.call(nodes, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up)
-    reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}
-    findings = [(node, finding) for node in nodes for finding in _findings(run, node, responses)]
-    members = {node: report["etcd"] for node, report in reports.items() if "etcd" in report}
-    has_leader = {node: member["has_leader"] for node, member in members.items() if member["role"] != "learner"}
+    minions, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
+    pillar.forget(run.transport.opts, minions)
+    responses = run.transport.call(
+        minions, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up
+    )
+    reports = {minion: cast(Diagnosis, report) for minion, report in responses.items() if isinstance(report, dict)}
+    findings = [(minion, finding) for minion in minions for finding in _findings(run, minion, responses)]
+    members = {minion: report["etcd"] for minion, report in reports.items() if "etcd" in report}
+    has_leader = {minion: member["has_leader"] for minion, member in members.items() if member["role"] != "learner"}
     longer_s = str(max(causes.LONGER_S, math.ceil(4 * (timeout_s or 0))))
     findings = [
-        (node, finding._replace(subject=longer_s) if finding.cause is Cause.TIMEOUT else finding)
-        for node, finding in causes.with_quorum(findings, has_leader, len(nodes))
+        (controller, finding._replace(subject=longer_s) if finding.cause is Cause.TIMEOUT else finding)
+        for controller, finding in causes.with_quorum(findings, has_leader, len(minions))
     ]
     return reports, causes.problems(findings, run.request.cluster)
 
@@ -102,20 +104,20 @@ def _objects(listing: Diagnosis, reports: Collection[Diagnosis]) -> dict[str, No
     return objects
 
 
-def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding]:
-    response = responses.get(node)
+def _findings(run: Run, controller: str, responses: Mapping[str, Any]) -> list[Finding]:
+    response = responses.get(controller)
     if isinstance(response, dict):
         findings = [Finding.load(fields) for fields in response["findings"]]
         return [Finding(Cause.NOT_SYNCED) if finding.detail.endswith(pillar.UNSYNCED) else finding for finding in findings]
-    if node in responses:
+    if controller in responses:
         missing = "is not available" in str(response)
         return [
             Finding(Cause.NOT_SYNCED) if missing else causes.unknown("this controller", last_line(str(response)) or "no result")
         ]
-    if node in run.transport.alive:
+    if controller in run.transport.alive:
         return [causes.unknown("this controller")]
     keys = minion_keys.known(run.transport.opts)
-    return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(node, keys), command=minion_keys.remedy(node, keys))]
+    return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(controller, keys), command=minion_keys.remedy(controller, keys))]
 
 
 @dataclass(frozen=True)
@@ -130,8 +132,10 @@ class ShowStatus(Step):
         listing = offsite.start_listing(run, timeout_s) if run.config["backups"]["destination"] else None
         reports, problems = _diagnose_all(run, timeout_s)
         copies, errors = catalog.copies(run, [catalog.MASTER])
-        for node, report in reports.items():
-            copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {}))
+        for controller, report in reports.items():
+            copies += backup.copies(
+                controller, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {})
+            )
         log, now = task_log.TaskLog(run.declaration, run.request), time.time()
         states, findings = _tasks(log, reports), [causes.unknown("the local backups", error) for error in errors]
         for name in filter(log.schedule, task_log.WORKFLOWS):  # the master judges its own tasks; controllers have only a copy
@@ -150,7 +154,7 @@ class ShowStatus(Step):
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
         except (OSError, ValueError) as exc:
             findings.append(causes.unknown("the certificates", files.explain(exc) if isinstance(exc, OSError) else origin(exc)))
-        notes = {node: report["restore"] for node, report in reports.items() if "restore" in report}
+        notes = {controller: report["restore"] for controller, report in reports.items() if "restore" in report}
         record, unfinished = store.last_rollout(run.declaration.record_dir(run.request.cluster)), list[Operation]()
         try:
             unfinished = operations.unfinished(run, notes)
@@ -168,7 +172,7 @@ class ShowStatus(Step):
             findings += _unchecked(run, reports)
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         if not is_running:  # an operation that a run is still working on is not a problem
-            problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
+            problems = with_operations(problems, unfinished, [minion for minion in notes if restore.is_held(notes[minion])], now)
         problems += leftover_problems  # last, as an unfinished operation may refuse their command
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(
@@ -181,8 +185,8 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
-        edits = {node: paths for node, report in reports.items() if (paths := report.get("edited"))}
-        overview["notes"] += [f"{node}: {messages.edited(paths)}" for node, paths in edits.items()]
+        edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
+        overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
         overview["notes"] += node_findings.notes(run.nodes, dns)
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
@@ -201,9 +205,9 @@ def _leftovers(run: Run, reports: Mapping[str, Diagnosis]) -> list[Problem]:
     if not is_finished(run):
         return []
     pki = run.config["pki"]
-    verdicts = leftovers.judge(pki, {node: report.get("leftovers") for node, report in reports.items()})
-    for node, report in reports.items():
-        report.setdefault("certificates", {})[COMPONENT] = leftovers.endings(verdicts, node)
+    verdicts = leftovers.judge(pki, {controller: report.get("leftovers") for controller, report in reports.items()})
+    for controller, report in reports.items():
+        report.setdefault("certificates", {})[COMPONENT] = leftovers.endings(verdicts, controller)
     return causes.problems(leftovers.findings(pki, verdicts), run.request.cluster)
 
 

@@ -99,34 +99,33 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     ]
     if kubelets[MAX_NODES:]:
         missing.append(f"journals: {len(kubelets) - MAX_NODES} further nodes were not asked.")
-    nodes = list(run.config["controllers"])
     homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
     responses = [
-        *_collect(run, nodes, "k8s_support.collect", homes=homes),
+        *_collect(run, list(run.config["controllers"]), "k8s_support.collect", homes=homes),
         *_collect(run, kubelets[:MAX_NODES], "k8s_node.journals"),
     ]
     machines = {"master": versions.of_machine()}
     members: Members = {"versions.yaml": machines}
-    for node, response in responses:
+    for minion, response in responses:
         if not has_type(response, Collected):
             reason = last_line(str(response))
-            advice = f" Run `salt {node} saltutil.sync_all`." if "k8s_support" in reason else ""
-            missing.append(f"{node}: versions and journals: {reason.rstrip('.')}.{advice}")
+            advice = f" Run `salt {minion} saltutil.sync_all`." if "k8s_support" in reason else ""
+            missing.append(f"{minion}: versions and journals: {reason.rstrip('.')}.{advice}")
             continue
-        machines[node] = machines.get(node, {}) | response["versions"]
-        missing += [f"{node}: {line}" for line in response["missing"]]
+        machines[minion] = machines.get(minion, {}) | response["versions"]
+        missing += [f"{minion}: {line}" for line in response["missing"]]
         # Use only the base name, so that a machine cannot choose a path in the archive.
-        members |= {f"journals/{node}/{os.path.basename(unit)}.log": text for unit, text in response["journals"].items()}
+        members |= {f"journals/{minion}/{os.path.basename(unit)}.log": text for unit, text in response["journals"].items()}
     return members
 
 
-def _collect(run: Run, nodes: list[str], function: str, **keywords: Any) -> list[tuple[str, Any]]:
+def _collect(run: Run, minions: list[str], function: str, **keywords: Any) -> list[tuple[str, Any]]:
     try:
-        responses = run.transport.call(nodes, function, give_up=run.deadline(COLLECT_S).is_over, **keywords) if nodes else {}
+        responses = run.transport.call(minions, function, give_up=run.deadline(COLLECT_S).is_over, **keywords) if minions else {}
     except FormulaError as exc:
-        responses = dict.fromkeys(nodes, str(exc))
+        responses = dict.fromkeys(minions, str(exc))
     run.stop_if_requested()
-    return [(node, responses.get(node, "no response")) for node in nodes]
+    return [(minion, responses.get(minion, "no response")) for minion in minions]
 
 
 def _records(directory: str, missing: list[str]) -> Members:

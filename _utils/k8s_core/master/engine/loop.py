@@ -172,7 +172,7 @@ def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
         result = step.attempt(run)
     except Exception as exc:  # noqa: BLE001 (the run has to end in order, with its record)
         result = Result(_internal_error(exc), Outcome.FAILED)
-    if result.passed and (result.changes or result.affected_nodes):
+    if result.passed and (result.changes or result.affected_minions):
         operations.note_step(run, step.title)
     observer.ended(step, result)
     return result

@@ -103,7 +103,7 @@ class Reporter:
         self._step, self._began, self._doing = step, time.time(), {}
         self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"
         nodes = step.minions
-        self._recorder.add_nodes(nodes)
+        self._recorder.add_machines(nodes)
         if step.listed:
             self._line(f"{step.title}: starts" + (f" on {', '.join(nodes)}" if len(nodes) > 1 else ""), shown=step.changes_nodes)
 
@@ -132,7 +132,7 @@ class Reporter:
 
     def progress(self, node: str, event: Mapping[str, Any]) -> None:
         """Record and print a minion's progress event."""
-        self._recorder.add_nodes([node])
+        self._recorder.add_machines([node])
         if self._recorder.progress(node, event, time.time()):
             step, text = word(event.get("step")), " ".join(str(event.get("said") or "").split())[:MAX_LINE_CHARS]
             (name, text), component, detail = describe(step, text), event["component"], ""
@@ -215,7 +215,7 @@ def _ending(result: Result) -> str:
     if not result.passed:
         return result.outcome.name.lower()
     if result.responses:
-        return "would change" if result.outcome is Outcome.PLANNED else "changed" if result.affected_nodes else "ok"
+        return "would change" if result.outcome is Outcome.PLANNED else "changed" if result.affected_minions else "ok"
     if result.summary or result.message in result.warnings:
         return "would change" if result.outcome is Outcome.PLANNED else "done"
     return result.message

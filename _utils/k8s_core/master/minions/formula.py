@@ -56,11 +56,11 @@ class Formula:
 
     def matches(self, digests: Mapping[str, str]) -> bool:
         """Tell whether a machine whose files have these digests has the formula's code. Additional files are ignored."""
-        return self.node_digests.items() <= digests.items()
+        return self.minion_digests.items() <= digests.items()
 
     @property
-    def node_digests(self) -> dict[str, str]:
-        return {path: synced.digest(data) for path, data in self.node_code.items()}
+    def minion_digests(self) -> dict[str, str]:
+        return {path: synced.digest(data) for path, data in self.minion_code.items()}
 
     @property
     def sync_environments(self) -> list[str]:
@@ -72,7 +72,7 @@ class Formula:
         return [*dict.fromkeys(["base", self.saltenv])]
 
     @property
-    def node_code(self) -> dict[str, bytes]:
+    def minion_code(self) -> dict[str, bytes]:
         """Return the files that minions need, which are all except the master's code."""
         return {path: data for path, data in self.code.items() if not path.startswith(synced.MASTER_ONLY)}
 
@@ -80,11 +80,11 @@ class Formula:
         """Return a zip archive of the files that minions need."""
         buffer = io.BytesIO()
         with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
-            for path, data in self.node_code.items():
+            for path, data in self.minion_code.items():
                 archive.writestr(path, data)
         return buffer.getvalue()
 
-    def install(self, transport: Transport, nodes: Sequence[str]) -> list[str]:
+    def install(self, transport: Transport, minions: Sequence[str]) -> list[str]:
         """
         Install the code on minions where Salt's sync would put it, and return the errors.
 
@@ -92,21 +92,21 @@ class Formula:
         for example because of ``disable_modules``, falls back to a sync.
         """
         by_root: dict[object, list[str]] = {}
-        for node, root in transport.call(nodes, "config.get", "extension_modules").items():
-            by_root.setdefault(root if isinstance(root, str) and os.path.isabs(root) else None, []).append(node)
+        for minion, root in transport.call(minions, "config.get", "extension_modules").items():
+            by_root.setdefault(root if isinstance(root, str) and os.path.isabs(root) else None, []).append(minion)
         remaining = by_root.pop(None, [])
         for root, group in by_root.items():
             unpacked = self._unpack(transport, group, str(root))
-            remaining += [node for node in group if node not in unpacked]
+            remaining += [minion for minion in group if minion not in unpacked]
         environments = ",".join(self.sync_environments)
         return [
-            f"{node}: saltutil.sync_{kind} failed: {run.last_line(str(response))}"
+            f"{minion}: saltutil.sync_{kind} failed: {run.last_line(str(response))}"
             for kind in synced.KINDS
-            for node, response in transport.call(remaining, f"saltutil.sync_{kind}", saltenv=environments).items()
+            for minion, response in transport.call(remaining, f"saltutil.sync_{kind}", saltenv=environments).items()
             if not isinstance(response, list)
         ]
 
-    def _unpack(self, transport: Transport, nodes: list[str], root: str) -> list[str]:
+    def _unpack(self, transport: Transport, minions: list[str], root: str) -> list[str]:
         """Send the archive and unpack it in ``root``. Return the minions on which that succeeded."""
         path = f"{root.rstrip('/')}.kubernetes_controller.zip"
         jobs: dict[str, dict[str, Any]] = {  # separate jobs, as `salt-run jobs.list_jobs` fails on a compound job
@@ -116,9 +116,9 @@ class Formula:
             "saltutil.refresh_modules": {},
         }
         for function, keywords in jobs.items():
-            responses = transport.call(nodes, function, **keywords)
-            errors = {node: response for node, response in responses.items() if isinstance(response, str)}
-            for node, error in errors.items():
-                log.debug("%s failed on %s: %s", function, node, error)
-            nodes = [node for node in responses if node not in errors]
-        return nodes
+            responses = transport.call(minions, function, **keywords)
+            errors = {minion: response for minion, response in responses.items() if isinstance(response, str)}
+            for minion, error in errors.items():
+                log.debug("%s failed on %s: %s", function, minion, error)
+            minions = [minion for minion in responses if minion not in errors]
+        return minions

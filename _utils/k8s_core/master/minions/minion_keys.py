@@ -9,21 +9,21 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.util import messages
 
 Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
-NO_RESPONSE = "kubernetes_controller:controllers:{node}: the minion did not respond"
+NO_RESPONSE = "kubernetes_controller:controllers:{minion}: the minion did not respond"
 ACCEPTED = "minions"
 # A key that the master has denied comes first, because the former key of a reinstalled machine is still accepted.
 ADVICE = {
     "minions_denied": (
         "Its key was denied, as the master has another key for this id. If you have reinstalled the machine, run "
-        "`salt-key -d {node}`, restart its salt-minion, and run `salt-key -a {node}`."
+        "`salt-key -d {minion}`, restart its salt-minion, and run `salt-key -a {minion}`."
     ),
     ACCEPTED: (
         "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
-        "(`salt {node} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
+        "(`salt {minion} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
         "If the machine is gone, docs/runbook-controllers.md, 'A controller is gone', says how to replace it and "
         "how to change the others meanwhile."
     ),
-    "minions_pre": "Its key is not accepted yet: `salt-key -a {node}`.",
+    "minions_pre": "Its key is not accepted yet: `salt-key -a {minion}`.",
     "minions_rejected": "Its key was rejected (`salt-key -L`).",
 }
 REMEDIES = {"minions_denied": "salt-key -d {node}", "minions_pre": "salt-key -a {node}", ACCEPTED: ""}
@@ -44,47 +44,49 @@ def admitted(opts: Mapping[str, Any]) -> list[str]:
     return [*keys["minions"], *keys.get("minions_pre", ())]
 
 
-def reject(opts: Mapping[str, Any], node: str) -> None:
+def reject(opts: Mapping[str, Any], minion: str) -> None:
     """Reject a minion's accepted or pending key. Salt then rotates the key that encrypts published jobs. Raises FormulaError."""
     try:
         with salt.key.get_key(opts) as keys:
-            keys.reject(match_dict={state: [node] for state in ("minions", "minions_pre")}, include_accepted=True)
+            keys.reject(match_dict={state: [minion] for state in ("minions", "minions_pre")}, include_accepted=True)
     except Exception as exc:  # whatever the master's store of keys raises
-        raise FormulaError(f"Cannot reject the Salt key of {node}: {exc}") from exc
-    if node in admitted(opts):  # Salt only logs a key that it cannot move
-        raise FormulaError(f"The Salt key of {node} is still accepted. Next: `salt-key -r {node} --include-accepted`")
+        raise FormulaError(f"Cannot reject the Salt key of {minion}: {exc}") from exc
+    if minion in admitted(opts):  # Salt only logs a key that it cannot move
+        raise FormulaError(f"The Salt key of {minion} is still accepted. Next: `salt-key -r {minion} --include-accepted`")
 
 
-def state_of(node: str, keys: Keys) -> str:
+def state_of(minion: str, keys: Keys) -> str:
     """Return the state of a minion's key that explains best why the minion does not respond; "" if it has no key."""
-    return next((state for state in ADVICE if node in keys.get(state, ())), "")
+    return next((state for state in ADVICE if minion in keys.get(state, ())), "")
 
 
-def remedy(node: str, keys: Keys) -> str:
+def remedy(minion: str, keys: Keys) -> str:
     """Return the template of the next command for a minion whose key keeps it from responding; "" if its key is fine."""
-    return REMEDIES.get(state_of(node, keys), "salt-key -L") if keys else ""
+    return REMEDIES.get(state_of(minion, keys), "salt-key -L") if keys else ""
 
 
-def no_response(node: str, keys: Keys) -> str:
+def no_response(minion: str, keys: Keys) -> str:
     """Return the error for a declared controller that did not respond, with advice that fits the state of its Salt key."""
-    error = NO_RESPONSE.format(node=node)
-    if state := state_of(node, keys):
-        return f"{error}. {ADVICE[state].format(node=node)}"
+    error = NO_RESPONSE.format(minion=minion)
+    if state := state_of(minion, keys):
+        return f"{error}. {ADVICE[state].format(minion=minion)}"
     accepted = keys.get("minions") or []
     return (
-        f"{error}: this master has no key of that id{messages.hint(node, accepted)}. Correct the id, or accept the key of that "
+        f"{error}: this master has no key of that id{messages.hint(minion, accepted)}. Correct the id, or accept the key of that "
         f"minion (accepted: {messages.some(accepted, 10) or 'none'})."
     )
 
 
-def no_responses(nodes: Sequence[str], keys: Keys) -> list[str]:
+def no_responses(minions: Sequence[str], keys: Keys) -> list[str]:
     """
     Return an error for each controller that did not respond.
 
     The advice for accepted keys appears only once, in the last such error.
     """
-    accepted = [node for node in nodes if state_of(node, keys) == ACCEPTED]
-    return [f"{NO_RESPONSE.format(node=node)}." if node in accepted[:-1] else no_response(node, keys) for node in nodes]
+    accepted = [minion for minion in minions if state_of(minion, keys) == ACCEPTED]
+    return [
+        f"{NO_RESPONSE.format(minion=minion)}." if minion in accepted[:-1] else no_response(minion, keys) for minion in minions
+    ]
 
 
 def _list(opts: Mapping[str, Any]) -> Keys:

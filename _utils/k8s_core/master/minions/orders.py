@@ -9,7 +9,7 @@ from k8s_core.master.minions.transport import Transport
 from k8s_core.model.runs.order import Order
 from k8s_core.system.run import last_line
 
-ACTIVITIES = {  # each completes "waiting for NODE to"
+ACTIVITIES = {  # each completes "waiting for CONTROLLER to"
     "save": "take a snapshot", "give": "send the snapshot", "take": "receive the snapshot",
     "check": "verify the snapshot", "rehearse": "test the snapshot", "prepare": "write the restored data",
     "stop": "stop all components", "replace": "replace the data", "start": "start all components",
@@ -17,21 +17,21 @@ ACTIVITIES = {  # each completes "waiting for NODE to"
 }  # fmt: skip
 
 
-def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
+def ask(transport: Transport, minions: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
     """Run a step of ``k8s_backup.step`` on controllers, and return their results. Raises FormulaError if any fails."""
-    results, errors = ask_any(transport, nodes, step, order)
+    results, errors = ask_any(transport, minions, step, order)
     if errors:
         raise FormulaError("\n".join(errors))
     return results
 
 
-def ask_at_once(transport: Transport, node: str, step: str, orders: Sequence[Order]) -> None:
+def ask_at_once(transport: Transport, minion: str, step: str, orders: Sequence[Order]) -> None:
     """Run a step on one controller once for each order, in concurrent jobs. Raises FormulaError if any fails."""
     errors: list[str] = []
 
     def publish(index: int) -> None:
         if index < len(orders):
-            errors.extend(ask_any(transport, [node], step, orders[index], meanwhile=lambda: publish(index + 1))[1])
+            errors.extend(ask_any(transport, [minion], step, orders[index], meanwhile=lambda: publish(index + 1))[1])
 
     publish(0)
     if errors:
@@ -40,7 +40,7 @@ def ask_at_once(transport: Transport, node: str, step: str, orders: Sequence[Ord
 
 def ask_any(
     transport: Transport,
-    nodes: Sequence[str],
+    minions: Sequence[str],
     step: str,
     order: Order,
     give_up: Callable[[], bool] = lambda: False,
@@ -48,16 +48,16 @@ def ask_any(
 ) -> tuple[dict[str, dict[str, Any]], list[str]]:
     """Run a step on controllers. Return the results of those that succeeded, and an error for each of the others."""
     responses = transport.call(
-        nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up, meanwhile=meanwhile
+        minions, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up, meanwhile=meanwhile
     )
     results, errors = {}, []
-    for node in nodes:
-        if node not in responses:
-            errors.append(f"{node}: {minion_keys.no_response(node, minion_keys.known(transport.opts))}")
-        elif not isinstance(responses[node], dict):
-            errors.append(f"{node}: {last_line(str(responses[node]))}")
-        elif "fault" in responses[node]:
-            errors.append(f"{node}: {responses[node]['fault']}")
+    for minion in minions:
+        if minion not in responses:
+            errors.append(f"{minion}: {minion_keys.no_response(minion, minion_keys.known(transport.opts))}")
+        elif not isinstance(responses[minion], dict):
+            errors.append(f"{minion}: {last_line(str(responses[minion]))}")
+        elif "fault" in responses[minion]:
+            errors.append(f"{minion}: {responses[minion]['fault']}")
         else:
-            results[node] = responses[node]
+            results[minion] = responses[minion]
     return results, errors

@@ -68,7 +68,7 @@ class Transport:
 
     def call(
         self,
-        nodes: Iterable[str],
+        minions: Iterable[str],
         function: str,
         *arguments: Any,
         activity: str = "",
@@ -86,13 +86,13 @@ class Transport:
         if function.startswith("k8s_") and self.environment:
             arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **self.environment}
             function = "k8s_controller.call"
-        return self._job(nodes, function, arguments, keywords, activity, timeout_s, give_up, True, meanwhile)
+        return self._job(minions, function, arguments, keywords, activity, timeout_s, give_up, True, meanwhile)
 
-    def apply(self, nodes: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
+    def apply(self, minions: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
         """Apply SLS, and return the response of each minion; None for one that does not respond."""
         keywords = {"pillar": dict(pillar), "test": test, "queue": QUEUE, **self.environment}
-        responses = self._job(nodes, "state.sls", [",".join(sls)], keywords)
-        return {node: responses.get(node) for node in nodes}
+        responses = self._job(minions, "state.sls", [",".join(sls)], keywords)
+        return {minion: responses.get(minion) for minion in minions}
 
     @contextlib.contextmanager
     def listening(self, tag: str, listener: Callable[[Mapping[str, Any]], None]) -> Iterator[None]:
@@ -123,7 +123,7 @@ class Transport:
 
     def _job(
         self,
-        nodes: Iterable[str],
+        minions: Iterable[str],
         function: str,
         arguments: Sequence[Any],
         keywords: Mapping[str, Any],
@@ -134,12 +134,12 @@ class Transport:
         meanwhile: Callable[[], object] = lambda: None,
     ) -> dict[str, Any]:
         """Publish a job, and return the responses by minion. A ``repeatable`` job is sent again to a minion that missed it."""
-        targets = self._reachable(nodes)
+        targets = self._reachable(minions)
         if not targets:
             meanwhile()
             return {}
         self._connect()
-        waits, responses = {node: _Wait() for node in targets}, dict[str, Any]()
+        waits, responses = {minion: _Wait() for minion in targets}, dict[str, Any]()
         jid = self._publish(targets, function, arguments, keywords)
         jids, probes, clock = dict.fromkeys(targets, jid), set[str](), time.monotonic()
         total_s, self._backlogs[jid] = 0.0, collections.deque()
@@ -149,65 +149,67 @@ class Transport:
             backlog = self._backlogs.pop(jid)
         while waits and (backlog or not give_up()):
             tag, data = backlog.popleft() if backlog else self._next_event()
-            node, job = str(data.get("id")), str(data.get("jid"))
+            minion, job = str(data.get("id")), str(data.get("jid"))
             if job in self._backlogs:
                 self._backlogs[job].append((tag, data))
-            if node in waits:
-                self.alive.add(node)
-                if tag == f"salt/job/{jids[node]}/ret/{node}":
-                    responses[node] = data.get("return")
-                    del waits[node]
-                elif job in probes and tag == f"salt/job/{job}/ret/{node}":
+            if minion in waits:
+                self.alive.add(minion)
+                if tag == f"salt/job/{jids[minion]}/ret/{minion}":
+                    responses[minion] = data.get("return")
+                    del waits[minion]
+                elif job in probes and tag == f"salt/job/{job}/ret/{minion}":
                     running = isinstance(data.get("return"), dict) and data["return"]
-                    waits[node] = _Wait() if running else replace(waits[node], denials=waits[node].denials + 1)
+                    waits[minion] = _Wait() if running else replace(waits[minion], denials=waits[minion].denials + 1)
                 elif tag in self._listeners and isinstance(data.get("data"), dict):
                     self._listeners[tag](data["data"])
-                    waits[node] = _Wait()
-                elif job == jids[node] or (tag == PROGRESS and self._take_progress(node, data, jids[node])):
-                    waits[node] = _Wait()
+                    waits[minion] = _Wait()
+                elif job == jids[minion] or (tag == PROGRESS and self._take_progress(minion, data, jids[minion])):
+                    waits[minion] = _Wait()
             if tag and time.monotonic() - clock < POLL_S:  # otherwise each event would cost a pass over all minions
                 continue
             # Time in which this process was suspended does not count against a minion.
             elapsed_s, clock = min(time.monotonic() - clock, 1.0), time.monotonic()
             total_s += elapsed_s
-            for node, wait in list(waits.items()):
+            for minion, wait in list(waits.items()):
                 wait.idle_s += elapsed_s
                 # The minion missed the job, for example after a restart of the master.
-                if repeatable and wait.denials == 2 and jids[node] == jid:
-                    jids[node], waits[node] = self._publish([node], function, arguments, keywords), _Wait()
-                elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > max(self.limit_s, self._client.opts["timeout"]):
-                    self.silent.add(node)
-                    del waits[node]
+                if repeatable and wait.denials == 2 and jids[minion] == jid:
+                    jids[minion], waits[minion] = self._publish([minion], function, arguments, keywords), _Wait()
+                elif wait.idle_s > self._timeout_s(minion, timeout_s) or total_s > max(
+                    self.limit_s, self._client.opts["timeout"]
+                ):
+                    self.silent.add(minion)
+                    del waits[minion]
             probes.update(self._probe(waits, jids, timeout_s))
             self.on_wait(list(waits), activity)
-        return {node: responses[node] for node in targets if node in responses}
+        return {minion: responses[minion] for minion in targets if minion in responses}
 
-    def _reachable(self, nodes: Iterable[str]) -> list[str]:
+    def _reachable(self, minions: Iterable[str]) -> list[str]:
         """Return the minions that can respond, leaving out those that were silent before or have no accepted key."""
-        targets = [node for node in nodes if node not in self.silent]
+        targets = [minion for minion in minions if minion not in self.silent]
         if not self.opts.get("order_masters") and not self.alive.issuperset(targets):  # a syndic has its minions' keys itself
             accepted = minion_keys.known(self.opts).get("minions")
             self.silent.update({*targets}.difference(targets if accepted is None else accepted))
-        return [node for node in targets if node not in self.silent]
+        return [minion for minion in targets if minion not in self.silent]
 
-    def _timeout_s(self, node: str, first_contact_s: float) -> float:
+    def _timeout_s(self, minion: str, first_contact_s: float) -> float:
         settings = self._client.opts
-        if node in self.alive:
+        if minion in self.alive:
             return float(max(BUSY_S, settings["timeout"] + settings["gather_job_timeout"]))
         return first_contact_s or float(max(FIRST_CONTACT_S, settings["timeout"]))
 
     def _probe(self, waits: Mapping[str, _Wait], jids: Mapping[str, str], first_contact_s: float) -> list[str]:
         """Ask the minions that have been quiet whether their job still runs. Return the job IDs of these probes."""
         quiet: dict[str, list[str]] = {}
-        for node, wait in waits.items():
+        for minion, wait in waits.items():
             # Each probe starts a process. A minion that gets probes faster than it responds never finishes its job.
-            interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(node, first_contact_s)) / 3)
+            interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(minion, first_contact_s)) / 3)
             if wait.idle_s > (wait.probes + 1) * interval_s:
                 wait.probes += 1
-                quiet.setdefault(jids[node], []).append(node)
-        return [self._publish(nodes, "saltutil.find_job", [jid], {}) for jid, nodes in quiet.items()]
+                quiet.setdefault(jids[minion], []).append(minion)
+        return [self._publish(minions, "saltutil.find_job", [jid], {}) for jid, minions in quiet.items()]
 
-    def _take_progress(self, node: str, data: Mapping[str, Any], jid: str) -> bool:
+    def _take_progress(self, minion: str, data: Mapping[str, Any], jid: str) -> bool:
         """
         Pass on a progress event unless it belongs to another job, and return whether it was passed on.
 
@@ -216,7 +218,7 @@ class Transport:
         event = data.get("data")
         if not isinstance(event, dict) or str(event.get("job") or jid) != jid:
             return False
-        self.on_progress(node, event)
+        self.on_progress(minion, event)
         return True
 
     def _connect(self) -> None:
@@ -231,12 +233,12 @@ class Transport:
             self.close()
             raise FormulaError(NO_MASTER)
 
-    def _publish(self, nodes: Sequence[str], function: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> str:
+    def _publish(self, minions: Sequence[str], function: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> str:
         with _master_errors():
-            job = self._client.run_job(list(nodes), function, list(arguments), "list", kwarg=dict(keywords), start_event=True)
+            job = self._client.run_job(list(minions), function, list(arguments), "list", kwarg=dict(keywords), start_event=True)
         if not job:
-            raise FormulaError(f"The salt-master did not publish {function} for {', '.join(nodes)}. Check its log.")
-        log.debug("Job %s: %s on %s", job["jid"], function, ", ".join(nodes))
+            raise FormulaError(f"The salt-master did not publish {function} for {', '.join(minions)}. Check its log.")
+        log.debug("Job %s: %s on %s", job["jid"], function, ", ".join(minions))
         return str(job["jid"])
 
     def _next_event(self) -> Event:

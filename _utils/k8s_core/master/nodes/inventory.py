@@ -177,7 +177,7 @@ def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief:
         groups.setdefault((socket, *settings["runtime"].values(), *workers.programs(settings)), []).extend(members)
 
     def ask(members: Sequence[Node], meanwhile: Callable[[], object]) -> None:
-        arguments = run.declaration.formula.node_digests, *_survey_arguments(run, members, is_brief)
+        arguments = run.declaration.formula.minion_digests, *_survey_arguments(run, members, is_brief)
         minions = [node.minion for node in members]
         responses.update(run.transport.call(minions, "k8s_node.survey", *arguments, **options, meanwhile=meanwhile))
 
@@ -221,7 +221,7 @@ def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]
             node.error = f"Cannot be surveyed: {error_of(response)}"
         else:
             node.remedy = minion_keys.remedy(node.minion, keys)
-            advice = minion_keys.ADVICE.get(minion_keys.state_of(node.minion, keys), NO_KEY).format(node=node.minion)
+            advice = minion_keys.ADVICE.get(minion_keys.state_of(node.minion, keys), NO_KEY).format(minion=node.minion)
             node.error = advice if node.remedy else SILENT
 
 

@@ -40,10 +40,10 @@ def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool
             f"kubernetes_controller:controllers:{minion} is declared. Remove it from the pillar first, so that it gets no "
             "new key, then run this again."
         )
-    nodes = mark.get("nodes") or {}
-    if not known and minion not in nodes:
+    previous = mark.get("nodes") or {}
+    if not known and minion not in previous:
         return (
-            f"This master never had a controller {minion!r} (the last rollout had {', '.join(nodes) or 'none'}), and has no "
+            f"This master never had a controller {minion!r} (the last rollout had {', '.join(previous) or 'none'}), and has no "
             "files of such a worker. Correct the name. If you deleted the worker's files: docs/eviction.md, 'Evict a worker'."
         )
     return other_controllers(mark, controllers, [minion, *evicted])
@@ -111,8 +111,8 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
 def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> list[str]:
     """Return the controllers that were added, removed or given a new address since the last rollout, except ``leaving``."""
     previous = mark.get("nodes") or {}
-    changed = [node for node in dict.fromkeys([*controllers, *previous]) if previous.get(node) != controllers.get(node)]
-    return [node for node in changed if node not in leaving] if previous else []
+    changed = [minion for minion in dict.fromkeys([*controllers, *previous]) if previous.get(minion) != controllers.get(minion)]
+    return [controller for controller in changed if controller not in leaving] if previous else []
 
 
 def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> str:

@@ -442,21 +442,21 @@ def refuse_if_in_use(pki: Pki, reports: fingerprints.Reports) -> None:
     directory, absent = pki["directory"], {}
     for name in pki["encryption_keys"] if pki["encryption"]["managed"] else ():
         path = f"{directory}/shared/{name}"
-        if not os.path.exists(path) and (nodes := fingerprints.users(reports, name)):
+        if not os.path.exists(path) and (controllers := fingerprints.users(reports, name)):
             _refuse_if_known(pki, path)
-            absent[path] = nodes
+            absent[path] = controllers
     for name in rotation.managed(pki):
         paths = rotation.paths_of(directory, name)
         if os.path.exists(paths["public"]) or os.path.exists(paths["mark"]):
             continue
         if name == rotation.SERVICE_ACCOUNT and os.path.exists(paths["key"]):  # its public half is derived, not generated
             continue
-        if nodes := fingerprints.strangers(fingerprints.read(directory), reports, name):
+        if controllers := fingerprints.strangers(fingerprints.read(directory), reports, name):
             _refuse_if_known(pki, paths["public"])
-            absent[paths["public"]] = nodes
+            absent[paths["public"]] = controllers
     if absent:
         raise FormulaError(
-            "".join(f"{path} is missing, but in use on {', '.join(nodes)}.\n" for path, nodes in absent.items())
+            "".join(f"{path} is missing, but in use on {', '.join(controllers)}.\n" for path, controllers in absent.items())
             + "This master is older than the cluster, or has lost files. Nothing was generated. Restore them from a newer "
             f"backup, or copy them from a controller: {fingerprints.RUNBOOK}."
         )

@@ -27,14 +27,14 @@ def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
     if signer["key_on_nodes"] or not signer["enabled"]:
         who = "The controller managers sign" if signer["enabled"] else "Nobody signs"
         raise FormulaError(f"{who} requests of this cluster ({PLACE}). With key_on_nodes: false the master does.")
-    for node in cfg["controllers"]:  # all list the same requests, so the first response is enough
-        requests = transport.call([node], "k8s_csr.waiting").get(node)
+    for minion in cfg["controllers"]:  # all list the same requests, so the first response is enough
+        requests = transport.call([minion], "k8s_csr.waiting").get(minion)
         if isinstance(requests, list):
-            return [_answer(transport, cfg, node, request, test) for request in csr.shaped(requests)]
+            return [_answer(transport, cfg, minion, request, test) for request in csr.shaped(requests)]
     raise FormulaError(f"No API server responded. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
 
 
-def _answer(transport: Transport, cfg: Config, node: str, request: SigningRequest, test: bool) -> Answered:
+def _answer(transport: Transport, cfg: Config, minion: str, request: SigningRequest, test: bool) -> Answered:
     certificate = refusal = ""
     try:
         certificate = csr.sign(cfg["pki"], request)
@@ -42,7 +42,7 @@ def _answer(transport: Transport, cfg: Config, node: str, request: SigningReques
         refusal = str(exc)
     what = f"{request['signer']}, asked by {request['user']}"
     answer: dict[str, Any] = {"name": request["name"], "certificate": certificate, "refusal": refusal}
-    error = "" if test else transport.call([node], "k8s_csr.answer", **answer).get(node, f"{node} did not respond")
+    error = "" if test else transport.call([minion], "k8s_csr.answer", **answer).get(minion, f"{minion} did not respond")
     if error:  # the function returns nothing on success, so any response is an error
         return Answered(request["name"], f"{what}: not updated: {error}", False)
     return Answered(request["name"], f"{what}: " + (f"refused: {refusal}" if refusal else "signed"), not refusal)

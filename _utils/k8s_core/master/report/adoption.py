@@ -29,14 +29,16 @@ def findings(
 ) -> dict[str, Any]:
     """Return the report's lines, and suggested ``additions`` to the effective pillar, ``declared``. Raises ConfigError."""
     lines: dict[str, dict[str, list[str]]] = {}
-    for node, inspection in inspections.items():
-        address = proposed.pillar["controllers"][node]
-        actual, generated = (proposal.configuration(defaults, pillar, node, address) for pillar in (declared, proposed.pillar))
+    for controller, inspection in inspections.items():
+        address = proposed.pillar["controllers"][controller]
+        actual, generated = (
+            proposal.configuration(defaults, pillar, controller, address) for pillar in (declared, proposed.pillar)
+        )
         for name, component in actual["components"].items():
             differing = [path[-1] for path in proposed.differences if path[:2] == (component["key"], "settings")]
             flags = inspection["components"][name]["flags"]
             own = changes.of_flags(flags, component, generated["components"][name], differing)
-            lines.setdefault(name, {})[node] = [*own]
+            lines.setdefault(name, {})[controller] = [*own]
     reasons, additions = _open_offers(proposed, declared)
     return {
         "changes": [f"{name}: {line}" for name, own in lines.items() for line in proposal.grouped(own, everywhere=False)],
@@ -68,10 +70,10 @@ def _open_offers(proposed: Proposal, declared: Mapping[str, Any]) -> tuple[list[
 def text(inspections: Mapping[str, Inspection], lines: Mapping[str, Any]) -> str:
     """Render the adoption report from the ``lines`` that ``findings`` returned."""
     running = {
-        node: [f"{name} {entry['release']} ({origin(entry)})" for name, entry in inspection["components"].items()]
-        for node, inspection in inspections.items()
+        controller: [f"{name} {entry['release']} ({origin(entry)})" for name, entry in inspection["components"].items()]
+        for controller, inspection in inspections.items()
     }
-    heading = "\n".join(proposal.grouped({node: [f"{', '.join(entries)}."] for node, entries in running.items()}))
+    heading = "\n".join(proposal.grouped({controller: [f"{', '.join(entries)}."] for controller, entries in running.items()}))
     sections = [heading, _section("Not carried over, or to be checked before you confirm:", lines["notes"])]
     if lines["additions"]:
         sections.append(f"Merge what you need into the pillar, or save it as a second pillar file:\n{_yaml(lines['additions'])}")
@@ -93,13 +95,13 @@ def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[LeftoverVe
         lines.insert(0, "These certificates stay, with their keys. `status` watches them, and `renew_leftovers` renews them:")
     known = {key for verdict in verdicts for key in pem.public_keys(verdict.file["certificate"])}
     others = {}
-    for node, inspection in inspections.items():
+    for controller, inspection in inspections.items():
         paths = _unused(inspection, known, has_etcd) - {verdict.path for verdict in verdicts}
         kinds = {
             "Files of which the formula has its own copies. Some are secret, so delete those that nothing else reads": paths,
             "Static pods, which are yours to upgrade": {*inspection.get("static_pods", [])},
         }
-        others[node] = [f"{title}: {', '.join(sorted(own))}." for title, own in kinds.items() if own]
+        others[controller] = [f"{title}: {', '.join(sorted(own))}." for title, own in kinds.items() if own]
     return "\n".join([*lines, _section("These stay, too:", proposal.grouped(others, everywhere=False))]).strip()
 
 

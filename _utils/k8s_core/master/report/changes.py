@@ -14,17 +14,17 @@ class ComponentChange(NamedTuple):
     component: str
     process: str  # what happens to its process, and why: ``restart (flag v)``
     diff: tuple[str, ...]
-    nodes: list[str]
+    machines: list[str]
 
 
 def grouped(rows: Iterable[TableRow]) -> list[ComponentChange]:
     """Return the changes in a record's rows, in their order. Identical changes on several machines are merged."""
-    nodes: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
+    machines: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
     for row in rows:
         process, diff = str(row.get("process") or ""), tuple(lines(row.get("changes")))
         if process or diff:
-            nodes.setdefault((str(row["component"]), process, diff), []).append(str(row["node"]))
-    return [ComponentChange(*key, names) for key, names in nodes.items()]
+            machines.setdefault((str(row["component"]), process, diff), []).append(str(row["node"]))
+    return [ComponentChange(*key, names) for key, names in machines.items()]
 
 
 def lines(changes: object) -> Iterator[str]:

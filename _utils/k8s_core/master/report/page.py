@@ -122,8 +122,8 @@ def _time_line(data: Record) -> Iterable[Html]:
     yield element("h2", "Timeline")
     yield element("p", *[element("span", element("i", kind=kind), name) for kind, name in KINDS.items()], kind="legend faint")
     yield element("div", *_marks(end), kind="axis faint")
-    for (node, component), progress in sorted(lanes.items(), key=lambda lane: (_interrupted(lane[1]), lane[0])):
-        rows = [row for row in data.get("rows", []) if (row["node"], row["component"]) == (node, component)]
+    for (machine, component), progress in sorted(lanes.items(), key=lambda lane: (_interrupted(lane[1]), lane[0])):
+        rows = [row for row in data.get("rows", []) if (row["node"], row["component"]) == (machine, component)]
         stretches = [
             element("i", kind=kind, style=f"left:{100 * start / end:.2f}%;width:{100 * (stop - start) / end:.2f}%", title=text)
             for kind, start, stop, text in _stretches(progress, end, any(row.get("result") == "old serving" for row in rows))
@@ -133,7 +133,7 @@ def _time_line(data: Record) -> Iterable[Html]:
             "details",
             element(
                 "summary",
-                element("b", f"{node}  {component}"),
+                element("b", f"{machine}  {component}"),
                 f"  {'; '.join(filter(None, [_outcome(row, data) for row in rows]))}",
                 element("span", *stretches, kind="track"),
             ),
@@ -188,16 +188,16 @@ def _what_changed(data: Record) -> Iterable[Html]:
         previous_heading, heading = heading, ": ".join(filter(None, change[:2]))
         if heading != previous_heading:
             yield element("h3", heading)
-        yield element("p", ", ".join(sorted(change.nodes)), kind="faint")
+        yield element("p", ", ".join(sorted(change.machines)), kind="faint")
         if change.diff:
             signs = {"+": "plus", "-": "minus"}
             yield element("pre", *[element("b", f"{line}\n", kind=signs.get(line[:1], "")) for line in change.diff[:MOST]])
     if others:
         yield element("h3", "Other changes")
-    by_nodes: dict[str, list[str]] = {}
-    for state, comment, nodes in others:
-        by_nodes.setdefault(", ".join(nodes), []).append(f"{comment or state}\n")
-    for names, lines in by_nodes.items():
+    by_machines: dict[str, list[str]] = {}
+    for state, comment, machines in others:
+        by_machines.setdefault(", ".join(machines), []).append(f"{comment or state}\n")
+    for names, lines in by_machines.items():
         yield element("p", names, kind="faint")
         yield element("pre", *lines[:MOST])
 
@@ -217,10 +217,10 @@ def _steps(data: Record) -> Iterable[Html]:
         yield element("details", element("summary", f"all {len(rows)}"), element("table", heading, *rows))
 
 
-def _certificates(by_node: Any) -> Iterable[Html]:
+def _certificates(by_machine: Any) -> Iterable[Html]:
     """Yield the table of certificates, the next to expire first. Those with the same expiry and machines are in one row."""
     ends: dict[tuple[float, str, str, str], list[str]] = {}
-    for machine, parts in by_node.items() if isinstance(by_node, dict) else ():
+    for machine, parts in by_machine.items() if isinstance(by_machine, dict) else ():
         for part, by_file in parts.items() if isinstance(parts, dict) else ():
             for file, facts in by_file.items() if isinstance(by_file, dict) else ():
                 days = facts.get("days") if isinstance(facts, dict) else None
@@ -230,14 +230,14 @@ def _certificates(by_node: Any) -> Iterable[Html]:
                     key = (UNKNOWN_DAYS, str(facts if isinstance(facts, str) else "cannot be read"), str(part), str(file))
                 ends.setdefault(key, []).append(str(machine))
     groups: dict[tuple[float, str, str], dict[str, list[str]]] = {}
-    for (days, until, part, file), nodes in sorted(ends.items()):
-        groups.setdefault((days, until, ", ".join(sorted(nodes))), {}).setdefault(part, []).append(file)
+    for (days, until, part, file), machines in sorted(ends.items()):
+        groups.setdefault((days, until, ", ".join(sorted(machines))), {}).setdefault(part, []).append(file)
     if groups:
         yield element("h2", "Certificates by days left")
         yield element("table", *[_certificate(*key, parts) for key, parts in groups.items()])
 
 
-def _certificate(days: float, until: str, nodes: str, parts: dict[str, list[str]]) -> Html:
+def _certificate(days: float, until: str, machines: str, parts: dict[str, list[str]]) -> Html:
     known = days != UNKNOWN_DAYS
     kind = "bad" if not known or days < summary.SOON_DAYS else "lock" if days < LATER_DAYS else "good"
     names = "; ".join(f"{part}: {', '.join(names)}" for part, names in parts.items())
@@ -245,7 +245,7 @@ def _certificate(days: float, until: str, nodes: str, parts: dict[str, list[str]
         "tr",
         element("td", element("i", kind=kind), f"{days:.0f} days" if known else "?", kind="days"),
         element("td", until, kind="until" if known else ""),
-        element("td", element("span", nodes, kind="faint"), element("p", names)),
+        element("td", element("span", machines, kind="faint"), element("p", names)),
     )
 
 

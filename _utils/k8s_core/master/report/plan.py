@@ -31,11 +31,11 @@ def text(record: Record, took: dict[str, float], deploy: str = DEPLOY) -> str:
     """Return what would change and why, then in which order. ``took`` is from ``store.durations``."""
     blocks = []
     for change in changes.grouped(record["rows"]):
-        heading = f"{change.component}: {change.process}  [{', '.join(change.nodes)}]"
+        heading = f"{change.component}: {change.process}  [{', '.join(change.machines)}]"
         blocks.append("\n".join([heading, *(f"  {line}" for line in change.diff)]))
     others = summary.grouped(record["others"])
     if others:
-        blocks.append("\n".join(f"{comment or state}  [{', '.join(nodes)}]" for state, comment, nodes in others))
+        blocks.append("\n".join(f"{comment or state}  [{', '.join(machines)}]" for state, comment, machines in others))
     blocks += map(summary.section, [*summary.headed(record, "unknown"), *summary.headed(record, "failures")])
     order = list(_order(record["rows"], took))
     if order:

@@ -39,28 +39,28 @@ class Recorder:
             "result": "running", "retcode": 1, "rows": [], "steps": [], "failures": [], "not_started": [], "nodes": [],
             "unknown": [], "others": [], "progress": [], "warnings": [],
         }  # fmt: skip
-        self._nodes: set[str] = set()
+        self._machines: set[str] = set()
         self._switched: set[tuple[str, str]] = set()  # components that one step stopped, and another one starts
 
-    def add_nodes(self, nodes: Iterable[str]) -> None:
-        new = [node for node in dict.fromkeys(nodes) if node not in self._nodes]
-        self._nodes.update(new)
+    def add_machines(self, machines: Iterable[str]) -> None:
+        new = [machine for machine in dict.fromkeys(machines) if machine not in self._machines]
+        self._machines.update(new)
         self.record["nodes"] += new
 
-    def progress(self, node: str, event: Mapping[str, Any], now: float) -> bool:
+    def progress(self, machine: str, event: Mapping[str, Any], now: float) -> bool:
         """Add a minion's progress event to the record. Return False, and add nothing, if it is not about a component."""
         component, step = event.get("component"), word(event.get("step"))
         if not isinstance(component, str) or not set(component.split(", ")) <= {*ORDER}:
             return False
         if step not in WITHOUT_ROW:
-            row = self._row(node, component, next_change="result" not in event)
+            row = self._row(machine, component, next_change="result" not in event)
             row |= {key: _fact(key, event[key]) for key in FACTS if event.get(key) is not None}
-            if "result" in event and (node, component) in self._switched:  # the event covers only a part of the outage
-                self._switched.discard((node, component))
+            if "result" in event and (machine, component) in self._switched:  # the event covers only a part of the outage
+                self._switched.discard((machine, component))
                 row["away_s"] = None
         if len(self.record["progress"]) < MAX_EVENTS:
             self.record["progress"].append({
-                "after_s": self._after(now), "node": node, "component": component, "step": step,
+                "after_s": self._after(now), "node": machine, "component": component, "step": step,
                 "said": str(event.get("said") or "")[:MAX_EVENT_CHARS],
                 "ok": event["result"] in SUCCESSES if "result" in event else True if "seconds" in event else None,
             })  # fmt: skip
@@ -68,16 +68,16 @@ class Recorder:
 
     def step(self, title: str, part: str, result: Result, began: float, now: float) -> None:
         """Add the result of a finished step to the record."""
-        record, nodes = self.record, result.affected_nodes
+        record, machines = self.record, result.affected_minions
         record["steps"].append({
-            "name": title, "seconds": round(now - began, 1), "result": result.salt_result, "nodes": sorted(nodes),
+            "name": title, "seconds": round(now - began, 1), "result": result.salt_result, "nodes": sorted(machines),
             "after_s": self._after(began),
         })  # fmt: skip
-        self.add_nodes([*result.responses, *(row["node"] for row in result.rows)])
+        self.add_machines([*result.responses, *(row["node"] for row in result.rows)])
         record["rows"] += [{**dict.fromkeys(FACTS), "changes": {}, **row} for row in result.rows]
         message: Message = {"node": "master", "state": title, "part": part or record["what"], "said": result.message.strip()}
-        for node, response in result.responses.items():
-            self._response({**message, "node": node}, response, node in nodes)
+        for machine, response in result.responses.items():
+            self._response({**message, "node": machine}, response, machine in machines)
         if result.outcome is Outcome.UNCONFIRMED:
             record["failures"].append({**message, "kind": "question"})
         elif result.outcome is Outcome.FAILED and not result.responses:
@@ -103,7 +103,7 @@ class Recorder:
 
     def _response(self, step: Message, response: object, affected: bool) -> None:
         """Add a minion's response to a state run to the record."""
-        node, failures = step["node"], self.record["failures"]
+        machine, failures = step["node"], self.record["failures"]
         if response is None:
             failures.append({**step, "said": NO_RESPONSE, "kind": "silence"})
         elif not responses.states(response) and responses.failed(response):  # errors of rendering, or of Salt itself
@@ -114,7 +114,7 @@ class Recorder:
             is_component = tag.module == "k8s_component" and tag.name in ORDER
             part = tag.name if is_component else part_of(state.get("__sls__")) or word(tag.id)
             message: Message = {
-                "node": node,
+                "node": machine,
                 "state": word(tag.id),
                 "part": part,
                 "said": str(state.get("comment") or "").strip(),
@@ -124,12 +124,12 @@ class Recorder:
             for warning in state.get("warnings") or () if tag.module == "k8s_rehearsal" else ():
                 _add(self.record["warnings"], str(warning))
             if state.get("edited"):
-                _add(self.record["warnings"], f"{node}: {message['said']}")
+                _add(self.record["warnings"], f"{machine}: {message['said']}")
             if "workloads" in state:
                 with suppress(KeyError, TypeError):
                     self.record["workloads"] = impact.merge(self.record.get("workloads", state["workloads"]), state["workloads"])
             if is_component and affected:
-                self._component(node, tag, state)
+                self._component(machine, tag, state)
             if state.get("result") is False:
                 failures.append({**message, "said": _without_traceback(message["said"])})
             elif state.get("changes") and not is_component:
@@ -139,15 +139,15 @@ class Recorder:
             elif state.get("result") is None and not state.get("changes") and (is_component or state.get("unknown")):
                 _add(self.record["unknown"], message)
                 if is_component:
-                    self._row(node, tag.name)["result"] = UNKNOWN
+                    self._row(machine, tag.name)["result"] = UNKNOWN
 
-    def _component(self, node: str, tag: Tag, state: Mapping[str, Any]) -> None:
+    def _component(self, machine: str, tag: Tag, state: Mapping[str, Any]) -> None:
         """Complete a component's row with the facts from its state result that its progress events lacked."""
         changes = state["changes"] if isinstance(state.get("changes"), dict) else {}
         if tag.function == "switched":
-            self._switched |= {(node, tag.name)} if changes else set()
-        elif changes or any((row["node"], row["component"]) == (node, tag.name) for row in self.record["rows"]):
-            row = self._row(node, tag.name)
+            self._switched |= {(machine, tag.name)} if changes else set()
+        elif changes or any((row["node"], row["component"]) == (machine, tag.name) for row in self.record["rows"]):
+            row = self._row(machine, tag.name)
             row["changes"] = row["changes"] or changes
             if not row["result"]:
                 row["process"] = row["process"] or changes.get("process") and word(changes["process"])
@@ -156,17 +156,17 @@ class Recorder:
                 )
                 row["result"] = {True: done, None: f"would {would}"}.get(state.get("result"), "failed")
 
-    def _row(self, node: str, component: str, next_change: bool = False) -> TableRow:
+    def _row(self, machine: str, component: str, next_change: bool = False) -> TableRow:
         """
         Return a component's last row, creating one if needed.
 
         With ``next_change``, start a new row if the last has a result.
         """
         rows = self.record["rows"]
-        last = next((row for row in reversed(rows) if (row["node"], row["component"]) == (node, component)), None)
+        last = next((row for row in reversed(rows) if (row["node"], row["component"]) == (machine, component)), None)
         if last and not (next_change and last["result"]):
             return last
-        row: TableRow = {"node": node, "component": component, **dict.fromkeys(FACTS), "changes": {}}
+        row: TableRow = {"node": machine, "component": component, **dict.fromkeys(FACTS), "changes": {}}
         if len(rows) < MAX_ROWS:
             rows.append(row)
         return row

@@ -15,15 +15,15 @@ from k8s_core.model.util import clock, messages
 COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTROLLER MANAGER", "kube-scheduler": "SCHEDULER"}
 
 
-def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Sequence[Copy], unfinished: list[str]) -> Overview:
+def overview(controllers: list[str], reports: Mapping[str, Diagnosis], copies: Sequence[Copy], unfinished: list[str]) -> Overview:
     """Combine the controllers' reports into an overview. The caller fills in kubelets, tasks, destination and notes."""
     releases: dict[str, set[str]] = {}
     for report in reports.values():
         for name, release in report.get("releases", {}).items():
             releases.setdefault("etcd" if name == "etcd" else "Kubernetes", set()).add(release)
     certificates = [
-        {"node": node, "component": name, "file": file, "days": facts["days"], "until": facts["until"]}
-        for node, report in reports.items()
+        {"node": controller, "component": name, "file": file, "days": facts["days"], "until": facts["until"]}
+        for controller, report in reports.items()
         for name, endings in report.get("certificates", {}).items()
         for file, facts in endings.items()
         if facts["until"]
@@ -31,13 +31,13 @@ def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Seq
     members = [report["etcd"] for report in reports.values() if "etcd" in report]
     largest = max(members, key=lambda member: member["size"], default=None)
     return {
-        "nodes": {node: reports.get(node, {}).get("components") for node in nodes},
+        "nodes": {controller: reports.get(controller, {}).get("components") for controller in controllers},
         "releases": {name: sorted(values) for name, values in sorted(releases.items())},
         "kubelets": None,
         "etcd": {"size": largest["size"], "quota": largest["quota"]} if largest else None,
         "certificate": min(certificates, key=lambda entry: entry["until"], default=None),
         "backup": max(copies, key=lambda copy: copy["made"], default=None),
-        "drift": {node: report["drift"] for node, report in reports.items() if report.get("drift")},
+        "drift": {controller: report["drift"] for controller, report in reports.items() if report.get("drift")},
         "unfinished": unfinished,
         "tasks": {},
         "destination": None,
@@ -48,8 +48,8 @@ def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Seq
 def screen(status: Overview, problems: Sequence[Problem], now: float, has_destination: bool = False) -> str:
     """Render the status: a table of the controllers, facts on the cluster, notes and problems."""
     rows = [
-        [node, *("unknown" if states is None else states.get(name, "-") for name in COLUMNS)]
-        for node, states in status["nodes"].items()
+        [controller, *("unknown" if states is None else states.get(name, "-") for name in COLUMNS)]
+        for controller, states in status["nodes"].items()
     ]
     sections = [terminal.table([["NODE", *COLUMNS.values()], *rows]), terminal.table([*_facts(status, now, has_destination)])]
     sections += [f"Note: {note}" for note in status["notes"]]
@@ -83,11 +83,11 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
         schedule = f"schedule: {state['schedule']}" if state["schedule"] else "not scheduled"
         yield f"Last {name}:", f"{_ago(state['succeeded'], now) if state['succeeded'] else 'none'} ({schedule})"
     drift: dict[str, list[str]] = {}
-    for node, components in status["drift"].items():
+    for controller, components in status["drift"].items():
         for name in components:
-            drift.setdefault(name, []).append(node)
-    changes = "; ".join(f"{name} on {', '.join(nodes)}" for name, nodes in drift.items())
-    silent = ", ".join(node for node, states in status["nodes"].items() if states is None)
+            drift.setdefault(name, []).append(controller)
+    changes = "; ".join(f"{name} on {', '.join(controllers)}" for name, controllers in drift.items())
+    silent = ", ".join(controller for controller, states in status["nodes"].items() if states is None)
     sentences = []
     if silent:
         sentences.append(f"unknown on {silent}")

@@ -27,14 +27,14 @@ def summary(record: Record) -> str:
     listed = {row["node"] for row in rows} | {
         failure["node"] for failure in record["failures"] if failure.get("kind") == "silence"
     }
-    unlisted = [node for node in record["nodes"] if node not in listed]
+    unlisted = [machine for machine in record["nodes"] if machine not in listed]
     parts: dict[str, set[str]] = {}
     for message in record.get("others", []):
         parts.setdefault(message["node"], set()).add(message.get("part", message["state"]))
-    if changed := [node for node in unlisted if node in parts]:
-        subjects = sorted({part for node in changed for part in parts[node]})
+    if changed := [machine for machine in unlisted if machine in parts]:
+        subjects = sorted({part for machine in changed for part in parts[machine]})
         blocks.append(f"other changes: {', '.join(changed)} ({', '.join(subjects)})")
-    if rows and (unchanged := [node for node in unlisted if node not in parts]):
+    if rows and (unchanged := [machine for machine in unlisted if machine not in parts]):
         blocks.append(f"unchanged{' so far' if is_running(record) else ''}: {', '.join(unchanged)}")
     blocks += map(section, [*headed(record, "unknown"), *headed(record, "failures")])
     ending = [verdict(record), *record.get("behind", []), *outage(record)]
@@ -80,19 +80,19 @@ def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[s
             lines += [] if message["said"] in "\n".join(lines) else message["said"].splitlines()
     sections: dict[str, list[str]] = {}
     prefix = "FAILED on " if kind == "failures" else ""
-    for part, by_node in by_part.items():
+    for part, by_machine in by_part.items():
         # Lines that concern fewer machines come first, because the common lines tend to be the advice.
-        for nodes, line in sorted(messages.by_nodes(by_node), key=lambda group: len(group[0])):
-            sections.setdefault(f"{prefix}{', '.join(sorted(nodes))}: {part}", []).append(line)
+        for machines, line in sorted(messages.by_machines(by_machine), key=lambda group: len(group[0])):
+            sections.setdefault(f"{prefix}{', '.join(sorted(machines))}: {part}", []).append(line)
     return [(heading, "\n".join(lines)) for heading, lines in sections.items()] + questions
 
 
 def grouped(entries: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
     """Merge identical messages, and return the state, the text and the machines of each."""
-    nodes: dict[tuple[str, str], set[str]] = {}
+    machines: dict[tuple[str, str], set[str]] = {}
     for message in entries:
-        nodes.setdefault((message["state"], message["said"]), set()).add(message["node"])
-    return [(state, text, sorted(names)) for (state, text), names in nodes.items()]
+        machines.setdefault((message["state"], message["said"]), set()).add(message["node"])
+    return [(state, text, sorted(names)) for (state, text), names in machines.items()]
 
 
 def _rows(record: Record) -> list[TableRow]:
@@ -102,15 +102,15 @@ def _rows(record: Record) -> list[TableRow]:
         for row in record["rows"]
         if row["result"] not in (None, "failed") or row["step"] not in HARMLESS or _begun(row, record) is not None
     ]
-    positions = {node: position for position, node in enumerate(record["nodes"])}
+    positions = {machine: position for position, machine in enumerate(record["nodes"])}
     return sorted(rows, key=lambda row: positions.get(row["node"], -1))
 
 
 def _expiring(certificates: dict[str, Any]) -> list[str]:
     """Return a sentence on the next certificate to expire, if that is soon."""
     ends = [
-        (days, f"{file} of {part} on {node} {'expired' if days < 0 else f'expires in {days} days,'} on {facts['until']}.")
-        for node, parts in certificates.items()
+        (days, f"{file} of {part} on {machine} {'expired' if days < 0 else f'expires in {days} days,'} on {facts['until']}.")
+        for machine, parts in certificates.items()
         for part, files in (parts.items() if isinstance(parts, dict) else ())
         for file, facts in files.items()
         if (days := expiry.days_left(facts)) is not None and days < (ADMIN_SOON_DAYS if part == "admin" else SOON_DAYS)
@@ -222,8 +222,8 @@ def changes(record: Record, rows: Sized, verb: str) -> str:
         subjects.setdefault(message.get("part", message["state"]), []).append(message["node"])
     if len(rows) or not subjects:
         return f"{count(rows, 'component')} {verb}"
-    places = {part: [node for node in dict.fromkeys(nodes) if node != "master"] for part, nodes in subjects.items()}
-    listing = "; ".join(f"{part} on {messages.some(nodes, 5)}" if nodes else part for part, nodes in places.items())
+    places = {part: [name for name in dict.fromkeys(machines) if name != "master"] for part, machines in subjects.items()}
+    listing = "; ".join(f"{part} on {messages.some(machines, 5)}" if machines else part for part, machines in places.items())
     return f"it {verb} {listing}"
 
 

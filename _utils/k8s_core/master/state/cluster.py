@@ -43,10 +43,10 @@ def evidence(live: Mapping[str, bool | None], link: str) -> str:
 
     ``live`` tells by minion whether it has ``link``, the API server's live generation; None if it did not respond.
     """
-    silent = ", ".join(node for node, exists in live.items() if exists is None)
-    if nodes := ", ".join(node for node, exists in live.items() if exists):
+    silent = ", ".join(controller for controller, exists in live.items() if exists is None)
+    if controllers := ", ".join(controller for controller, exists in live.items() if exists):
         suffix = f", and {silent} did not respond" if silent else ""
-        return f"kube-apiserver of this formula is live on {nodes} ({link}){suffix}"
+        return f"kube-apiserver of this formula is live on {controllers} ({link}){suffix}"
     return f"{silent} did not respond, so kube-apiserver may be live there (a new cluster needs all minions)" if silent else ""
 
 
@@ -93,10 +93,10 @@ def after_rollout(state: Mark, controllers: Mapping[str, str], reports: Mapping[
 
 def _different_data(reports: Mapping[str, Mapping[str, Any]]) -> str:
     identities: dict[str, list[str]] = {}
-    for node, report in reports.items():
+    for controller, report in reports.items():
         uid = f"kube-system has the UID {report['kube_system']}" if report.get("kube_system") else ""
-        identities.setdefault(uid or f"etcd cluster {report.get('etcd_cluster', 'not known')}", []).append(node)
-    listed = "; ".join(f"{', '.join(nodes)}: {identity}" for identity, nodes in identities.items())
+        identities.setdefault(uid or f"etcd cluster {report.get('etcd_cluster', 'not known')}", []).append(controller)
+    listed = "; ".join(f"{', '.join(controllers)}: {identity}" for identity, controllers in identities.items())
     return (
         f"the controllers serve different data ({listed}), so clients see one or the other. Change nothing, and "
         "find out which are right: servers of an external etcd (kubernetes_controller:etcd:servers) have to be of one cluster; "

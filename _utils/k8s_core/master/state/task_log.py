@@ -95,16 +95,18 @@ class TaskLog:
         states = {name: self.state(name) for name in WORKFLOWS}
         if only_changes and states == (before.get("tasks") or {name: tasks.task() for name in WORKFLOWS}):
             return
-        nodes = before.get("nodes", [])
+        controllers = before.get("nodes", [])
         with suppress(ConfigError):  # in an invalid pillar, the declared controllers may be another cluster's
             self._declaration.declared(self._request.cluster)
-            nodes = [*map(str, self._declared("controllers"))] or nodes
+            controllers = [*map(str, self._declared("controllers"))] or controllers
         transport, errors = Transport(self._declaration.opts, self._request.saltenv, self._request.pillarenv), []
         try:
-            for node in nodes:
-                results, failures = orders.ask_any(transport, [node], "publish", {"tasks": states}, Deadline(PUBLISH_S).is_over)
+            for controller in controllers:
+                results, failures = orders.ask_any(
+                    transport, [controller], "publish", {"tasks": states}, Deadline(PUBLISH_S).is_over
+                )
                 if results:
-                    self._write(PUBLISHED, {"tasks": states, "nodes": nodes})
+                    self._write(PUBLISHED, {"tasks": states, "nodes": controllers})
                     return
                 errors += failures
         except CommandExecutionError as exc:

@@ -73,7 +73,7 @@ def adopt(config: Config, request: Request) -> Iterator[Step]:
 
 def _argument_error(config: Config, request: Request) -> str:
     controllers = config["controllers"]
-    if request.nodes and {*request.nodes} != {*controllers}:
+    if request.controllers and {*request.controllers} != {*controllers}:
         return f"nodes: {PILLAR}:controllers has {', '.join(controllers)}. Name these, or none."
     if request.until and request.until not in (REHEARSAL, *controllers):
         return f"until: expected {REHEARSAL} or a controller{messages.nearest(request.until, [REHEARSAL, *controllers])}."

@@ -170,7 +170,7 @@ def _changes(
     if plan.serving and membership.remove_first:
         yield Apply("Remove the lost etcd members", [membership.keeper], ["members"], common)
     for phase in plan.phases if plan.serving else ():
-        for node in phase.nodes:
+        for node in phase.controllers:
             if node in nodes and node not in plan.converged and planning.needs(cluster.controllers.get(node), phase.sls):
                 due = [NAMES[sls] for sls in phase.sls if sls in NAMES and planning.needs(cluster.controllers.get(node), [sls])]
                 title = f"Update {' and '.join(due) or 'objects and host settings'} on {node}"

@@ -103,7 +103,7 @@ def check(config: Config, authorities: Collection[str] = keys.AUTHORITIES, pause
         verdicts, errors = leftovers.survey(run)
         verdicts = [verdict for verdict in verdicts if verdict.authority in authorities]
         texts = [*errors, *_restarts(verdicts)]
-        if nodes := ", ".join(dict.fromkeys(verdict.node for verdict in leftovers.due(config["pki"], verdicts))):
+        if nodes := ", ".join(dict.fromkeys(verdict.controller for verdict in leftovers.due(config["pki"], verdicts))):
             texts.append(
                 f"{nodes}: the former installer's certificates are due. Next: `{command(run.request, 'renew_leftovers')}`"
             )
@@ -122,8 +122,8 @@ def _applies(config: Config, authorities: Collection[str]) -> bool:
 
 
 def _renewals(due: Sequence[LeftoverVerdict], required: bool) -> Iterator[Step]:
-    for node in dict.fromkeys(verdict.node for verdict in due):
-        verdicts = [verdict for verdict in due if verdict.node == node]
+    for node in dict.fromkeys(verdict.controller for verdict in due):
+        verdicts = [verdict for verdict in due if verdict.controller == node]
         yield leftovers.RenewLeftovers(f"Renew the former installer's certificates on {node}", node, verdicts, required)
 
 

@@ -48,7 +48,7 @@ def defragment(config: Config, request: Request) -> Iterator[Step]:
 def _defragment(config: Config, cluster: ClusterStatus) -> Iterator[Step]:
     plan = planning.rollout(config, cluster)
     for_etcd = options(config).ignoring(RESTART_LOCK) if plan.etcd_full else options(config)
-    for node in plan.phases[0].nodes:
+    for node in plan.phases[0].controllers:
         yield Apply(f"Defragment etcd on {node}", [node], ["defragment"], for_etcd)
     repaired = replace(options(config), repaired=True)
     yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=repaired)

@@ -36,7 +36,7 @@ def _migrate(cluster: ClusterStatus, request: Request) -> Iterator[Step]:
         )
     elif not cluster.unsynced:
         yield BackUpFirst()
-        yield MigrateObjects(node=next(iter(cluster.controllers)))
+        yield MigrateObjects(controller=next(iter(cluster.controllers)))
 
 
 def changes_minor(config: Config, cluster: ClusterStatus, scheduled: bool) -> bool:

@@ -159,8 +159,8 @@ def disagreements(materials: Mapping[str, Material], secrets: Iterable[str]) -> 
     """Yield an error for each CA or key that the controllers do not share. A CA's key may be on some of them only."""
     for name in (*(f"{name}-ca.crt" for name in AUTHORITIES), "service-account.key", "service-account.pub", *secrets):
         groups: dict[object, list[str]] = {}
-        for node, texts in materials.items():
-            groups.setdefault(identity(texts.get(name, "")), []).append(node)
+        for controller, texts in materials.items():
+            groups.setdefault(identity(texts.get(name, "")), []).append(controller)
         if len(groups) > 1:
             yield (
                 f"The controllers do not agree on {name}: {' / '.join(map(', '.join, groups.values()))} each have their own. "

@@ -28,7 +28,7 @@ COMPONENT = "leftovers"  # in the place of a component's name, in the status and
 class LeftoverVerdict:
     """Describes a leftover that depends on one of the cluster's CAs, and whether it needs a renewal."""
 
-    node: str
+    controller: str
     file: Leftover
     authority: str
     certificate: x509.Certificate | None  # None if the file only has CAs to trust
@@ -57,18 +57,18 @@ class LeftoverVerdict:
         return f"{verb} on {self.until}"
 
 
-def judge(node: str, files: Iterable[Leftover], authorities: Authorities) -> list[LeftoverVerdict]:
+def judge(controller: str, files: Iterable[Leftover], authorities: Authorities) -> list[LeftoverVerdict]:
     """Return a verdict on each leftover that a controller reports. Malformed entries and files of unrelated CAs are skipped."""
     verdicts = {}
     for file in files:
         with suppress(FormulaError, KeyError, TypeError, AttributeError):
             is_sound = file["path"].isprintable() and all(map(str.isdecimal, file["holders"].keys()))
-            if is_sound and (verdict := _judge(node, file, authorities)):
+            if is_sound and (verdict := _judge(controller, file, authorities)):
                 verdicts[verdict.path] = verdict
     return [*verdicts.values()]
 
 
-def _judge(node: str, file: Leftover, authorities: Authorities) -> LeftoverVerdict | None:
+def _judge(controller: str, file: Leftover, authorities: Authorities) -> LeftoverVerdict | None:
     # One CA may have served for everything, until a rotation gave each purpose its own.
     names = sorted(authorities, key=lambda name: (name == "kubernetes" or name not in file["path"], name != "kubernetes"))
     owners = {key: name for name in reversed(names) for ca in authorities[name] for key in pem.authorities(ca)}
@@ -78,7 +78,7 @@ def _judge(node: str, file: Leftover, authorities: Authorities) -> LeftoverVerdi
     defect = "trusts a former CA" if bundle else ""
     if not file["certificate"]:
         name = next(filter(None, trusted.values()), "")
-        return LeftoverVerdict(node, file, name, None, "", bundle, defect, False) if name else None
+        return LeftoverVerdict(controller, file, name, None, "", bundle, defect, False) if name else None
     leaf = pem.certificates(file["certificate"])[0]
     issuers = ((name, ca) for name in names for ca in authorities[name] if pem.signed(leaf, pem.certificates(ca)[0]))
     name, issuer = next(issuers, ("", ""))
@@ -91,7 +91,7 @@ def _judge(node: str, file: Leftover, authorities: Authorities) -> LeftoverVerdi
     purposes = [f"{name} CA", *usages(leaf), *(str(san.value) for san in alternative_names(leaf))]
     identity = ascii(f"{leaf.subject.rfc4514_string()} ({', '.join(purposes)})")[1:-1]
     can_last_longer = leaf.not_valid_after_utc < pem.certificates(issuer)[0].not_valid_after_utc
-    return LeftoverVerdict(node, file, name, leaf, identity, bundle, defect, can_last_longer)
+    return LeftoverVerdict(controller, file, name, leaf, identity, bundle, defect, can_last_longer)
 
 
 def usages(certificate: x509.Certificate) -> list[Usage]:
@@ -112,7 +112,7 @@ def token(verdicts: Iterable[LeftoverVerdict]) -> str:
 
     The token begins with a letter, so that Salt never parses it as a number.
     """
-    rows = sorted((verdict.node, verdict.path, verdict.identity) for verdict in verdicts if verdict.certificate)
+    rows = sorted((verdict.controller, verdict.path, verdict.identity) for verdict in verdicts if verdict.certificate)
     return "k" + hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:32]
 
 
@@ -122,6 +122,6 @@ def listing(verdicts: Iterable[LeftoverVerdict]) -> list[str]:
     for verdict in (verdict for verdict in verdicts if verdict.certificate):
         groups.setdefault((verdict.path, verdict.identity), []).append(verdict)
     return [
-        f"  * {path} on {', '.join(own.node for own in group)}, until {min(own.until for own in group)}: {identity}"
+        f"  * {path} on {', '.join(own.controller for own in group)}, until {min(own.until for own in group)}: {identity}"
         for (path, identity), group in sorted(groups.items())
     ]

@@ -67,39 +67,41 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
     ``places`` holds each ``conf_dir`` that the operator declares, because a copied file may refer to other files of its
     generation by their absolute paths.
     """
-    proposal, files = Proposal(), {node: Files(inspection) for node, inspection in inspections.items()}
-    errors = {node: [*_unfit(files[node])] for node in files}
-    for node in (node for node in files if not errors[node]):
+    proposal, files = Proposal(), {controller: Files(inspection) for controller, inspection in inspections.items()}
+    errors = {controller: [*_unfit(files[controller])] for controller in files}
+    for controller in (controller for controller in files if not errors[controller]):
         try:
-            proposal.material[node] = keys.material(files[node])
+            proposal.material[controller] = keys.material(files[controller])
         except FormulaError as exc:
-            errors[node].append(str(exc))
+            errors[controller].append(str(exc))
     if not any(errors.values()):
         secrets = sorted({name for own in files.values() for name in keys.encryption(own)[1]})
         proposal.errors += keys.disagreements(proposal.material, secrets)
     if proposal.errors or any(errors.values()):
         proposal.errors += grouped(errors)
         return proposal
-    addresses = {node: address(files[node]) for node in files}
+    addresses = {controller: address(files[controller]) for controller in files}
     proposal.external = _why_external(files, addresses)
     common = {("controllers",): addresses, **_etcd(files, proposal), **_authorities(proposal), **_key_type(files)}
     way = kubelets.way_to_api(files, [*addresses, *addresses.values()])
     common |= way.entries
-    declarations, ledgers = {}, {node: Ledger() for node in files}
-    for node in files:
+    declarations, ledgers = {}, {controller: Ledger() for controller in files}
+    for controller in files:
         try:
-            declarations[node] = _declare(node, files, proposal, defaults, {**common, **(places or {})}, ledgers[node])
+            declarations[controller] = _declare(
+                controller, files, proposal, defaults, {**common, **(places or {})}, ledgers[controller]
+            )
         except FormulaError as exc:
-            errors[node] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
+            errors[controller] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
     proposal.errors += grouped(errors)
-    proposal.notes += grouped({node: ledger.notes for node, ledger in ledgers.items()}, everywhere=False) + way.notes
+    proposal.notes += grouped({controller: ledger.notes for controller, ledger in ledgers.items()}, everywhere=False) + way.notes
     proposal.offers += {offer.reason: offer for ledger in ledgers.values() for offer in ledger.offers}.values()
     entries = {} if proposal.errors else _agree(declarations, proposal, defaults)
     if not proposal.errors:
         proposal.pillar = nested(_completed(entries, inspections, proposal, defaults))
-        proposal.carried += grouped({node: [*_kept(ledger, entries)] for node, ledger in ledgers.items()}, everywhere=False)
+        proposal.carried += grouped({minion: [*_kept(ledger, entries)] for minion, ledger in ledgers.items()}, everywhere=False)
         proposal.notes += _leftovers(inspections, proposal)
-        proposal.notes += grouped({node: [*_dependents(own)] for node, own in files.items()}, everywhere=False)
+        proposal.notes += grouped({controller: [*_dependents(own)] for controller, own in files.items()}, everywhere=False)
         for name in sorted({name for texts in proposal.material.values() for name in texts if name.startswith("adopted-")}):
             if len({texts[name] for texts in proposal.material.values() if name in texts}) > 1:
                 proposal.differences[name,] = f"The file {name} is not the same on all. Each keeps its own."
@@ -136,7 +138,7 @@ def _leftovers(inspections: Mapping[str, Inspection], proposal: Proposal) -> Ite
     texts = {name: text for own in proposal.material.values() for name, text in own.items()}
     names = [name for name in keys.AUTHORITIES if f"{name}-ca.key" in texts and not (name == "etcd" and proposal.external)]
     authorities = {name: [texts[f"{name}-ca.crt"]] for name in names}
-    verdicts = [own for node in inspections for own in leftovers.judge(node, inspections[node].get("leftovers", []), authorities)]
+    verdicts = [own for name in inspections for own in leftovers.judge(name, inspections[name].get("leftovers", []), authorities)]
     if dated := sorted((verdict.until, verdict.path) for verdict in verdicts if verdict.certificate):
         paths = ", ".join(dict.fromkeys(path.removeprefix("/etc/kubernetes/") for _, path in dated))
         yield (
@@ -152,12 +154,12 @@ def address(files: Files) -> str:
     return next((str(ip) for ip in map(net.parse_ip, candidates) if ip and not ip.is_unspecified and not ip.is_loopback), "")
 
 
-def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], node: str, own_address: str) -> ControllerConfig:
+def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], controller: str, own_address: str) -> ControllerConfig:
     """Resolve a pillar into a controller's configuration, without contacting the controller. Raises ConfigError."""
     pins = pillar.get("binaries", {}).get("checksums", {}).values()
     arch = next((arch for pin in pins if isinstance(pin, dict) for arch in pin), "amd64")
     return resolve.resolve(
-        defaults, pillar, {"id": node, "arch": arch, "interfaces": {pillar.get("interface", ""): [own_address]}}
+        defaults, pillar, {"id": controller, "arch": arch, "interfaces": {pillar.get("interface", ""): [own_address]}}
     )
 
 
@@ -168,8 +170,8 @@ def grouped(texts: Mapping[str, list[str]], everywhere: bool = True) -> list[str
     If ``everywhere`` is false, a text that applies to all controllers gets no prefix.
     """
     return [
-        f"{', '.join(nodes)}: {text}" if everywhere or len(nodes) < len(texts) else text
-        for nodes, text in dict.fromkeys(messages.by_nodes(texts))
+        f"{', '.join(controllers)}: {text}" if everywhere or len(controllers) < len(texts) else text
+        for controllers, text in dict.fromkeys(messages.by_machines(texts))
     ]
 
 
@@ -208,9 +210,9 @@ def _unfit(files: Files) -> Iterator[str]:
 
 def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> str:
     """Return why etcd cannot be adopted and has to stay external; "" if it can be adopted."""
-    if without := [node for node in files if "etcd" not in files[node].inspection["components"]]:
+    if without := [controller for controller in files if "etcd" not in files[controller].inspection["components"]]:
         return "it runs elsewhere." if len(without) == len(files) else f"{', '.join(without)} has no member."
-    for node, own in files.items():
+    for controller, own in files.items():
         member = own.inspection["components"]["etcd"]
         if reason := outdated.advice("etcd:release", member):
             return reason
@@ -218,8 +220,8 @@ def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> s
             urls = ", ".join(sorted(url for urls in member["members"] for url in urls)) or "unknown"
             reason = f"its members ({urls}) are not exactly the named controllers at their addresses."
             return " ".join([reason, *(_member_updates(files, addresses) if len(member["members"]) == len(files) else ())])
-        if addresses[node] not in map(net.host, own.flag("etcd", "advertise-client-urls").split(",")):
-            return f"{node} does not offer it to clients at {addresses[node]}."
+        if addresses[controller] not in map(net.host, own.flag("etcd", "advertise-client-urls").split(",")):
+            return f"{controller} does not offer it to clients at {addresses[controller]}."
         bundles = [own.text(API, "etcd-cafile"), *(own.text("etcd", f"{prefix}trusted-ca-file") for prefix in ("", "peer-"))]
         if len({*map(keys.identity, bundles)}) > 1:
             return "its clients and members do not all use TLS with the same CA."
@@ -228,13 +230,13 @@ def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> s
 
 def _member_updates(files: Mapping[str, Files], addresses: Mapping[str, str]) -> Iterator[str]:
     """Yield advice for each member whose registered peer URL is not the URL that it advertises, as after a manual restore."""
-    for node, own in files.items():
+    for controller, own in files.items():
         member, url = own.inspection["components"]["etcd"].get("member"), own.flag("etcd", "initial-advertise-peer-urls")
-        if member and member[1] != [url] and "," not in url and net.host(url) == addresses[node]:
+        if member and member[1] != [url] and "," not in url and net.host(url) == addresses[controller]:
             options = {"endpoints": "etcd-servers", "cacert": "etcd-cafile", "cert": "etcd-certfile", "key": "etcd-keyfile"}
             access = [f"--{option}={own.flag(API, flag)}" for option, flag in options.items()]
             command = shlex.join(["etcdctl", *access, "member", "update", member[0], f"--peer-urls={url}"])
-            yield f"To adopt it, run `{command}` on {node}, and generate the pillar again."
+            yield f"To adopt it, run `{command}` on {controller}, and generate the pillar again."
 
 
 def _etcd(files: Mapping[str, Files], proposal: Proposal) -> Entries:
@@ -279,17 +281,22 @@ def _key_type(files: Mapping[str, Files]) -> Entries:
 
 
 def _declare(
-    node: str, cluster_files: Mapping[str, Files], proposal: Proposal, defaults: dict[str, Any], common: Entries, ledger: Ledger
+    controller: str,
+    cluster_files: Mapping[str, Files],
+    proposal: Proposal,
+    defaults: dict[str, Any],
+    common: Entries,
+    ledger: Ledger,
 ) -> Entries:
     """Return the pillar that one controller alone would have. Raises FormulaError."""
-    files, own_address, material = cluster_files[node], common["controllers",][node], proposal.material[node]
+    files, own_address, material = cluster_files[controller], common["controllers",][controller], proposal.material[controller]
     constant, notes = _constant(cluster_files), ledger.notes
     cluster = {path: value for path, value in _cluster(files, material, not proposal.external) if value != _at(defaults, path)}
     entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
     if not proposal.external:
         entries["etcd", "release"] = files.inspection["components"]["etcd"]["release"]
     base = {path: value for path, value in entries.items() if value is not None}  # a null would hide that a flag is replaced
-    config = configuration(defaults, nested(base), node, own_address)
+    config = configuration(defaults, nested(base), controller, own_address)
     replaced = directives.unit_names({name: files.inspection["components"][name] for name in config["components"]})
     for name, default in config["components"].items():
         predecessor = files.inspection["components"][name]
@@ -307,7 +314,7 @@ def _declare(
         if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):
             notes.append(f"{name} {predecessor['release']} gets the release of {API}.")
     notes += _expiring(files, material, config)
-    entries |= _trust(files, material, defaults) | _certificates(node, files, material, config)
+    entries |= _trust(files, material, defaults) | _certificates(controller, files, material, config)
     # kubeadm runs kube-proxy as a DaemonSet, unless the pod network replaces it.
     if not files.inspection["components"][API]["unit"] or files.inspection.get("servers", {}).get("kube-proxy"):
         entries |= {("objects", "kube-proxy-binding"): None, ("worker", "files", "kube-proxy.service"): None}
@@ -390,13 +397,13 @@ def _trust(files: Files, material: Material, defaults: Mapping[str, Any]) -> Ent
     return entries
 
 
-def _certificates(node: str, files: Files, material: Material, config: ControllerConfig) -> Entries:
+def _certificates(controller: str, files: Files, material: Material, config: ControllerConfig) -> Entries:
     """
     Return the entries with which new certificates keep the names that clients verify and the users that servers know.
 
     Those servers are the kubelets, etcd and aggregated APIs.
     """
-    entries, rows, words = Entries(), config["pki"]["certificates"], placeholders.values(config, node)
+    entries, rows, words = Entries(), config["pki"]["certificates"], placeholders.values(config, controller)
     is_made = {name: config["pki"]["authorities"][row["authority"]]["managed"] for name, row in rows.items()}
     members = [*config["controllers"], *config["controllers"].values()]
     for name, known in (("apiserver", []), ("etcd-server", members)):
@@ -426,23 +433,23 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal, defaults: Ma
     """
     entries: Entries = {}
     for path in dict.fromkeys(path for own in declarations.values() for path in own):
-        values = {node: own.get(path, UNSET) for node, own in declarations.items()}
+        values = {controller: own.get(path, UNSET) for controller, own in declarations.items()}
         if path[-1] == "extra_sans":
             entries[path] = sorted({name for names in values.values() if names is not UNSET for name in names})
             continue
         groups = collections.defaultdict[str, list[str]](list)
-        for node, value in values.items():
-            groups["" if value is UNSET else json.dumps(value, sort_keys=True, default=str)].append(node)
+        for controller, value in values.items():
+            groups["" if value is UNSET else json.dumps(value, sort_keys=True, default=str)].append(controller)
         majority = max(groups.values(), key=len)
         if path[:-1] == ("apiserver", "settings") and path[-1] in RETENTION:
             default = _at(defaults, path)
-            limits = {node: retention(path[-1], default if value is UNSET else value) for node, value in values.items()}
-            majority = max(groups.values(), key=lambda nodes: limits[nodes[0]])
+            limits = {minion: retention(path[-1], default if value is UNSET else value) for minion, value in values.items()}
+            majority = max(groups.values(), key=lambda controllers: limits[controllers[0]])
         if values[majority[0]] is not UNSET:
             entries[path] = values[majority[0]]
         if len(groups) > 1:
             listing = "; ".join(
-                f"{_shown(values[nodes[0]], values[majority[0]])} on {', '.join(nodes)}" for nodes in groups.values()
+                f"{_shown(values[group[0]], values[majority[0]])} on {', '.join(group)}" for group in groups.values()
             )
             if path in MUST_AGREE:
                 proposal.errors.append(f"The controllers must agree on {':'.join(path)}: {listing}. Fix it with their installer.")

@@ -256,11 +256,11 @@ def _one_per_period(names: Sequence[str], notes: Mapping[str, Mapping[str, Any]]
 
     Further controllers take a backup for the same time if the first controller is slow or fails.
     """
-    first_nodes: dict[str, object] = {}
+    first_controllers: dict[str, object] = {}
     counted = []
     for name in names:
-        node, period = notes[name].get("node"), notes[name].get("period")
-        if not period or first_nodes.setdefault(str(period), node) == node:
+        controller, period = notes[name].get("node"), notes[name].get("period")
+        if not period or first_controllers.setdefault(str(period), controller) == controller:
             counted.append(name)
     return counted
 

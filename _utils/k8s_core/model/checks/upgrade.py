@@ -60,13 +60,13 @@ def judge(target: str, usages: Mapping[str, ApiUsage], ignore: Sequence[Override
 
 def _removed_apis(target: str, usages: Mapping[str, ApiUsage]) -> list[str]:
     servers: dict[str, list[str]] = {}
-    for node, usage in usages.items():
+    for controller, usage in usages.items():
         for api, removal in usage["apis"].items():
             if minor(usage["release"]) < minor(target) and minor(removal) <= minor(target):
-                servers.setdefault(api, []).append(node)
+                servers.setdefault(api, []).append(controller)
     if not servers:
         return []
-    apis = "; ".join(f"{api} (requested on {', '.join(nodes)})" for api, nodes in sorted(servers.items()))
+    apis = "; ".join(f"{api} (requested on {', '.join(controllers)})" for api, controllers in sorted(servers.items()))
     return [
         f"kubernetes_controller:release: {target} removes APIs that are in use: {apis}. Move their clients to a newer version. "
         "The audit log marks their requests with k8s.io/removed-release. An API server remembers a request until it restarts."

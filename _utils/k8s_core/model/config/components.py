@@ -23,7 +23,7 @@ FIRST_START = ("initial-advertise-peer-urls", "initial-cluster", "initial-cluste
 NEVER_EMPTY = {"Environment": "ETCD_INITIAL_CLUSTER_STATE=existing", "EnvironmentFile": f"-{FIRST_START_FILE}"}
 
 
-def of_node(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
+def of_controller(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
     """
     Return the components that ``minion`` runs, by name, and the errors found while building them.
 

@@ -25,20 +25,20 @@ AFTER = {"kube-apiserver": "etcd", "kube-controller-manager": "kube-apiserver", 
 
 
 @overload
-def resolve(defaults: dict[str, Any], pillar: Any, node: None = None, master_id: str | None = None) -> Config: ...
+def resolve(defaults: dict[str, Any], pillar: Any, facts: None = None, master_id: str | None = None) -> Config: ...
 @overload
-def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any], master_id: str | None = None) -> ControllerConfig: ...
+def resolve(defaults: dict[str, Any], pillar: Any, facts: dict[str, Any], master_id: str | None = None) -> ControllerConfig: ...
 def resolve(
-    defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None, master_id: str | None = None
+    defaults: dict[str, Any], pillar: Any, facts: dict[str, Any] | None = None, master_id: str | None = None
 ) -> Config | ControllerConfig:
     """
-    Merge ``pillar`` over ``defaults``, validate the result, and return the configuration for ``node``.
+    Merge ``pillar`` over ``defaults``, validate the result, and return the configuration for the controller with these ``facts``.
 
     defaults
         The content of ``defaults.yaml`` (dict).
     pillar
         The pillar key ``kubernetes_controller`` (dict).
-    node
+    facts
         Facts of a minion: ``id`` (str), ``arch`` (str, as in dl.k8s.io's paths), ``interfaces`` (dict of name to
         list of addresses). Without it the answer is the cluster's: no components, but the certificates to make.
     master_id
@@ -50,7 +50,7 @@ def resolve(
     """
     if not pillar:
         master = "the master's own minion id" + (f", {master_id}" if master_id else "")
-        whose = f"minion {node['id']}" if node else master
+        whose = f"minion {facts['id']}" if facts else master
         fault = (
             f"Pillar has no key `{PILLAR}` for {whose}. Add it, with `controllers` at least (see pillar.example), to a pillar SLS"
         )
@@ -58,29 +58,29 @@ def resolve(
     pillar, errors = normalise.read(pillar)
     pillar = normalise.without(pillar, errors) if errors else pillar
     cfg, incomplete = merge.over(defaults, pillar)
-    if node and "interface" not in pillar:
-        cfg["interface"] = _interface(cfg, node)
+    if facts and "interface" not in pillar:
+        cfg["interface"] = _interface(cfg, facts)
     later = consistency.of_keys(cfg) + certificates.misnamed(cfg)
-    if node and cfg["controllers"]:
-        later += consistency.of_node(cfg, node, "interface" in pillar)
+    if facts and cfg["controllers"]:
+        later += consistency.of_controller(cfg, facts, "interface" in pillar)
     _derive(cfg, pillar)
-    minion = node["id"] if node else next(iter(cfg["controllers"]), None)
-    local, component_errors = components.of_node(cfg, minion, defaults) if minion in cfg["controllers"] else ({}, [])
-    cluster = None if node or not minion else _of_cluster(cfg)
+    minion = facts["id"] if facts else next(iter(cfg["controllers"]), None)
+    local, component_errors = components.of_controller(cfg, minion, defaults) if minion in cfg["controllers"] else ({}, [])
+    cluster = None if facts or not minion else _of_cluster(cfg)
     later += component_errors
     if cluster and all(map(consistency.MINION.fullmatch, cfg["controllers"])):  # certificates are named after them
         later += certificates.faults(cluster["pki"], cfg["pki"]["certificates"])
     if sentences := normalise.sentences(errors, incomplete, later):
         raise ConfigError(sentences)
-    if node:
-        return {**_of_node(cfg, node, local), "notes": [*merge.idle_nulls(defaults, pillar), *notes.notes(cfg, pillar)]}
+    if facts:
+        return {**_of_controller(cfg, facts, local), "notes": [*merge.idle_nulls(defaults, pillar), *notes.notes(cfg, pillar)]}
     return cast(Config, cluster)
 
 
-def _interface(cfg: Declared, node: dict[str, Any]) -> str:
+def _interface(cfg: Declared, facts: dict[str, Any]) -> str:
     """Return the interface that has the controller's address. The default wins if it has the address, or no interface does."""
-    address = cfg["controllers"].get(node["id"])
-    names = sorted(name for name, addresses in node["interfaces"].items() if address in addresses)
+    address = cfg["controllers"].get(facts["id"])
+    names = sorted(name for name, addresses in facts["interfaces"].items() if address in addresses)
     return cfg["interface"] if not names or cfg["interface"] in names else str(names[0])
 
 
@@ -96,18 +96,18 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
     cfg["unsaid"] = releases.unsaid(pillar)
 
 
-def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> ControllerConfig:
+def _of_controller(cfg: Declared, facts: dict[str, Any], local: Components) -> ControllerConfig:
     """Return the configuration with a controller's components, downloads and backup files added."""
     return {
         **cfg,
         **OperatorNotes(),  # empty; mypy wants to see optional keys
-        "node": cast(ControllerFacts, {**node, "address": cfg["controllers"][node["id"]]}),
+        "node": cast(ControllerFacts, {**facts, "address": cfg["controllers"][facts["id"]]}),
         "components": local,
         "after": {name: AFTER[name] for name in local if AFTER.get(name) in local},
-        "downloads": downloads.rows(cfg, node["arch"], local),
+        "downloads": downloads.rows(cfg, facts["arch"], local),
         "releases": downloads.releases(cfg),
         "needrestart": systemd.needrestart([*local, "kubernetes-(haproxy|keepalived|backup|reboot|rehearsal-.+)"]),
-        "scheduled": schedule.files(cfg, node["id"], local),
+        "scheduled": schedule.files(cfg, facts["id"], local),
     }
 
 

@@ -334,25 +334,25 @@ class Finding(NamedTuple):
     def with_advice(self, sentence: str) -> "Finding":
         return self._replace(detail=f"{self.detail} {sentence}")
 
-    def problem(self, node: str, cluster: str | None = None) -> Problem:
+    def problem(self, machine: str, cluster: str | None = None) -> Problem:
         """Return the finding with its message, its next command and its link to the runbook."""
         usual = TABLE[self.cause]
         advice = usual._replace(command=self.command or usual.command, section=self.section or usual.section)
-        fields = {"node": node, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
+        fields = {"node": machine, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
         quoted = {name: shlex.quote(value) for name, value in fields.items()}
         command = advice.command.format(**quoted, words=shlex.join(self.subject.split()))
         return {
-            "nodes": [node],
+            "nodes": [machine],
             "cause": self.cause.value,
             "message": f"{advice.summary} {self.detail}".strip(),
             "next": f"{command} cluster={cluster}" if cluster and command.startswith(RUN) else command,
             "runbook": advice.link,
         }
 
-    def explain(self, node: str, message: str = "") -> str:
+    def explain(self, machine: str, message: str = "") -> str:
         """Return one line with ``message``, the cause and the next command. Evidence that ``message`` quotes is not repeated."""
         is_quoted = self.detail.removeprefix(LOG) in message
-        problem = self._replace(detail="" if is_quoted else self.detail).problem(node)
+        problem = self._replace(detail="" if is_quoted else self.detail).problem(machine)
         sentences = [f"{text.rstrip('.')}." for text in (message, problem["message"]) if text]
         return " ".join([*sentences, f"Next: `{problem['next']}` ({problem['runbook']})"])
 
@@ -392,21 +392,21 @@ def unknown(check: str, reason: str = "", needs: Iterable[str] = ()) -> Finding:
     return Finding(Cause.TIMEOUT, f"Unknown: the check of {check} timed out.", str(LONGER_S), needs=tuple(needs))
 
 
-def at(component: str, node: str) -> str:
+def at(component: str, machine: str) -> str:
     """Return the name of the service for a component on a given machine."""
-    return f"{component}@{node}"
+    return f"{component}@{machine}"
 
 
 def roots(findings: Iterable[tuple[str, Finding]]) -> list[tuple[str, Finding]]:
     """Return the root causes: the pairs of machine and finding that are not consequences of other findings."""
 
-    def services(node: str, names: Iterable[str]) -> set[str]:
-        return {name if name in SHARED or "@" in name else at(name, node) for name in names if name}
+    def services(machine: str, names: Iterable[str]) -> set[str]:
+        return {name if name in SHARED or "@" in name else at(name, machine) for name in names if name}
 
     entries = list(findings)
-    broken = {name for node, finding in entries for name in services(node, (finding.component, *TABLE[finding.cause].breaks))}
+    broken = {name for minion, finding in entries for name in services(minion, (finding.component, *TABLE[finding.cause].breaks))}
     return [
-        (node, finding) for node, finding in entries if not broken & services(node, (*finding.needs, *TABLE[finding.cause].needs))
+        (name, finding) for name, finding in entries if not broken & services(name, (*finding.needs, *TABLE[finding.cause].needs))
     ]
 
 
@@ -418,31 +418,31 @@ def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str
     member is advised only if a majority of the controllers was seen to have a leader without that member.
     """
     if not any(has_leader.values()):
-        return [*findings, *((node, Finding(Cause.NO_QUORUM)) for node in has_leader)]
-    apart = {node for node, finding in findings if finding.cause in BROKEN_MEMBER}  # each may lead a cluster of its own
-    followers = sum(has_leader[node] for node in has_leader.keys() - apart)
+        return [*findings, *((minion, Finding(Cause.NO_QUORUM)) for minion in has_leader)]
+    apart = {minion for minion, finding in findings if finding.cause in BROKEN_MEMBER}  # each may lead a cluster of its own
+    followers = sum(has_leader[minion] for minion in has_leader.keys() - apart)
     isolated = Finding(Cause.NOT_READY, "etcd knows no leader, although another member does.", ETCD, ETCD)
     verdict = Finding(Cause.MEMBER_CUT_OFF) if followers >= quorum(size) else isolated
 
-    def is_leaderless(node: str, finding: Finding) -> bool:
+    def is_leaderless(minion: str, finding: Finding) -> bool:
         is_symptom = finding.component == ETCD and finding.cause in (Cause.NOT_READY, Cause.TIMEOUT)
-        return (is_symptom or finding.cause is Cause.NO_QUORUM) and has_leader.get(node) is False
+        return (is_symptom or finding.cause is Cause.NO_QUORUM) and has_leader.get(minion) is False
 
-    return [(node, verdict if is_leaderless(node, finding) else finding) for node, finding in findings]
+    return [(minion, verdict if is_leaderless(minion, finding) else finding) for minion, finding in findings]
 
 
 def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None) -> list[Problem]:
     """Turn findings into problems, the gravest first. Equal findings are merged, and consequences of others are dropped."""
     groups: dict[tuple[str, ...], list[tuple[str, Finding]]] = {}
-    for node, finding in sorted(roots(findings), key=lambda entry: list(Cause).index(entry[1].cause)):
+    for machine, finding in sorted(roots(findings), key=lambda entry: list(Cause).index(entry[1].cause)):
         is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each controller has its own evidence of one fault
         key = (finding.cause, finding.subject, finding.command, "" if is_shared else finding.detail)
-        groups.setdefault(key, []).append((node, finding))
+        groups.setdefault(key, []).append((machine, finding))
     merged = []
     for group in groups.values():
-        nodes, fullest = [*dict.fromkeys(node for node, _ in group)], max(group, key=lambda entry: len(entry[1].detail))[1]
-        merged.append(fullest.problem(nodes[0], cluster))
-        merged[-1]["nodes"] = nodes
+        machines, fullest = [*dict.fromkeys(name for name, _ in group)], max(group, key=lambda entry: len(entry[1].detail))[1]
+        merged.append(fullest.problem(machines[0], cluster))
+        merged[-1]["nodes"] = machines
     return merged
 
 

@@ -163,7 +163,7 @@ class ClusterStatus:
 
     @property
     def keys(self) -> dict[str, InUse]:
-        return {node: status["keys"] for node, status in self.controllers.items()}
+        return {controller: status["keys"] for controller, status in self.controllers.items()}
 
 
 class TrustReport(TypedDict):

@@ -82,11 +82,11 @@ def overdue_finding(name: str, state: Task, now: float) -> Finding | None:
     return Finding(CAUSES[name][0], f"The {name} is overdue (schedule: {state['schedule']}). {last}.{timer}")
 
 
-def failure_finding(name: str, state: Task, now: float, node: str = "") -> Finding | None:
-    """Return a finding if the last run of a task has failed. ``node`` is the controller that ran the task."""
+def failure_finding(name: str, state: Task, now: float, controller: str = "") -> Finding | None:
+    """Return a finding if the last run of a task has failed. ``controller`` is the one that ran the task."""
     reason = failure(state, now)
-    where = f" on {node}" if node else ""
-    return Finding(CAUSES[name][1], f"The last {name}{where} {reason}", node) if reason else None
+    where = f" on {controller}" if controller else ""
+    return Finding(CAUSES[name][1], f"The last {name}{where} {reason}", controller) if reason else None
 
 
 def findings(name: str, state: Task, now: float) -> Iterator[Finding]:

@@ -40,8 +40,8 @@ def traces(mark: Mark) -> dict[str, list[str]]:
 
 def is_new_place(mark: Mark, address: str) -> bool:
     """Tell whether the cluster had no controller at an address when its last rollout had ended; False if that is not known."""
-    nodes = mark.get("nodes") or {}
-    return bool(nodes) and address not in nodes.values()
+    previous = mark.get("nodes") or {}
+    return bool(previous) and address not in previous.values()
 
 
 def expecting(present: Mark, controllers: Mapping[str, str]) -> Mark:
@@ -50,8 +50,8 @@ def expecting(present: Mark, controllers: Mapping[str, str]) -> Mark:
 
     The master then still knows a half-installed controller if the pillar changes again.
     """
-    nodes, pending = present.get("nodes"), present.get("coming") or {}
-    new = {minion: address for minion, address in controllers.items() if nodes and nodes.get(minion) != address}
+    previous, pending = present.get("nodes"), present.get("coming") or {}
+    new = {minion: address for minion, address in controllers.items() if previous and previous.get(minion) != address}
     return {**present, "coming": {**pending, **new}} if {**pending, **new} != pending else present
 
 

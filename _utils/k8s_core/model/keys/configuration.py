@@ -99,11 +99,11 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
         return all(isinstance(name, str) and RESOURCE.fullmatch(name) for name in (*providers, *(elsewhere or [])))
 
     return [
-        f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
+        f"{controller}: it reports an encryption key that this master never had. Compare `salt {controller} k8s_encryption.live` "
         "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook-keys.md, The master is "
         "older than the cluster) and list it last in that pillar key; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."
-        for node, response in responses.items()
+        for controller, response in responses.items()
         if not is_valid(response)
     ]
 
@@ -118,12 +118,12 @@ def named(entries: list[Entry]) -> dict[str, list[str]]:
 def differing(declared: list[Entry], responses: dict[str, Any]) -> list[str]:
     """Return an error if ``encryption`` in a controller's pillar differs from the master's, which a rotation follows."""
     desired = named(declared)
-    nodes = [node for node, response in responses.items() if response.get("declared", desired) != desired]
-    if not nodes:
+    controllers = [controller for controller, response in responses.items() if response.get("declared", desired) != desired]
+    if not controllers:
         return []
     return [
-        f"{', '.join(nodes)}: kubernetes_controller:encryption differs from that in the pillar of the master's own id. Give both "
-        "the same pillar."
+        f"{', '.join(controllers)}: kubernetes_controller:encryption differs from that in the pillar of the master's own id. "
+        "Give both the same pillar."
     ]
 
 

@@ -132,7 +132,7 @@ class Request:
     path: str = ""  # of the file that the command writes
     timeout_s: int = STATUS_S  # for the controllers to report their status
     operation: str = ""  # the kind that is to be abandoned
-    nodes: tuple[str, ...] = ()  # the controllers that the operator expects to be adopted
+    controllers: tuple[str, ...] = ()  # that the operator expects to be adopted
     finish: bool = False  # finish an adoption
     remove: Sequence[str] = ()  # undeclared nodes whose removal the operator confirms
 

@@ -24,7 +24,7 @@ class Result:
     outcome: Outcome = Outcome.OK
     changes: Mapping[str, Any] = field(default_factory=dict)  # on the master, as a state reports them
     warnings: Sequence[str] = ()
-    responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by node; None for one that did not respond
+    responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by minion; None for one that did not respond
     summary: str = ""  # the answer to the command
     fields: Mapping[str, Any] = field(default_factory=dict)  # for the record
     rows: Sequence[Mapping[str, Any]] = ()  # for the record's table: the changes of kubelets, which run no state
@@ -45,13 +45,13 @@ class Result:
         return None if self.passed else False
 
     @property
-    def affected_nodes(self) -> list[str]:
+    def affected_minions(self) -> list[str]:
         """Return the machines whose state run failed or changed something."""
-        return [node for node, response in self.responses.items() if failed(response) or changed(response)]
+        return [minion for minion, response in self.responses.items() if failed(response) or changed(response)]
 
     def as_state(self, name: str) -> dict[str, Any]:
         """Return the result in the form of a Salt state. The machines' changes are nested as ``salt.state`` nests them."""
-        responses = {node: self.responses[node] or False for node in self.affected_nodes}
+        responses = {minion: self.responses[minion] or False for minion in self.affected_minions}
         changes = {"out": "highstate", "ret": responses} if responses else dict(self.changes)
         optional = {"warnings": list(self.warnings), "pending": self.pending}
         required = {"name": name, "result": self.salt_result, "changes": changes, "comment": self.message}

@@ -28,19 +28,19 @@ def some(names: Collection[str], at_most: int) -> str:
     return ", ".join([*names][:at_most]) + (f" and {len(names) - at_most} more" if len(names) > at_most else "")
 
 
-def by_nodes(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], str]]:
+def by_machines(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], str]]:
     """
     Group the machines that report the same text, and return each text once, with its machines.
 
     Texts that differ only in the machine's own name count as the same, and the first machine's text is returned.
     """
     groups = []
-    for node, own in texts.items():
+    for machine, own in texts.items():
         for text in own:
-            parts = re.split(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", text)
-            nodes = tuple(other for other in texts if text in texts[other] or other.join(parts) in texts[other])
-            if node == nodes[0]:
-                groups.append((nodes, text))
+            parts = re.split(rf"(?<![\w.-]){re.escape(machine)}(?![\w-])", text)
+            machines = tuple(other for other in texts if text in texts[other] or other.join(parts) in texts[other])
+            if machine == machines[0]:
+                groups.append((machines, text))
     return groups
 
 

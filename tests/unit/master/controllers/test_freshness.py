@@ -61,7 +61,7 @@ def test_outdated_part_is_named(gather, master_opts, old, new, name):
 
 def test_outdated_pillar_stops_a_rollout_but_no_backup(gather, new_run, monkeypatch):
     monkeypatch.setattr(Formula, "install", lambda *_: [])
-    assert NODE in gather(changed("1.37.2", "1.37.3")).nodes
+    assert NODE in gather(changed("1.37.2", "1.37.3")).controllers
     assert [Survey(required=required).attempt(new_run()).passed for required in (True, False)] == [False, True]
 
 

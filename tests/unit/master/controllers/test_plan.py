@@ -73,19 +73,19 @@ def test_etcd_leader_goes_last(planned):
     rollout = planned(members={"controller-1": {"leads": True}})
     assert (rollout.serving, rollout.installed) == (True, True)
     assert rollout.phases[0] == plan.Phase(["etcd"], ["controller-2", "controller-3", "controller-1"])
-    assert [phase.nodes for phase in rollout.phases[1:]] == [NODES] * (len(rollout.phases) - 1)
+    assert [phase.controllers for phase in rollout.phases[1:]] == [NODES] * (len(rollout.phases) - 1)
 
 
 def test_what_is_down_goes_first(planned):
     rollout = planned(no_api=["controller-3"], no_etcd=["controller-2"], members={"controller-1": {"leads": True}})
     assert rollout.serving is True
     assert rollout.phases[0] == plan.Phase(["etcd"], ["controller-2", "controller-3", "controller-1"])
-    assert rollout.phases[1].nodes == ["controller-3", "controller-1", "controller-2"]
+    assert rollout.phases[1].controllers == ["controller-3", "controller-1", "controller-2"]
 
 
 def test_moved_controller_goes_first(planned):
     rollout = planned(state=STATE, controllers={"controller-3": "10.8.0.113"})
-    assert rollout.phases[1].nodes == ["controller-3", "controller-1", "controller-2"]
+    assert rollout.phases[1].controllers == ["controller-3", "controller-1", "controller-2"]
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_expired_members_change_together(planned, expired, serving):
     """One by one, each would wait for others that refuse it."""
     rollout = planned(members={node: {"ended": True, "leads": node == "controller-1"} for node in expired})
     assert rollout.serving is serving
-    assert rollout.phases[0].nodes[0] in expired
+    assert rollout.phases[0].controllers[0] in expired
 
 
 def test_renamed_minions_count_for_quorum(planned):
@@ -146,8 +146,8 @@ def test_full_external_etcd_keeps_the_restart_lock(planned):
 
 def test_all_rehearse_first_and_then_one_changes_at_a_time(state_runs):
     rehearsal, *changes, health = state_runs()
-    assert (rehearsal.sls, rehearsal.nodes, health.sls, health.nodes) == (["rehearsal"], NODES, ["health"], NODES)
-    assert {len(step.nodes) for step in changes} == {1}
+    assert (rehearsal.sls, rehearsal.machines, health.sls, health.machines) == (["rehearsal"], NODES, ["health"], NODES)
+    assert {len(step.machines) for step in changes} == {1}
 
 
 def test_component_that_is_not_due_gets_no_state_run(state_runs):
@@ -180,7 +180,7 @@ def test_no_node_is_converged_while_machines_come_or_go(planned, change):
 def test_new_cluster_is_set_up_at_once(planned, state_runs):
     empty = {"no_api": NODES, "no_etcd": NODES, "fields": {"live": {}}}
     assert (planned(**empty).serving, planned(**empty).installed) == (False, False)
-    assert [(step.nodes, step.sls) for step in state_runs(**empty)] == [(NODES, [])]
+    assert [(step.machines, step.sls) for step in state_runs(**empty)] == [(NODES, [])]
 
 
 @pytest.mark.parametrize(
@@ -235,7 +235,7 @@ def test_blank_machine_goes_first_and_its_member_is_replaced(planned, minions):
     lost = ["controller-2"]
     rollout = planned(no_api=lost, no_etcd=lost, blank=lost, state=STATE, changes=[REMOVE])
     membership = rollout.membership
-    assert (rollout.serving, rollout.phases[0].nodes[0]) == (True, "controller-2")
+    assert (rollout.serving, rollout.phases[0].controllers[0]) == (True, "controller-2")
     assert (membership.replace, membership.remove_first, membership.notes) == (lost, True, [REMOVE["said"]])
     assert membership.keeper != "controller-2"
     assert minions.jobs[-1].keywords["lost"] == lost

@@ -80,7 +80,7 @@ def interrupt_upgrade(cluster):
     """Leave c1 with the new API server, and the others with the old one."""
     cluster.declare(release="1.37.2")
     steps = cluster.run("deploy", test=True).steps
-    second = next(step for step in steps if isinstance(step, Apply) and step.nodes == ["c2"])
+    second = next(step for step in steps if isinstance(step, Apply) and step.machines == ["c2"])
     cluster.run("deploy", Interruption("kill", steps.index(second)))
     assert [machine.live["kube-apiserver"].release for machine in cluster.machines.values()] == ["1.37.2", "1.36.3", "1.36.3"]
 
@@ -129,7 +129,7 @@ def test_migration_refuses_mixed_releases(cluster):
 def test_failed_migration_names_the_objects(new_run, minions, test):
     response = {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": ["pods default/web cannot be rewritten"]}
     minions.functions["k8s_upgrade.migrate"] = lambda node, test: response
-    result = MigrateObjects(node="controller-1").attempt(new_run(test=test))
+    result = MigrateObjects(controller="controller-1").attempt(new_run(test=test))
     assert (result.outcome, "default/web" in result.message) == (Outcome.FAILED, True)
     assert minions.jobs[-1].keywords == {"test": test}
 

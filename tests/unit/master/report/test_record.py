@@ -23,7 +23,7 @@ TRACEBACK = 'An exception occurred: Traceback (most recent call last):\n  File "
 
 def new_recorder(test=False, what="rollout"):
     recorder = Recorder("1", what, test, BEGAN)
-    recorder.add_nodes(NODES)
+    recorder.add_machines(NODES)
     return recorder
 
 

@@ -36,7 +36,7 @@ DETAILS = {  # the fields that the table shows of a step
     "Reboot": ["node"],
     "RefreshBackupKeys": ["keys_only"],
     "RejectMinion": ["minion"],
-    "RenewLeftovers": ["node"],
+    "RenewLeftovers": ["controller"],
     "ReplaceKeys": ["names"],
     "AwaitNodes": ["manuals"],
     "WithdrawWorker": ["name"],
@@ -66,7 +66,7 @@ def describe(step, config):
     texts = {name: "" if value is True else ",".join(flat(value)) for name, value in values.items() if value}
     options = " ".join(f"{name}={ALIASES.get(text, text)}" if text else name for name, text in texts.items())
     sls = " ".join(step.sls)
-    return f"{ALIASES.get(sls, sls)} on {' '.join(step.nodes)}" + (f" ({options})" if options else "")
+    return f"{ALIASES.get(sls, sls)} on {' '.join(step.machines)}" + (f" ({options})" if options else "")
 
 
 def bring_etcd_files(directory, authority):

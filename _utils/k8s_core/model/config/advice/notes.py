@@ -116,7 +116,7 @@ def _missing_names(cfg: Declared) -> Iterator[str]:
             needed = [san for san in (*pair.get("sans", []), *in_cluster.get(name, [])) if san not in sans]
             lacking = {}
             for minion in cfg["controllers"] if needed else ():
-                words = common | placeholders.of_node(cfg, minion)
+                words = common | placeholders.of_controller(cfg, minion)
                 present = [pattern.lower() for pattern in placeholders.fill(sans, words)]
                 for san in needed:
                     value = placeholders.fill(san, words).lower()

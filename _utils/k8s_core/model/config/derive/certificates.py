@@ -131,7 +131,7 @@ def rows(cfg: Declared) -> list[Certificate]:
     pki, result, certificates = cfg["pki"], [], made(cfg)
     common = placeholders.values(cfg, None)
     for minion in (*cfg["controllers"], None):
-        words = common | placeholders.of_node(cfg, minion)
+        words = common | placeholders.of_controller(cfg, minion)
         directory = _share(pki, minion) if minion else f"{pki['directory']}/admin"
         for name, row in certificates.items():
             if (row.get("for") == "master") != (minion is None):

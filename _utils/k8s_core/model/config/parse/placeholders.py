@@ -26,7 +26,7 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     """
     services = ipaddress.ip_network(cfg["cluster"]["service_cidr"].split(",")[0])
     words = {
-        **of_node(cfg, minion),
+        **of_controller(cfg, minion),
         "release": cfg["release"],
         "domain": cfg["cluster"]["domain"],
         "cluster_name": cfg["cluster"]["name"],
@@ -46,7 +46,7 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     return words | {"etcd_initial_cluster": ",".join(f"{names.get(peer, peer)}={url}" for peer, url in peers.items())}
 
 
-def of_node(cfg: Shared, minion: str | None) -> dict[str, str]:
+def of_controller(cfg: Shared, minion: str | None) -> dict[str, str]:
     """Return the placeholders whose values differ between controllers."""
     address = cfg["controllers"].get(minion or "", "")
     return {

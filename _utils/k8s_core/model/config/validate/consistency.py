@@ -264,35 +264,35 @@ def served(cfg: Config, file_roots: Iterable[str], resolve_links: Callable[[str]
 # -- the pillar with the controller -----------------------------------------------------------------------------------
 
 
-def of_node(cfg: Declared, node: Mapping[str, Any], is_declared: bool) -> list[str]:
+def of_controller(cfg: Declared, facts: Mapping[str, Any], is_declared: bool) -> list[str]:
     """
     Compare the pillar with the controller's ID, network interfaces and architecture.
 
-    node
+    facts
         Facts of the minion, as for ``resolve``.
     is_declared
         Whether the pillar names the interface.
     """
-    minion, name = node["id"], cfg["interface"]
+    minion, name = facts["id"], cfg["interface"]
     if minion not in cfg["controllers"]:
         return [
             f"{PILLAR}:controllers: minion {minion} is not in it (it has {', '.join(cfg['controllers'])}). "
             f"Add `{minion}: ADDRESS`, or target the controllers only."
         ]
-    if name not in node["interfaces"] and not is_declared:
+    if name not in facts["interfaces"] and not is_declared:
         return [f"{PILLAR}:controllers:{minion}: no interface of {minion} has {cfg['controllers'][minion]}. Correct the address."]
-    if name not in node["interfaces"]:
-        return [f"{PILLAR}:interface: {minion} has no interface {name!r} (it has {', '.join(sorted(node['interfaces']))})."]
-    address, addresses = cfg["controllers"][minion], node["interfaces"][name]
+    if name not in facts["interfaces"]:
+        return [f"{PILLAR}:interface: {minion} has no interface {name!r} (it has {', '.join(sorted(facts['interfaces']))})."]
+    address, addresses = cfg["controllers"][minion], facts["interfaces"][name]
     if address not in addresses:
         return [
             f"{PILLAR}:controllers:{minion}: {address} is not an address of interface {name} (it has "
             f"{', '.join(addresses) or 'none'}). Correct the address or {PILLAR}:interface."
         ]
     return [
-        f"{PILLAR}:binaries:checksums:{file}: has no checksum for {node['arch']}, which {minion} needs. Add it."
+        f"{PILLAR}:binaries:checksums:{file}: has no checksum for {facts['arch']}, which {minion} needs. Add it."
         for file, pin in cfg["binaries"]["checksums"].items()
-        if isinstance(pin, dict) and node["arch"] not in pin
+        if isinstance(pin, dict) and facts["arch"] not in pin
     ]
 
 
