@@ -383,7 +383,7 @@ def test_leader_stops_after_the_other_members(node, rows, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as follower:
         components, stops = rows({"etcd": {"peer_port": follower.getsockname()[1]}}), {}
         components["etcd"]["neighbours"] = {"controller-2": "127.0.0.1"}
-        node.fake("system.observations.pause", lambda seconds: follower.close())
+        node.fake("system.waiting.pause", lambda seconds: follower.close())
         node.fake("machine.operations.restoration._stop_units", lambda _, names: stops.update({names[-1]: follower.fileno() < 0}))
         node.core["machine.etcd.hold.note"](components["etcd"], NAME, step="ready")
         node.core["machine.operations.restoration.stop"](components, {"name": NAME})

@@ -36,7 +36,7 @@ from k8s_core.model.backups import backup
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import Request, Workflow
-from k8s_core.system import archives, backups
+from k8s_core.system import archives, backups, waiting
 from k8s_core.system.pki import fingerprints
 
 PAGE, PAGES = 4096, 20
@@ -518,7 +518,7 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
     node.fake("machine.backup.records.write", side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
     node.fake("machine.generation.keys.in_use", return_value=in_use)
     monkeypatch.setattr(schedule, "DELAY_S", 4)
-    monkeypatch.setattr(timer, "time", SimpleNamespace(time=time.time, monotonic=time.monotonic, sleep=lambda _: None))
+    monkeypatch.setattr(waiting, "pause", lambda _: None)
     monkeypatch.setattr(tempfile, "tempdir", None)
 
     def run(minion="controller-1", masterless=False, **declared):

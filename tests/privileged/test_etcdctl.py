@@ -11,7 +11,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.etcd.types import State
-from k8s_core.system import observations
+from k8s_core.system import observations, waiting
 from tests.support import TIMEOUT_S
 
 SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuses there
@@ -80,7 +80,7 @@ def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch
     (tmp_path / "etcdctl").chmod(0o755)
     monkeypatch.setitem(core.names("machine.clients.etcdctl"), "WAITED", {})
     monkeypatch.setitem(core.names("machine.clients.etcdctl"), "AGAIN_S", TIMEOUT_S)
-    monkeypatch.setattr(observations, "pause", pause := mock.Mock(wraps=observations.pause))
+    monkeypatch.setattr(waiting, "pause", pause := mock.Mock(wraps=waiting.pause))
     ports, has_waited = [], []
     for _ in range(3):
         with socket.socket() as free:

@@ -10,7 +10,7 @@ import pytest
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.controllers.causes import Check, failed
-from k8s_core.system import observations
+from k8s_core.system import waiting
 from k8s_core.system.processes import Listener, Process
 
 GATE = {"consecutive": 3, "window_s": 5, "interval_s": 1, "timeout_s": 60}
@@ -50,7 +50,7 @@ def world(node, monkeypatch):
     clock = SimpleNamespace(monotonic=world.monotonic, sleep=world.sleep, time=world.time)
     monkeypatch.setitem(module, "time", clock)
     monkeypatch.setitem(module, "probe", world.probe)
-    monkeypatch.setattr(observations, "time", clock)
+    monkeypatch.setattr(waiting, "time", clock)
     node.fake("machine.clients.readiness.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
@@ -89,7 +89,7 @@ def test_one_that_never_answers_three_times_in_a_row_does_not_pass(world):
     found = world.wait()
     assert found.ok is False
     assert "(journal: panic: no such host)" in found.message
-    assert 60 < world.second < 65
+    assert 60 <= world.second < 65
 
 
 def test_one_that_answers_until_the_time_is_up_and_never_long_enough_is_called_not_steady(world):

@@ -13,6 +13,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
 from k8s_core.model.util import clock
 from k8s_core.system import https
+from k8s_core.system.waiting import Deadline
 
 A, M, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 
@@ -407,7 +408,9 @@ def test_no_read_of_all_data_overlaps_with_a_leader(node, rows):
     for name in ("exercises.apiserver", "exercises.wildcards", "sandbox.start", "steps._watch"):
         record(name)
     record("release.read_all", [])
-    node.core["machine.rehearsal.steps._run"](components, dict.fromkeys(components, "g"), [A, M, S], "/data", 0, lambda _: None)
+    node.core["machine.rehearsal.steps._run"](
+        components, dict.fromkeys(components, "g"), [A, M, S], "/data", Deadline(0), lambda _: None
+    )
     assert events == [
         "exercises.apiserver", "exercises.wildcards", "sandbox.start", "sandbox.start", "steps._watch", "release.read_all",
     ]  # fmt: skip

@@ -173,13 +173,47 @@ def test_no_two_files_of_a_machine_differ_by_a_suffix():
         (r"X-Remote-User", {"machine.clients.apiserver"}),
         (r"--command-timeout|\"kvs\"", {"machine.clients.etcdctl"}),
         (r"// 2 \+ 1|[<>]=? .*\) //? 2\b", {"model.etcd.quorum"}),
-        (r"time\.sleep", {"machine.backup.timer"}),  # any other wait must forget what was observed: ``observations.pause``
     ],
-    ids=["paging", "identity at the API", "etcdctl", "quorum", "waiting"],
+    ids=["paging", "identity at the API", "etcdctl", "quorum"],
 )
 def test_each_mechanism_has_one_place(pattern, owners):
     modules = modules_of("machine", "model", *["master"] * ("model.etcd.quorum" in owners))
     assert {name for name, path in modules.items() if re.search(pattern, path.read_text())} == owners
+
+
+def files_with(kinds, pattern):
+    """Return the modules and entry points that have a piece of syntax of these kinds whose source matches."""
+    return {
+        name
+        for name, path in (MODULES | ENTRY_POINTS).items()
+        if re.search(pattern, path.read_text())
+        and any(isinstance(node, kinds) and re.search(pattern, ast.unparse(node)) for node in ast.walk(parse(path)))
+    }
+
+
+def test_only_the_helper_sleeps():
+    assert files_with(ast.Call, r"\bsleep\(") == {
+        "system.waiting",
+        "__init__",  # it waits before it imports the core
+        "master.minions.transport",  # it waits for events, and sleeps only if the bus is gone
+    }
+
+
+def test_only_the_helper_pauses_in_a_loop():
+    assert files_with((ast.For, ast.While), r"(?<![\w.])(waiting\.)?pause\(") == {"system.waiting"}
+
+
+def test_only_the_helper_sets_a_deadline():
+    assert files_with(ast.BinOp, r"monotonic\(\) \+") == {"system.waiting"}
+
+
+def test_only_the_helper_compares_the_clock():
+    assert files_with(ast.Compare, r"monotonic\(\)") == {
+        "master.commands.parallel",  # it waits for the pipes of several processes, each with its own age
+        "master.engine.reporter",  # it paces output and saves, and never waits
+        "master.minions.transport",  # it waits for events, and counts the silence of each minion
+        "master.nodes.gate",  # it computes the length of a single pause
+    }
 
 
 def test_controllers_need_nothing_of_master():

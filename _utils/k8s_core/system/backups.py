@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile, BackupNote, Listing
-from k8s_core.system import age, archives, files
+from k8s_core.system import age, archives, files, waiting
 
 MAX_NOTE_BYTES = 4096
 
@@ -27,8 +27,10 @@ def scan(directory: str) -> Listing:
 
 def new_stamp(directory: str) -> str:
     """Return the present time as names have it. It waits for a second of which the directory has no backup."""
-    while glob.glob(f"{glob.escape(directory)}/*-{(stamp := time.strftime(backup.STAMP, time.gmtime()))}.*"):
-        time.sleep(0.2)
+    for _ in waiting.repeatedly(0.2):
+        stamp = time.strftime(backup.STAMP, time.gmtime())
+        if not glob.glob(f"{glob.escape(directory)}/*-{stamp}.*"):
+            break
     return stamp
 
 

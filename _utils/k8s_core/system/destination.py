@@ -7,14 +7,13 @@ import math
 import os
 import secrets
 import tempfile
-import time
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import Copy, Listing
-from k8s_core.system import backups, checksums, files, mounts
+from k8s_core.system import backups, checksums, files, mounts, waiting
 from k8s_core.system.rclone import NOT_FOUND, Rclone
 
 KEY = "kubernetes_controller:backups:destination"
@@ -155,8 +154,7 @@ class Destination:
         Raises FormulaError if that cannot be told.
         """
         digests, reason = [], "it is not there yet, or each read returns different content."
-        for attempt in range(READS):
-            time.sleep(attempt * PAUSE_S)
+        for _ in waiting.tries(READS, lambda reads: reads * PAUSE_S):
             try:
                 read = self._rclone.call("cat", "--no-traverse", backup.join(self.path, name), timeout_s=timeout_s, digest=True)
             except FormulaError as exc:

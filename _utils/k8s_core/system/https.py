@@ -7,12 +7,12 @@ import http.client
 import socket
 import ssl
 import string
-import time
 import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypedDict
 
 from k8s_core.system import outages
+from k8s_core.system.waiting import Deadline
 
 TIMEOUT_S = 5  # to connect; by default also for a whole request, and for each silence in one that may take longer
 MIB = 1 << 20
@@ -38,17 +38,17 @@ class Response(TypedDict):
 
 
 class _Socket(ssl.SSLSocket):
-    """A TLS connection on which nothing is sent or received after ``until`` (of ``time.monotonic``)."""
+    """A TLS connection on which nothing is sent or received after its ``deadline``."""
 
-    until = 0.0
+    deadline = Deadline(0)
     silence_s: float = TIMEOUT_S
 
     def send(self, *args: Any, **kwargs: Any) -> int:
-        self.settimeout(_left(self.until, self.silence_s))
+        self.settimeout(_left(self.deadline, self.silence_s))
         return super().send(*args, **kwargs)
 
     def recv_into(self, *args: Any, **kwargs: Any) -> int:
-        self.settimeout(_left(self.until, self.silence_s))
+        self.settimeout(_left(self.deadline, self.silence_s))
         return super().recv_into(*args, **kwargs)
 
 
@@ -91,16 +91,16 @@ class Session:
         ``authority`` is the CA file, or None to skip verification, and ``pair`` the files of a client certificate and its key.
         ``whole_s`` limits the whole request, and ``silence_s`` each silence after the handshake; both default to ``TIMEOUT_S``.
         """
-        until, place = time.monotonic() + (whole_s or TIMEOUT_S), (address, port, authority, *(pair or ()))
+        deadline, place = Deadline(whole_s or TIMEOUT_S), (address, port, authority, *(pair or ()))
         try:
             if self._connection is None or place != self._place:
                 self.close()
                 self._connection, self._place = http.client.HTTPConnection(address, port), place
             connection = self._connection
             if connection.sock is None:  # it is new, or the server closed it after its last response
-                connection.sock = _open(address, port, authority, pair, until)
+                connection.sock = _open(address, port, authority, pair, deadline)
             assert isinstance(connection.sock, _Socket)
-            connection.sock.until, connection.sock.silence_s = until, silence_s or TIMEOUT_S
+            connection.sock.deadline, connection.sock.silence_s = deadline, silence_s or TIMEOUT_S
             data = None if body is None else body.encode()  # http.client would take another code than UTF-8
             connection.request(method, urllib.parse.quote(path, safe=string.punctuation), data, dict(headers or {}))
             certificate = connection.sock.getpeercert(binary_form=True)
@@ -127,7 +127,7 @@ def greet(address: str, port: int, authority: str, pair: Sequence[str], timeout_
     """
     greeted = False
     try:
-        with _open(address, port, authority, pair, time.monotonic() + timeout_s) as connection:
+        with _open(address, port, authority, pair, Deadline(timeout_s)) as connection:
             greeted = True
             connection.settimeout(timeout_s)
             connection.recv(1)  # with TLS 1.3 a certificate is refused after the handshake
@@ -142,7 +142,7 @@ def greet(address: str, port: int, authority: str, pair: Sequence[str], timeout_
     return "taken", ""
 
 
-def _open(address: str, port: int, authority: str | None, pair: Sequence[str] | None, until: float) -> _Socket:
+def _open(address: str, port: int, authority: str | None, pair: Sequence[str] | None, deadline: Deadline) -> _Socket:
     """Connect to a server; the socket is the caller's to close."""
     if outage := outages.at((address, port)):
         raise ConnectionError(outage.reason)
@@ -156,20 +156,19 @@ def _open(address: str, port: int, authority: str | None, pair: Sequence[str] | 
         context.load_verify_locations(cafile=authority)
     if pair:
         context.load_cert_chain(*pair)
-    raw = socket.create_connection((address, port), timeout=_left(until))
+    raw = socket.create_connection((address, port), timeout=_left(deadline))
     try:
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # a body need not wait until its head was acknowledged
-        raw.settimeout(_left(until))
+        raw.settimeout(_left(deadline))
         return context.wrap_socket(raw, server_hostname=address)  # type: ignore[return-value]
     except BaseException:
         raw.close()
         raise
 
 
-def _left(until: float, silence_s: float | None = None) -> float:
+def _left(deadline: Deadline, silence_s: float | None = None) -> float:
     """Return how long a silence may last now, in seconds."""
-    left = until - time.monotonic()
-    if left <= 0:
+    if not (left := deadline.left_s):
         raise TimeoutError("timed out before the response was complete")
     return min(left, silence_s or TIMEOUT_S)
 

@@ -4,12 +4,12 @@ import ipaddress
 import json
 import socket
 import struct
-import time
 from collections.abc import Collection
 from typing import Any
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.system import run
+from k8s_core.system.waiting import Deadline
 
 ARP, IPV6, ETHERNET = 0x0806, 0x86DD, 1
 ATTEMPTS = 3  # a request or its reply may be lost
@@ -43,8 +43,8 @@ def claimants(interface: str, source: str, addresses: Collection[str], timeout_s
             for target in targets:
                 packet, destination = (_solicitation if protocol == IPV6 else _arp_request)(own_mac, sender, target)
                 connection.sendto(packet, (interface, protocol, 0, 0, destination))
-            deadline = time.monotonic() + timeout_s / ATTEMPTS
-            while (remaining_s := deadline - time.monotonic()) > 0:
+            deadline = Deadline(timeout_s / ATTEMPTS)
+            while remaining_s := deadline.left_s:
                 connection.settimeout(remaining_s)
                 with suppress(TimeoutError):
                     packet, (*_, mac) = connection.recvfrom(64)

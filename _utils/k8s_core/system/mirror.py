@@ -8,7 +8,6 @@ minion's user and a proxy from its environment, as ``requests`` has it.
 import os
 import re
 import shutil
-import time
 import urllib.parse
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -22,6 +21,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Download
 from k8s_core.model.util import digests, messages
 from k8s_core.system import checksums, pillar
+from k8s_core.system.waiting import Deadline
 
 MASTER, PLAIN = "salt://", "http://"
 MIB = 1 << 20
@@ -152,7 +152,7 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
     if url.startswith(MASTER):
         yield from _of_master(download, url)
         return
-    request, until, size = MirrorRequest(download, url), time.monotonic() + WHOLE * download["timeout_s"], 0
+    request, deadline, size = MirrorRequest(download, url), Deadline(WHOLE * download["timeout_s"]), 0
     try:
         with request.send("GET") as response:
             response.raise_for_status()
@@ -161,7 +161,7 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
                 size += len(part)
                 if size > most_mib * MIB:
                     raise FormulaError(f"{download['mirror_key']}: {request} is larger than {most_mib} MiB; download aborted.")
-                if time.monotonic() > until:
+                if deadline.is_over():
                     raise FormulaError(
                         f"{download['mirror_key']}: {request} is too slow: {size / MIB:.1f} MiB came in "
                         f"{WHOLE * download['timeout_s']} s, {WHOLE} times kubernetes_controller:binaries:timeout_s."

@@ -2,7 +2,7 @@
 Observe each fact once in a run that changes nothing.
 
 Within ``once``, a probe that is asked again gets its first result. Code that waits for a fact to change must do so with
-``pause``, which forgets them all. Outside of ``once``, nothing is kept.
+``waiting``, which forgets them all. Outside of ``once``, nothing is kept.
 """
 
 import concurrent.futures
@@ -10,7 +10,6 @@ import contextlib
 import contextvars
 import copy
 import functools
-import time
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any, ParamSpec, TypeVar, cast
 
@@ -53,11 +52,6 @@ def observed(probe: Callable[P, T]) -> Callable[P, T]:
 
 def forget() -> None:
     facts().clear()
-
-
-def pause(seconds: float) -> None:
-    time.sleep(seconds)
-    forget()
 
 
 def parallel(probe: Callable[[K], T], subjects: Iterable[K], at_once: int = 8) -> dict[K, T]:

@@ -37,6 +37,10 @@ class Process(NamedTuple):
     masked: bool = False
     drop_ins: tuple[str, ...] = ()
 
+    @property
+    def age_s(self) -> float:
+        return time.monotonic() - self.started if self.started else 0
+
 
 class Listener(NamedTuple):
     """Who listens on a port."""
@@ -120,6 +124,11 @@ def start(*names: str) -> None:
     restart(*names, verb="start")
 
 
+def epoch(moment: float) -> float:
+    """Convert a moment of ``time.monotonic`` to seconds since the epoch."""
+    return time.time() - (time.monotonic() - moment)
+
+
 def journal(name: str, since: float | None = None, pattern: str = "") -> list[str]:
     """
     Return the last lines that a unit logged, from ``since`` on (in seconds of ``time.monotonic``).
@@ -130,7 +139,7 @@ def journal(name: str, since: float | None = None, pattern: str = "") -> list[st
     # Without --reverse, --since makes -n count from the oldest line.
     command = ["journalctl", "--no-pager", "--reverse", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
     if since:
-        command.append(f"--since=@{time.time() - time.monotonic() + since:.6f}")
+        command.append(f"--since=@{epoch(since):.6f}")
     result = run.program([*command, f"--grep={pattern}"] if pattern else command)
     # A power cut leaves damaged files, which journalctl skips with a warning until they are rotated away.
     errors = [line for line in result.stderr.splitlines() if line.strip() and not line.endswith(", ignoring file.")]
@@ -159,8 +168,8 @@ def last_error(name: str) -> str:
 
 
 def _steady_since(name: str) -> float | None:
-    started = of_unit(name).started
-    return started if started and time.monotonic() - started > STEADY_S else None
+    process = of_unit(name)
+    return process.started if process.age_s > STEADY_S else None
 
 
 def _quote(line: str) -> str:

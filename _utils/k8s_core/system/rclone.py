@@ -7,11 +7,11 @@ import os
 import re
 import shutil
 import tempfile
-import time
 from collections.abc import Mapping, Sequence
 
 from k8s_core.errors import FormulaError
 from k8s_core.system import files, proxy, run
+from k8s_core.system.waiting import Deadline
 
 OPTIONS = ("--contimeout=10s", "--timeout=2m", "--retries=1", "--low-level-retries=3", "--stats=0")
 NOT_FOUND = (3, 4)  # exit statuses for a directory and a file
@@ -35,7 +35,7 @@ class Rclone:
     """
 
     def __init__(self, path: str, config: str, timeout_s: float = math.inf, environment: Mapping[str, str] | None = None) -> None:
-        self._config, self._deadline = config, time.monotonic() + timeout_s
+        self._config, self._deadline = config, Deadline(timeout_s)
         self._remotes, self.local_path = _follow(path, config)
         self._given = environment
 
@@ -58,7 +58,7 @@ class Rclone:
 
     def call(self, *arguments: str, timeout_s: float = 60, tolerated: Sequence[int] = (), digest: bool = False) -> str:
         """Return what rclone prints, or with ``digest`` the SHA-256 of that. Raises FormulaError with rclone's reason."""
-        timeout_s = max(round(min(timeout_s, self._deadline - time.monotonic())), 1)
+        timeout_s = max(round(min(timeout_s, self._deadline.left_s)), 1)
         # Copies are encrypted, and a master that does not run as root has to read what a controller's root wrote.
         script = 'umask 022; "$@"'
         if digest:

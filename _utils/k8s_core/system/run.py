@@ -8,12 +8,12 @@ import shutil
 import signal
 import subprocess
 import threading
-import time
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.system import files
+from k8s_core.system.waiting import Deadline
 
 TIMEOUT_S = 120
 MOST_MIB, MIB = 16, 1 << 20
@@ -129,14 +129,13 @@ def finish(
     Read a process' output until it exits or times out, as in ``program``. Then kill what is left of the group that it leads.
     """
     output = {pipe: bytearray() for pipe in (process.stdout, process.stderr) if pipe}
-    deadline = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     try:
         with selectors.DefaultSelector() as selector:
             for pipe in output:
                 selector.register(pipe, selectors.EVENT_READ, output[pipe])
             while selector.get_map():
-                left = deadline - time.monotonic()
-                if left <= 0 or not (ready := selector.select(left)):
+                if deadline.is_over() or not (ready := selector.select(deadline.left_s)):
                     raise subprocess.TimeoutExpired(process.args, timeout_s)
                 for key, _ in ready:
                     part = os.read(key.fd, PIECE)
@@ -145,7 +144,7 @@ def finish(
                         selector.unregister(key.fileobj)
                 if sum(map(len, output.values())) > most_mib * MIB:
                     raise Failed(command, f"killed: output exceeded {most_mib} MiB")
-        process.wait(max(0, deadline - time.monotonic()))
+        process.wait(deadline.left_s)
     except subprocess.TimeoutExpired as exc:
         raise CutOff(command, f"timed out after {timeout_s:g} s") from exc
     finally:

@@ -16,6 +16,7 @@ from typing import Any
 from k8s_core.machine.rehearsal import canaries, questions, steps
 from k8s_core.model.config.schema import API, MANAGER
 from k8s_core.model.controllers.causes import Check, failed
+from k8s_core.system import waiting
 from k8s_core.system.processes import Process
 
 Object = dict[str, Any]
@@ -86,10 +87,9 @@ class Simulation:
         minion.fake("machine.clients.progress.tell", return_value=None)
         minion.fake("machine.etcd.snapshot.save", self._save)
         monkeypatch.setattr("k8s_core.machine.clients.apiserver.request", self._request)
-        monkeypatch.setattr("k8s_core.system.observations.pause", self._pause)
         monkeypatch.setattr(canaries.Canaries, "_backlog", lambda _: [])
-        for module in (canaries, questions, steps):
-            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now))
+        for module in (canaries, questions, steps, waiting):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now, sleep=self._pause))
 
     def _pause(self, seconds: float) -> None:
         self.now += seconds

@@ -29,7 +29,7 @@ def execute(monkeypatch):
 def test_only_members_that_can_answer_are_asked(execute):
     access = etcdctl.access_to(f"{DEAD},{LEADERLESS},{HEALTHY}")
     with outages.known(OUTAGES):
-        observations.pause(0)
+        observations.forget()
         assert etcdctl.ask(ETCD, ["get", "key"], access) == [HEALTHY]
         assert etcdctl.ask(ETCD, ["endpoint", "status"], access) == [LEADERLESS, HEALTHY]
         with pytest.raises(etcdctl.EtcdError, match="it hangs"):

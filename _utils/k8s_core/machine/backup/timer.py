@@ -27,7 +27,7 @@ from k8s_core.model.backups.backup import SnapshotSource
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.derive.schedule import Settings
 from k8s_core.model.controllers import tasks
-from k8s_core.system import archives, backups, calendar, files, mounts, proxy
+from k8s_core.system import archives, backups, calendar, files, mounts, proxy, waiting
 from k8s_core.system.destination import Destination
 
 KEY = "kubernetes_controller:backups"
@@ -48,7 +48,7 @@ def main(conf_dir: str, masterless: bool = False) -> int:
     began, settings = time.time(), _settings(conf_dir)
     tempfile.tempdir = os.environ.get("RUNTIME_DIRECTORY")  # which systemd removes, with the copies of the credentials in it
     if delay_s := delay(settings, began):
-        time.sleep(delay_s)
+        waiting.pause(delay_s)
         settings = _settings(conf_dir)
         if _was_taken(settings, began - min(tasks.AHEAD_S, delay_s / settings["place"] / 2)):
             _log("another controller has taken the backup")
@@ -136,12 +136,11 @@ class ScheduledBackup:
     def _store(self, began: float) -> tuple[str, dict[str, Any], list[str]]:
         """Return the path of a new backup, the facts of its snapshot, and why it is not a good one."""
         directory, recipients = self._declared["directory"], self._declared["recipients"]
-        deadline, neighbours = time.monotonic() + QUORUM_WAIT_S, self._settings.get("neighbours", ())
-        while time.monotonic() < deadline:
+        neighbours = self._settings.get("neighbours", ())
+        for _ in waiting.attempts(QUORUM_WAIT_S, RETRY_S):
             with suppress(FormulaError):
                 if (sources := source.members(self._component, neighbours))[0].quorum:
                     break
-            time.sleep(RETRY_S)
         else:
             sources = source.members(self._component, neighbours)
         self._sources = sources

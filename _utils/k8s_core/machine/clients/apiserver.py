@@ -13,7 +13,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.machine.generation import adoption, live
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Instance
-from k8s_core.system import confined, https, observations
+from k8s_core.system import confined, https, observations, waiting
 
 # The API server believes the names that its own front proxy certificate presents (requestheader flags), so the
 # formula needs no credentials beyond those that the API server has.
@@ -62,7 +62,7 @@ class Client:
 
     def send(self, path: str, method: str = "GET", body: str | None = None, **options: Any) -> https.Response:
         """Return a response with a status below 400, or raise ApiError. A probe is tried once."""
-        for retries in reversed(range(1 if options.get("probe") else self._tries)):
+        for _ in waiting.tries(1 if options.get("probe") else self._tries, 1):
             try:
                 response = request(self.api, path, method=method, body=body, session=self._session, **options)
             except OSError as exc:
@@ -71,10 +71,9 @@ class Client:
                 if response["status"] < 400:
                     return response
                 error = ApiError(path, response["status"], error_of(response), self._quote)
-            if not retries or error.status not in (NO_ANSWER, TOO_MANY):
+            if error.status not in (NO_ANSWER, TOO_MANY):
                 break
             log_ignored(error)
-            observations.pause(1)
         raise error
 
     def call(self, path: str, method: str = "GET", document: Mapping[str, Any] | str | None = None, **options: Any) -> Object:

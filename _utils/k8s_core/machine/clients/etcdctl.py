@@ -7,7 +7,6 @@ import json
 import os
 import re
 import socket
-import time
 import urllib.parse
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
@@ -21,10 +20,11 @@ from k8s_core.model.etcd.space import NO_SPACE
 from k8s_core.model.etcd.types import MemberResponse, State
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
-from k8s_core.system import files, https, observations, outages, run
+from k8s_core.system import files, https, observations, outages, run, waiting
+from k8s_core.system.waiting import Deadline
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60
-WAITED: dict[str, float] = {}  # ``since``: when this process last began to wait for a member that does not run
+WAITED: dict[str, Deadline] = {}  # ``refusal``: the last wait of this process for a member that does not run
 PAGE, PAGE_MIB = 200, 512  # an object has at most 1.5 MiB, and etcdctl writes it in base64
 SMALL_PAGE, PAGE_BYTES = 16, 16 << 20  # large objects come in smaller pages
 MEMBER = ("listen-client-urls", "trusted-ca-file", "peer-cert-file", "peer-key-file")
@@ -275,13 +275,13 @@ def _expect_one(urls: list[str]) -> None:
 
     One that restarts listens again soon, so it is waited for, but only once in a while.
     """
-    while all(reach(url, MOMENT_S)["state"] == State.REFUSES for url in urls):
-        now = time.monotonic()
-        if now - WAITED.get("since", -AGAIN_S) >= AGAIN_S:
-            WAITED["since"] = now
-        if now - WAITED["since"] > TIMEOUT_S:
+    for _ in waiting.repeatedly(0.2):
+        if any(reach(url, MOMENT_S)["state"] != State.REFUSES for url in urls):
+            return
+        if "refusal" not in WAITED or WAITED["refusal"].later(AGAIN_S - TIMEOUT_S).is_over():
+            WAITED["refusal"] = Deadline(TIMEOUT_S)
+        if WAITED["refusal"].is_over():
             raise EtcdError(f"{', '.join(urls)}: {os.strerror(errno.ECONNREFUSED)}")
-        observations.pause(0.2)
 
 
 def _installed(program: str) -> str:

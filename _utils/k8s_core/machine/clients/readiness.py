@@ -1,13 +1,12 @@
 """Ask a component of this node, at the address and port that its live flags bind."""
 
-import time
-
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.machine.generation import disk, live
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.pki import pem
 from k8s_core.system import https, observations, processes
+from k8s_core.system.waiting import Deadline
 
 SILENCE_S = 15  # longer than an election of etcd, and enough for two requests that hang (https.TIMEOUT_S) and a third
 STRANGER = (401, 403)  # the statuses without a certificate if anonymous requests are off, or have no rights
@@ -45,15 +44,13 @@ def serves(component: Component, timeout_s: float = 0) -> bool:
     flags = live.flags(component)
     if not flags:
         return False
-    deadline = time.monotonic() + timeout_s
-    while True:
+    deadline = Deadline(timeout_s, stop=lambda: not processes.of_unit(live.unit_name(component)).pid)
+    for _ in deadline.attempts(0.5):
         with suppress(https.NoAnswer):
             response = probe(component, flags, verify=False)
             if response["status"] == 200 and not pem.has_ended(response["certificate"]):
                 return True
-        if time.monotonic() >= deadline or not processes.of_unit(live.unit_name(component)).pid:
-            return False
-        observations.pause(0.5)
+    return False
 
 
 def foreign_serves(component: Component, directory: str) -> bool:

@@ -3,7 +3,7 @@
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster.encrypted import BUILT_IN
 from k8s_core.model.config.types import Instance
-from k8s_core.system import observations
+from k8s_core.system import waiting
 
 DISCOVERY_S = 32  # an API server renews the discovery of its admission plugins every 30 s, and retries policies every second
 GROUP = "/apis/admissionregistration.k8s.io"
@@ -22,7 +22,7 @@ def delay_s(api: Instance) -> int:
 
 
 def wait(api: Instance) -> None:
-    observations.pause(delay_s(api))
+    waiting.pause(delay_s(api))
 
 
 def _is_custom(kind: dict[str, str] | None) -> bool:

@@ -11,7 +11,7 @@ from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import displacement, drain, node_gate, node_health, node_reports
 from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, REFUSED, Observation
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX
-from k8s_core.system import observations
+from k8s_core.system import observations, waiting
 
 NAMESPACE = f"/api/v1/namespaces/{drain.TEST_NAMESPACE}"
 PAUSE_USER = 65535
@@ -121,12 +121,12 @@ def _delete_test_pods(client: Client, name: str) -> list[Object]:
 
 
 def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict[str, str]:
-    pod, deadline = _create(client, node, image, timeout_s), time.monotonic() + timeout_s
-    while not _runs(pod) and not drain.has_ended(pod) and time.monotonic() < deadline:
-        observations.pause(0.25)
-        if not (present := client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}")):
+    pod = _create(client, node, image, timeout_s)
+    for attempt in waiting.attempts(timeout_s, 0.25):
+        if attempt and not (pod := client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}") or {}):
             return dict.fromkeys(OF_TEST_POD, "something has deleted the test pod")
-        pod = present
+        if _runs(pod) or drain.has_ended(pod):
+            break
     if _runs(pod):
         return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, node["metadata"]["name"], pod)}
     if pod["status"].get("reason", "").startswith("OutOf"):

@@ -18,6 +18,7 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.model.keys import configuration
 from k8s_core.model.util.job import Job
 from k8s_core.system import pillar
+from k8s_core.system.waiting import Deadline
 
 FLAG = "encryption-provider-config"
 MARK = b"k8s:enc:"
@@ -74,7 +75,7 @@ def unread(api: Component, access: etcdctl.Access, pairs: configuration.Pairs | 
     return sorted(missing)
 
 
-def without_key(api: Component, deadline: float) -> Iterator[tuple[str, bytes]]:
+def without_key(api: Component, deadline: Deadline) -> Iterator[tuple[str, bytes]]:
     """
     Yield key and value of the objects that the live configuration cannot decrypt. Secrets are first, as no API server becomes
     ready without them. Raises TimeoutError if objects are left at ``deadline``.
@@ -83,7 +84,7 @@ def without_key(api: Component, deadline: float) -> Iterator[tuple[str, bytes]]:
     for resource in dict.fromkeys(["secrets", *("*.*" if "*" in name else name for name in sorted(pairs))]):
         prefixes = [f"{schema.prefix(disk.flags(api['home']))}/".encode()] if resource == "*.*" else _prefixes(api, resource)
         for key, value in (entry for prefix in prefixes for entry in _stored(api, prefix)):
-            if time.monotonic() > deadline:
+            if deadline.is_over():
                 raise TimeoutError
             if not has_key(pairs, resource, value):
                 yield key.decode(), value

@@ -7,7 +7,7 @@ import time
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.clients import apiserver
 from k8s_core.model.config.types import Component
-from k8s_core.system import observations, protobuf
+from k8s_core.system import protobuf, waiting
 
 # What the API server tells of the key id that the plugin named last, each minute: k8s.io/apiserver 0.37.2,
 # pkg/storage/value/encrypt/envelope/metrics. Its label has the hash of ``fingerprint``.
@@ -23,18 +23,15 @@ def in_use(api: Component, name: str, since: float) -> str:
     The plugin may have rotated its key, so this waits until the API server has queried it after ``since`` (seconds since the
     epoch).
     """
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
+    for _ in waiting.attempts(TIMEOUT_S, PAUSE_S):
         reported, key = _last_reported(api, name)
         if reported > since:
             return key
-        if time.monotonic() > deadline:
-            raise FormulaError(
-                f"KMS {name} has not responded to the API server for {time.time() - reported:.0f} s, so the key in use is not "
-                "known. Fix the plugin on this controller, and run this again."
-            )
         apiserver.is_ready(api)
-        observations.pause(PAUSE_S)
+    raise FormulaError(
+        f"KMS {name} has not responded to the API server for {time.time() - reported:.0f} s, so the key in use is not known. Fix "
+        "the plugin on this controller, and run this again."
+    )
 
 
 def _last_reported(api: Component, name: str) -> tuple[float, str]:

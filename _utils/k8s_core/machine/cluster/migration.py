@@ -13,7 +13,7 @@ from k8s_core.model.checks.upgrade import Migration
 from k8s_core.model.config.schema import API, FORMULA
 from k8s_core.model.config.types import Component
 from k8s_core.model.util import messages
-from k8s_core.system import observations
+from k8s_core.system import waiting
 
 # Served by default since 1.37, as v1. In 1.35 and 1.36 it is v1beta1, behind the feature gate StorageVersionMigrator.
 MIGRATIONS = "storageversionmigrations.storagemigration.k8s.io"
@@ -101,9 +101,8 @@ def _create_migration(client: Client, path: str, resource: str) -> None:
 
 def _await_migrations(client: Client, path: str) -> dict[str, dict[str, str]]:
     """Return the messages of the true conditions, by resource and type. Raises FormulaError if no migrator runs."""
-    ended, since = 0, time.monotonic()
-    reported = since
-    while True:
+    ended, since, is_due = 0, time.monotonic(), waiting.every(REPORT_S)
+    for _ in waiting.repeatedly(POLL_S):
         migrations = client.call(f"{path}?{SELECTOR}")["items"]
         conditions = {_resource(migration): _conditions(migration) for migration in migrations}
         pending = [resource for resource, types in conditions.items() if not {"Succeeded", "Failed"} & {*types}]
@@ -115,12 +114,11 @@ def _await_migrations(client: Client, path: str) -> dict[str, dict[str, str]]:
             raise FormulaError(f"the migration controller in kube-controller-manager did not respond within {START_S} s.")
         running = any("Running" in types for types in conditions.values())
         if idle_s > STALL_S or (not pending and (not running or idle_s > CLEANUP_S)):
-            return conditions
-        if pending and time.monotonic() - reported >= REPORT_S:
-            reported = time.monotonic()
+            break
+        if pending and is_due():
             message = f"waiting for Kubernetes' migrator: {messages.some(pending, NAMED)} ({_reason(conditions[pending[0]])})"
             progress.tell(client.api["job"], API, "migrate", message)
-        observations.pause(POLL_S)
+    return conditions
 
 
 def _resource(migration: Mapping[str, Any]) -> str:

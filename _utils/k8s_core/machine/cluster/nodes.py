@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
@@ -16,7 +15,7 @@ from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import drain, node_reports
 from k8s_core.model.nodes.drain import Blocker
 from k8s_core.model.nodes.node_reports import NodeObject
-from k8s_core.system import observations
+from k8s_core.system import observations, waiting
 
 NODES = "/api/v1/nodes"
 TRIES = 3
@@ -59,12 +58,10 @@ def evict(api: Instance, names: Collection[str], force: bool, uids: Collection[s
                 return blockers
             cordon(api, names)
             uids = [pod["metadata"]["uid"] for pod in _pods(client, names)]
-        deadline = time.monotonic() + ROUND_S
-        while True:
-            left = [(pod, _evict(api, pod)) for pod in _pods(client, names) if pod["metadata"]["uid"] in uids]
-            if not left or time.monotonic() > deadline:
-                return drain.by_node(left)
-            observations.pause(1)
+        for _ in waiting.attempts(ROUND_S, 1):
+            if not (left := [(pod, _evict(api, pod)) for pod in _pods(client, names) if pod["metadata"]["uid"] in uids]):
+                break
+        return drain.by_node(left)
 
 
 def unmanaged(api: Instance, names: Collection[str]) -> dict[str, list[Blocker]]:

@@ -1,7 +1,6 @@
 """Probe nodes through the API without starting a pod, and find out whether the cluster's DNS Service has an endpoint."""
 
 import math
-import time
 import urllib.parse
 from collections.abc import Collection, Mapping, Sequence
 
@@ -11,7 +10,8 @@ from k8s_core.model.config.types import Instance
 from k8s_core.model.controllers.status import Dns
 from k8s_core.model.nodes.node_health import LOGS, SANDBOX
 from k8s_core.model.nodes.node_reports import NodeObject
-from k8s_core.system import observations
+from k8s_core.system import observations, waiting
+from k8s_core.system.waiting import Deadline
 
 CONNECTIONS = 16
 TRIES = 3  # a kubelet that has just started may refuse the first request
@@ -26,14 +26,14 @@ def probed(
 
     The API server tries to reach the ``kubelets`` in their order. Those that get no turn within ``timeout_s`` have no result.
     """
-    deadline, sandboxes = time.monotonic() + timeout_s, workloads.without_sandbox(api) if objects else {}
+    deadline, sandboxes = Deadline(timeout_s), workloads.without_sandbox(api) if objects else {}
     names, errors = [name for name in kubelets if name in objects and objects[name]["reports"]], dict[str, str]()
 
     def reach(share: Sequence[str]) -> None:
         with Client(api) as client:
             for name in share:
-                if time.monotonic() < deadline:
-                    errors[name] = kubelet_error(client, f"{nodes.NODES}/{name}/proxy/healthz/ping", deadline)
+                if not deadline.is_over():
+                    errors[name] = kubelet_error(client, f"{nodes.NODES}/{name}/proxy/healthz/ping", deadline.left_s)
 
     observations.parallel(reach, [tuple(names[start::CONNECTIONS]) for start in range(CONNECTIONS)], CONNECTIONS)
     return {
@@ -42,17 +42,17 @@ def probed(
     }
 
 
-def kubelet_error(client: Client, path: str, deadline: float = math.inf) -> str:
+def kubelet_error(client: Client, path: str, timeout_s: float = math.inf) -> str:
     """Return why the API server cannot pass a request on to a kubelet; "" if it can."""
-    for attempt in range(1, TRIES + 1):
+    deadline = Deadline(timeout_s)
+    for attempt in waiting.tries(TRIES, lambda failures: failures):
         try:
             client.send(path, probe=True, accept="*/*")
             return ""
         except ApiError as exc:
             error = exc
-        if not error.status or attempt == TRIES or time.monotonic() + attempt > deadline:
+        if not error.status or deadline.left_s < attempt + 1:  # the next pause would end too late
             break
-        observations.pause(attempt)
     return f"logs cannot be read, as the API server does not reach its kubelet: {error.reason[:300]}"
 
 

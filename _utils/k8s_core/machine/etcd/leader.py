@@ -1,6 +1,5 @@
 """Whether this node's member of etcd leads, and how it hands that over."""
 
-import time
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -10,7 +9,7 @@ from k8s_core.machine.clients import etcdctl
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd.types import State
 from k8s_core.model.util import net
-from k8s_core.system import observations
+from k8s_core.system import waiting
 
 FOLLOWERS_S, POLL_S = 3, 0.1
 
@@ -33,9 +32,7 @@ def wait_for_followers_to_stop(etcd: Component) -> None:
     """
     _, port = net.place(etcd["settings"].get("listen-peer-urls", "").partition(",")[0])
     urls = [net.url(address, port) for address in etcd["neighbours"].values()] if port else []
-    deadline = time.monotonic() + FOLLOWERS_S
-    while time.monotonic() < deadline and any(etcdctl.reach(url, POLL_S)["state"] == State.ANSWERS for url in urls):
-        observations.pause(POLL_S)
+    waiting.until(lambda: all(etcdctl.reach(url, POLL_S)["state"] != State.ANSWERS for url in urls), FOLLOWERS_S, POLL_S)
 
 
 def hand_over(etcd: Component) -> str | None:

@@ -17,7 +17,8 @@ from k8s_core.model.etcd import bootstrap, faults, first_start, transition
 from k8s_core.model.etcd.transition import How, MembershipChange
 from k8s_core.model.etcd.types import FirstStart, Me, MemberSurvey
 from k8s_core.model.formats import systemd
-from k8s_core.system import files, observations
+from k8s_core.system import files
+from k8s_core.system.waiting import Deadline
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
@@ -60,23 +61,24 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
         forbid_first_start()
     if unclaimed:
         raise FormulaError(unclaimed)
-    plan, deadline = None, time.monotonic() + etcd["turn"]["neighbours_timeout_s"]
-    while plan is None or plan.before or plan.transient:
-        cluster = None
-        with suppress(CommandExecutionError):  # without an identity there is no survey, and so no bootstrap
-            cluster = survey.survey(etcd, directory)
-        if datadir.has_data(etcd):
-            for error in of_another(etcd, cluster):
-                raise FormulaError(error)
-            return "data"
-        plan = plan_first_start(etcd, cluster)
-        if plan.transient and time.monotonic() < deadline:
-            observations.pause(1)
-            continue
+    deadline = Deadline(etcd["turn"]["neighbours_timeout_s"])
+    while True:
+        for _ in deadline.attempts(1):
+            cluster = None
+            with suppress(CommandExecutionError):  # without an identity there is no survey, and so no bootstrap
+                cluster = survey.survey(etcd, directory)
+            if datadir.has_data(etcd):
+                for error in of_another(etcd, cluster):
+                    raise FormulaError(error)
+                return "data"
+            if not (plan := plan_first_start(etcd, cluster)).transient:
+                break
         if plan.refusal:
             forbid_first_start()
             raise FormulaError(plan.refusal)
-        if cluster and plan.before:
+        if not plan.before:
+            break
+        if cluster:
             tell(str(plan.before[0]))
             make(etcd, plan.before[0], cluster, directory)
     flags = {**etcd["first_start"], "initial-cluster": plan.initial_cluster, "initial-cluster-state": plan.state}
@@ -135,9 +137,8 @@ def make(etcd: Component, change: MembershipChange, cluster: MemberSurvey, direc
         "remove": ["remove", change.member],
         "release": ["remove", change.member],
     }
-    timeout_s = etcd["gate"]["timeout_s"] if change.how == "vote" else TIMEOUT_S
-    deadline, previous = time.monotonic() + timeout_s, None
-    while True:
+    deadline, previous = Deadline(etcd["gate"]["timeout_s"] if change.how == "vote" else TIMEOUT_S), None
+    for _ in deadline.attempts(1):
         try:
             etcdctl.ask(etcd, ["member", *commands[change.how]], access)
             return
@@ -147,10 +148,9 @@ def make(etcd: Component, change: MembershipChange, cluster: MemberSurvey, direc
             return
         position = _position(etcd) if change.how == "vote" else None
         if position != previous:  # a learner with much to copy
-            deadline, previous = time.monotonic() + timeout_s, position
-        if time.monotonic() > deadline:
-            raise FormulaError(f"etcd: {change}, but etcd rejects that: {error}. The next run tries it again")
-        observations.pause(1)
+            deadline.restart()
+        previous = position
+    raise FormulaError(f"etcd: {change}, but etcd rejects that: {error}. The next run tries it again")
 
 
 def forbid_first_start() -> None:

@@ -1,18 +1,18 @@
 """The restart lock: the right to interrupt something that serves. One holder per cluster, by a lock in etcd."""
 
 import contextlib
-import time
 from collections.abc import Iterator
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.machine.clients import etcdctl, progress
 from k8s_core.machine.etcd import quota
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import space
 from k8s_core.model.util import messages
-from k8s_core.system import observations, run
+from k8s_core.system import run, waiting
+from k8s_core.system.waiting import Deadline
 
 POLL_S = 5  # between two looks at who holds the restart lock
 SILENCE_S = 45  # an etcd that elects a leader, or a member that starts, is back before
@@ -43,14 +43,11 @@ class Holder(run.Companion):
         etcd is asked, because a node that was frozen goes on before the program notices that its lease has expired. Where etcd
         cannot be asked, a program that outlives another lease still holds the lock.
         """
-        deadline, exists = time.monotonic() + self._component["turn"]["ttl_s"] + POLL_S, True
-        while self.runs() and time.monotonic() < deadline:
-            try:
-                exists = self.key in etcdctl.get(self._component, self.key, self._directory)
+        exists = True
+        for _ in waiting.attempts(self._component["turn"]["ttl_s"] + POLL_S, 1):
+            with suppress(CommandExecutionError):
+                exists = self.runs() and self.key in etcdctl.get(self._component, self.key, self._directory)
                 break
-            except CommandExecutionError as exc:
-                log_ignored(exc)
-                observations.pause(1)
         if not (exists and self.runs()):
             raise LockLost(
                 "the restart lock was lost (was this controller frozen, or cut off from etcd?), so nothing was interrupted. Run "
@@ -94,25 +91,26 @@ def acquire(component: Component, directory: str | None = None) -> Holder:
     return holder
 
 
-def _wait_for_lock(component: Component, waiting: Holder, directory: str | None) -> str:
-    """Wait until ``waiting`` holds the lock, and return its key. After the deadline, raise FormulaError with the reason."""
+def _wait_for_lock(component: Component, candidate: Holder, directory: str | None) -> str:
+    """Wait until ``candidate`` holds the lock, and return its key. After the deadline, raise FormulaError with the reason."""
     timeout_s, key = component["turn"]["timeout_s"], f"{component['turn']['key']}-holder"
-    deadline, responded, shown, owner = time.monotonic() + timeout_s, time.monotonic(), "", "somebody"
+    deadline, silence, shown, owner = Deadline(timeout_s), Deadline(SILENCE_S), "", "somebody"
     while True:
-        line = waiting.line(min(POLL_S, max(0, deadline - time.monotonic())))
+        line = candidate.line(min(POLL_S, deadline.left_s))
         if line:
             return line.strip()
-        if line is not None or not waiting.runs():
-            reason = waiting.end() or "no reason given"
+        if line is not None or not candidate.runs():
+            reason = candidate.end() or "no reason given"
             etcdctl.raise_if_denied(component, etcdctl.whole(component, directory), reason)
             raise FormulaError(f"cannot acquire the restart lock: {reason}")
         try:
-            owner, responded = etcdctl.get(component, key, directory).get(key) or "somebody", time.monotonic()
+            owner = etcdctl.get(component, key, directory).get(key) or "somebody"
+            silence.restart()
         except CommandExecutionError as exc:
             log_ignored(exc)
-            if time.monotonic() - responded > SILENCE_S:
+            if silence.is_over():
                 raise FormulaError(f"cannot acquire the restart lock: {exc}") from exc
-        if time.monotonic() >= deadline:
+        if deadline.is_over():
             raise LockHeld(
                 f"{owner} still holds the restart lock after {timeout_s} s. Wait until that run has finished; a run that was "
                 f"killed releases the lock within {component['turn']['ttl_s']} s"

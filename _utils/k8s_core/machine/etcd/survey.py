@@ -12,7 +12,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import faults, space
 from k8s_core.model.etcd.types import Answers, Look, Member, MemberResponse, MemberSurvey, Position, State
 from k8s_core.model.util import net
-from k8s_core.system import observations
+from k8s_core.system import observations, waiting
 
 HASH_S = 30  # a member reads all its data for a hash
 LOOKS = 3  # at data that could not be compared at once
@@ -65,7 +65,7 @@ def _update_status(etcd: Component, access: Access, responses: Answers, urls: li
         if url not in statuses:
             responses[url] |= _diagnose(url, access)
         if responses[url]["state"] == State.MUTE:  # it may have become ready just now
-            observations.pause(0)
+            observations.forget()
             statuses |= etcdctl.endpoints(etcd, access, [url], "status")
         if url not in statuses:
             continue
@@ -121,15 +121,16 @@ def _member(listed: dict[str, Any]) -> Member:
 
 def _compare(etcd: Component, access: Access, responses: Answers, scan: bool) -> list[Look]:
     """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
-    looks: list[Look] = []
-    while True:
+    looks, voters = list[Look](), list[str]()
+    for attempt in waiting.tries(LOOKS, 1):
+        if attempt:
+            _update_status(etcd, access, responses, voters)
         voters = [url for url, response in responses.items() if response["state"] == State.ANSWERS and not response["learner"]]
         looks.append({url: _position(responses[url]) for url in voters})
         (_hash if scan else _kept_hash)(etcd, access, responses, voters)
-        if len(looks) == LOOKS or not faults.is_open(responses, looks):
-            return looks
-        observations.pause(1)
-        _update_status(etcd, access, responses, voters)
+        if not faults.is_open(responses, looks):
+            break
+    return looks
 
 
 def _position(response: MemberResponse) -> Position:

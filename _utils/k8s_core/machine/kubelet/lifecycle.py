@@ -101,7 +101,7 @@ def _edits_in_use() -> dict[str, str]:
 def _has_started_with(name: str) -> bool:
     unit = containerd.UNIT if node_schema.is_runtime_file(name) else PROXY if name.startswith(PROXY) else KUBELET
     started = processes.of_unit(unit).started
-    return started is not None and time.time() - os.stat(layout.place(name)).st_mtime > time.monotonic() - started
+    return started is not None and os.stat(layout.place(name)).st_mtime < processes.epoch(started)
 
 
 def _of_runtime(texts: Mapping[str, str]) -> dict[str, str]:

@@ -11,7 +11,8 @@ from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.util import clock, net
-from k8s_core.system import https, observations, processes
+from k8s_core.system import https, processes
+from k8s_core.system.waiting import Deadline
 
 WINDOW_S = 5  # in which a kubelet posts its first status, and a kube-proxy with a bad configuration exits
 MAX_RESTARTS = 3  # kube-proxy may exit once, while the kubelet writes its kubeconfig
@@ -21,20 +22,20 @@ Expectation = Literal["ready", "registered", "connected"]
 
 def wait(name: str, units: Sequence[str], release: str, expected: Expectation, timeout_s: float) -> str:
     """Return why the node is not as expected after the restart of its units; "" once it has been so for a moment."""
-    deadline, since, pids = time.monotonic() + timeout_s, time.monotonic(), list[int]()
-    while True:
+    deadline, window, pids = Deadline(timeout_s), Deadline(WINDOW_S), list[int]()
+    for _ in deadline.later(2 * WINDOW_S).attempts(0.5):  # a node that is ready at the deadline may complete its window
         running = {unit: processes.of_unit(unit) for unit in units}
         if crashing := [unit for unit, process in running.items() if process.restarts >= MAX_RESTARTS]:
             return with_log(f"{crashing[0]} keeps exiting", crashing[0])
         previous, pids = pids, [process.pid for process in running.values()]
         problem = _problem(name, running, release, expected)
         if problem or pids != previous:
-            since = time.monotonic()
-        elif time.monotonic() - since >= WINDOW_S:
+            window.restart()
+        elif window.is_over():
             return ""
-        if problem and time.monotonic() > deadline or time.monotonic() > deadline + 2 * WINDOW_S:
-            return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", node_schema.KUBELET)
-        observations.pause(0.5)
+        if problem and deadline.is_over():
+            break
+    return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", node_schema.KUBELET)
 
 
 def with_log(text: str, unit: str) -> str:
@@ -52,7 +53,7 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
     except (FormulaError, OSError, ValueError) as exc:
         return f"cannot read its Node and lease: {exc}"
     # The Node stays Ready for a while without any kubelet. The lease has the time of this machine's clock.
-    started = time.time() - time.monotonic() + (running[node_schema.KUBELET].started or time.monotonic())
+    started = time.time() - running[node_schema.KUBELET].age_s
     if clock.epoch(lease["spec"].get("renewTime") or clock.timestamp(0)) < started:
         return "the kubelet has not renewed its lease since it started"
     if release and node["release"] != release:

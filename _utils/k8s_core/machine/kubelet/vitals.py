@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import socket
-import time
 
 from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.machine.kubelet import bridge, containerd, layout, pod_rules, proxy, registration, surroundings
@@ -48,10 +47,9 @@ def checks(facts: Host) -> dict[str, str]:
 
 def _unit_error(name: str) -> str:
     unit = processes.of_unit(name)
-    is_young = time.monotonic() - (unit.started or time.monotonic()) < STEADY_S
     if unit.state == "inactive":
         return node_health.stopped(name)
-    if unit.restarts >= registration.MAX_RESTARTS and is_young:
+    if unit.restarts >= registration.MAX_RESTARTS and unit.age_s < STEADY_S:
         return registration.with_log(f"{name} keeps exiting", name)
     return "" if unit.state == "active" else registration.with_log(f"{name} is {unit.state}", name)
 

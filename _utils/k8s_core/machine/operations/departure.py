@@ -14,7 +14,8 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.transition import How, MembershipChange
 from k8s_core.model.util import clock, messages
-from k8s_core.system import files, observations, processes
+from k8s_core.system import files, processes
+from k8s_core.system.waiting import Deadline
 
 RECORDS = ("rehearsed.json", "failed.json", "identity.json", "published.json", connections.FILE, revision.FILE, bootstrap.FILE)
 OURS = ("generations", "live", "good", *RECORDS)
@@ -142,16 +143,15 @@ def remove(component: Component) -> list[str]:
 
 def _make(component: Component, change: MembershipChange) -> None:
     """Change the membership under the restart lock, as soon as the quorum is not at risk. Raises after a timeout."""
-    deadline = time.monotonic() + component["turn"]["neighbours_timeout_s"]
+    deadline = Deadline(component["turn"]["neighbours_timeout_s"])
     with restart_lock.held(component):
-        while reason := transition.hindrance(change, cluster := survey.survey(component)):
-            if time.monotonic() > deadline:
-                raise FormulaError(
-                    f"etcd: {change}, but not while other members are unhealthy: {reason}. Repair them first: "
-                    "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
-                )
-            observations.pause(1)
-        members.make(component, change, cluster)
+        for _ in deadline.attempts(1):
+            if not (reason := transition.hindrance(change, cluster := survey.survey(component))):
+                return members.make(component, change, cluster)
+        raise FormulaError(
+            f"etcd: {change}, but not while other members are unhealthy: {reason}. Repair them first: "
+            "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
+        )
 
 
 def _places(component: Component) -> list[OwnedDirectory]:

@@ -17,7 +17,7 @@ from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import BootStatus
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, https, observations, pillar, processes, run
+from k8s_core.system import files, https, pillar, processes, run, waiting
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 REQUIRED = "/run/reboot-required"
@@ -131,12 +131,9 @@ def _stop(components: Components) -> None:
 def _release_address(endpoint: vip.Address, api: Component) -> None:
     haproxy, keepalived = vip.UNITS
     processes.systemctl("stop", f"{keepalived}.service")
-    deadline = time.monotonic() + HANDOVER_S
-    while api["neighbours"] and not _is_served_elsewhere(endpoint, api):
-        if time.monotonic() > deadline:
-            advice = f"see `journalctl -u {keepalived}` there"
-            raise FormulaError(f"no other controller responds at {endpoint['address']} after {HANDOVER_S} s: {advice}")
-        observations.pause(0.2)
+    if api["neighbours"] and not waiting.until(lambda: _is_served_elsewhere(endpoint, api), HANDOVER_S, 0.2):
+        advice = f"see `journalctl -u {keepalived}` there"
+        raise FormulaError(f"no other controller responds at {endpoint['address']} after {HANDOVER_S} s: {advice}")
     # This closes the connections that are left. A client that only listens, as a watch does, would not notice that they are dead.
     processes.systemctl("stop", f"{haproxy}.service")
 

@@ -15,7 +15,8 @@ from k8s_core.model.checks import overlap
 from k8s_core.model.checks.overlap import Credential
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.util import messages
-from k8s_core.system import files, observations
+from k8s_core.system import files
+from k8s_core.system.waiting import Deadline
 
 PUBLISHED = "published.json"
 EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
@@ -118,10 +119,10 @@ def _refused(
     component: Component, credentials: dict[str, Credential], serving: list[str], directory: str | None, timeout_s: float
 ) -> list[str]:
     """Return the refusals for ``credentials`` by what the others published; etcd is asked for it."""
-    deadline = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     kinds = {credential.kind for credential in credentials.values()}
     alike = trust.before_adoption(component) if component["name"] == "kube-apiserver" else {}
-    while True:
+    for _ in deadline.attempts(1):  # a controller that was just installed publishes after its gate
         try:
             records = read_records(component, directory)
         except (CommandExecutionError, ValueError) as exc:
@@ -136,9 +137,8 @@ def _refused(
         if component["adopt"]:
             records |= {minion: alike for minion in unknown if minion not in records}
             unknown = []
-        if not unknown or time.monotonic() > deadline:  # one that was just installed publishes after its gate
+        if not unknown:
             break
-        observations.pause(1)
     refusals = overlap.refusals(credentials, records)
     for minion in unknown:
         refusals.append(

@@ -6,7 +6,6 @@ The result from before the restart is kept on disk, so that the run after an int
 
 import json
 import os
-import time
 from collections.abc import Collection, Mapping
 
 from k8s_core.errors import FormulaError
@@ -20,6 +19,7 @@ from k8s_core.model.checks.impact import NAMED
 from k8s_core.model.config.types import Component, Instance
 from k8s_core.model.util import messages
 from k8s_core.system import files, observations
+from k8s_core.system.waiting import Deadline
 
 FILE, OVERRIDE = "connections.json", "connections"
 LOST = "it no longer reaches"
@@ -48,14 +48,15 @@ def lost(component: Component, generation: str) -> dict[str, str]:
     errors = {name: "" for name in names if not (name.startswith("kubelet ") and CUT_OFF & {*component["ignore"]})}
     if not errors:
         return {}
-    deadline = time.monotonic() + RECONNECT_S
+    deadline = Deadline(RECONNECT_S)
     with apiserver.running(component, generation) as api:
-        while errors and time.monotonic() < deadline:
+        for _ in deadline.attempts(1):
             try:
                 errors = {name: error for name, error in _ask(api, errors).items() if error}
             except ApiError as exc:
                 errors = dict.fromkeys(errors, str(exc))
-            observations.pause(1 if errors else 0)
+            if not errors:
+                break
     return errors
 
 

@@ -1,6 +1,5 @@
 """What is wrong with the members of etcd as a whole, as etcd itself lists them. ``scan`` is as for ``survey.survey``."""
 
-import time
 import urllib.parse
 
 from salt.exceptions import CommandExecutionError
@@ -15,7 +14,7 @@ from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import ETCD, READS, Cause, Check, Finding
 from k8s_core.model.etcd import bootstrap, faults, transition
 from k8s_core.model.etcd.types import Answers, MemberSurvey
-from k8s_core.system import https, observations
+from k8s_core.system import https, waiting
 
 PENDING = "`salt-run k8s_rollout.deploy` does that."
 
@@ -29,16 +28,15 @@ def findings(components: Components, timeout_s: float = 0, scan: bool = True) ->
         return []
     if not readiness.serves(etcd):
         return [_unknown("etcd does not serve")]
-    deadline = time.monotonic() + timeout_s
-    while True:
+    for _ in waiting.attempts(timeout_s, 1):
         try:
             cluster = survey.survey(etcd, hashes=True, scan=scan)
         except CommandExecutionError as exc:
             return [Finding(Cause.MEMBERS, f"etcd: cannot query the members: {exc}.", needs=(ETCD,))]
         results = judge(etcd, cluster)
-        if any(map(is_persistent, results)) or not known(results) or time.monotonic() >= deadline:
-            return results
-        observations.pause(1)
+        if any(map(is_persistent, results)) or not known(results):
+            break
+    return results
 
 
 def judge(etcd: Component, cluster: MemberSurvey) -> list[Finding]:

@@ -15,7 +15,7 @@ from k8s_core.model.etcd import faults, transition
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.types import MemberResponse, MemberSurvey, State
 from k8s_core.model.util import net
-from k8s_core.system import https, observations, processes
+from k8s_core.system import https, processes, waiting
 
 # In the last error of a member. New data do not help against a fault of the host.
 DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|freelist|backend|cluster.?id|fault address", re.I)
@@ -85,7 +85,7 @@ def slow_disk(etcd: Component) -> Finding | None:
         return Finding(Cause.SLOW_DISK, f"{len(stalls)} writes of its log took more than 1 s in the last {RECENT_S} s.")
     slow_before, total_before = _fsyncs(etcd)
     if slow_before >= LEAST_FSYNCS:
-        observations.pause(SAMPLE_S)
+        waiting.pause(SAMPLE_S)
         slow_after, total_after = _fsyncs(etcd)
         slow, total = slow_after - slow_before, total_after - total_before
         if slow >= LEAST_FSYNCS and slow > total / 2:

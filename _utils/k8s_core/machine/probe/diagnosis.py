@@ -60,7 +60,7 @@ def _of_etcd(component: Component, scan: bool) -> Finding | None:
     unit = processes.of_unit(component["name"])
     complaint = processes.complaint(component["name"]) if unit.state == "failed" else ""
     if unit.state == "activating" and (unit.restarts or not unit.pid):  # one that merely starts has no part in old complaints
-        steady = unit.started and time.monotonic() - unit.started > processes.STEADY_S
+        steady = unit.age_s > processes.STEADY_S
         complaint = "" if steady else processes.complaint(component["name"], since=time.monotonic() - processes.RECENT_S)
     return damage.failure(component, complaint, scan) or (damage.slow_disk(component) if unit.pid else None)
 

@@ -24,7 +24,8 @@ from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
 from k8s_core.model.util import clock, net
-from k8s_core.system import https, observations, processes
+from k8s_core.system import https, processes, waiting
+from k8s_core.system.waiting import Deadline
 
 FULL_LOOK_S = 2
 TELL_S = 15
@@ -120,39 +121,38 @@ def wait(
     """
     gate: Gate = component["gate"] if consecutive is None else {**component["gate"], "consecutive": consecutive, "window_s": 0}
     thorough = consecutive is None if thorough is None else thorough
-    started = time.monotonic()
-    deadline = started + (gate["timeout_s"] if timeout_s is None else timeout_s)
-    check, passes, passed_at, units = failed(""), 0, 0.0, []
-    downtime, seen, looked, reported = 0.0, 0.0, 0.0, started
-    finding, diagnosed = None, started + FULL_LOOK_S - DIAGNOSIS_S
-    while True:
+    started, deadline = time.monotonic(), Deadline(gate["timeout_s"] if timeout_s is None else timeout_s)
+    check, passes, units, finding, downtime, seen = failed(""), 0, [], None, 0.0, 0.0
+    window, is_time_to_tell = Deadline(gate["window_s"]), waiting.every(TELL_S)
+    full_look, next_diagnosis = Deadline(0), Deadline(FULL_LOOK_S)
+    for _ in waiting.repeatedly(gate["interval_s"]):
         # A component that starts needs the processors itself: it is asked in full only now and then, or if it responds at all.
-        due = time.monotonic() - looked > FULL_LOOK_S
+        due = full_look.is_over()
         responds = not due and not passes and readiness.serves(component)
         if due or passes or responds:
             check = probe(component, since=since, thorough=thorough)
             if check.final and since is not None:  # clients must not see old data for longer than it takes to roll back
                 break
-            passes, passed_at = passes + 1 if check.ok else 0, passed_at if passes else time.monotonic()
-            if passes >= gate["consecutive"] and time.monotonic() - passed_at >= gate["window_s"]:
+            if not passes:
+                window.restart()
+            passes = passes + 1 if check.ok else 0
+            if passes >= gate["consecutive"] and window.is_over():
                 break
             responds = responds or check.ok or readiness.serves(component)
         downtime += time.monotonic() - seen if seen and not responds else 0
         seen = time.monotonic()
         if due:
-            looked = time.monotonic()
+            full_look = Deadline(FULL_LOOK_S)
             units.append(processes.of_unit(live.unit_name(component)))
-        if tell and check.message and not check.ok and time.monotonic() - reported > TELL_S:
+        if tell and check.message and not check.ok and is_time_to_tell():
             tell(check.message)
-            reported = time.monotonic()
-        if not check.ok and since is None and diagnosed + DIAGNOSIS_S < time.monotonic() < deadline:
-            finding, diagnosed = _diagnose(component), time.monotonic()
+        if not check.ok and since is None and next_diagnosis.is_over() and not deadline.is_over():
+            finding, next_diagnosis = _diagnose(component), Deadline(DIAGNOSIS_S)
         hopeless = bool(finding and not check.ok and causes.TABLE[finding.cause].final)
         has_crashed = units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed"
-        if hopeless or check.final or has_crashed or time.monotonic() > deadline:
+        if hopeless or check.final or has_crashed or deadline.is_over():
             check = _failed(component, check, since, finding if hopeless else _diagnose(component))
             break
-        observations.pause(gate["interval_s"])
     return check._replace(seconds=round(time.monotonic() - started, 1), downtime_s=round(downtime, 1))
 
 

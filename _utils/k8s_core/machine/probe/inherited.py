@@ -4,7 +4,6 @@ import glob
 import os
 import pwd
 import re
-import time
 from collections.abc import Mapping
 
 from k8s_core.errors import suppress
@@ -64,7 +63,7 @@ def _new_settings(component: Component, unit: Process, sources: Mapping[str, str
         for variable, origin in variables(component, sources).items()
         if variable not in present
     ]
-    started = time.time() - time.monotonic() + unit.started
+    started = processes.epoch(unit.started)
     for path in (path for pattern in DROP_INS for path in sorted(glob.glob(pattern.format(f"{name}.service")))):
         if os.stat(path).st_mtime > started and "drop-ins" not in component["ignore"]:
             detail = f"{name} has never run with {path}. Remove it, or write it as kubernetes_controller:{component['key']}:unit."

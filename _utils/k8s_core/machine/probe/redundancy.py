@@ -2,7 +2,6 @@
 
 import itertools
 import os
-import time
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import readiness
@@ -11,7 +10,7 @@ from k8s_core.machine.generation import cluster_mark, disk, live
 from k8s_core.model.config.types import Component, Instance
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.util import messages
-from k8s_core.system import https, observations
+from k8s_core.system import https, waiting
 
 
 def refusals(component: Component, directory: str | None = None) -> list[str]:
@@ -54,16 +53,15 @@ def wait(component: Component, directory: str | None = None) -> None:
     if "neighbours" in component["ignore"]:
         return
     timeout_s = component["turn"]["neighbours_timeout_s"]
-    deadline = time.monotonic() + timeout_s
-    while errors := refusals(component, directory):
-        if time.monotonic() > deadline:
-            risk = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
-            raise FormulaError(
-                f"{'; '.join(errors)}. {risk}. Nothing was changed. Waited {timeout_s} s "
-                f"(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
-                f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
-            )
-        observations.pause(1)
+    for _ in waiting.attempts(timeout_s, 1):
+        if not (errors := refusals(component, directory)):
+            return
+    risk = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
+    raise FormulaError(
+        f"{'; '.join(errors)}. {risk}. Nothing was changed. Waited {timeout_s} s "
+        f"(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
+        f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
+    )
 
 
 def _ports(api: Instance) -> list[int]:

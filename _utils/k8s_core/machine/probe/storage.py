@@ -24,6 +24,7 @@ from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.keys import configuration
 from k8s_core.model.util import messages
 from k8s_core.system import https, observations, processes
+from k8s_core.system.waiting import Deadline
 
 STUCK_CACHE = re.compile(r"cacher \(([\w.-]+)\): unexpected ListAndWatch error")
 CONVERSION = re.compile(r"conversion webhook for .*")
@@ -53,7 +54,7 @@ def findings(api: Component, scan_s: float = SCAN_S) -> list[Finding]:
     """
     if not scan_s:
         return checks.attempt("the API server's log", lambda: _logged(_stuck_caches()))
-    deadline = time.monotonic() + scan_s
+    deadline = Deadline(scan_s)
     results = checks.attempt("encrypted objects", lambda: _without_key(api, deadline), checks.OF_API)
     results += checks.attempt("stored objects", lambda: _unlistable(api, _stuck_caches(), deadline), checks.OF_API)
     return [*dict.fromkeys(results)]
@@ -136,14 +137,14 @@ def _innermost(error: str) -> str:
     return error.rpartition("AdditionalErrorMsg: ")[2][:300]
 
 
-def _without_key(api: Component, deadline: float) -> Finding | None:
+def _without_key(api: Component, deadline: Deadline) -> Finding | None:
     for key, value in encrypted.without_key(api, deadline):
         if finding := judge(api, key, value):
             return finding
     return None
 
 
-def _unlistable(api: Component, errors: dict[str, str], deadline: float) -> Iterator[Finding]:
+def _unlistable(api: Component, errors: dict[str, str], deadline: Deadline) -> Iterator[Finding]:
     """Yield why resources whose caches were stuck still cannot be listed."""
     for resources in _by_webhook(errors):
         if any(_list_error(api, resource, errors[resource]) for resource in resources):
@@ -159,14 +160,14 @@ def _unlistable(api: Component, errors: dict[str, str], deadline: float) -> Iter
             yield from itertools.islice(_failing(api, resource, _suspects(api, resource, error, deadline)), 1)
 
 
-def _suspects(api: Component, resource: str, error: str, deadline: float) -> Iterator[str]:
+def _suspects(api: Component, resource: str, error: str, deadline: Deadline) -> Iterator[str]:
     """Before 1.37, the error of a list does not name an object that cannot be decoded."""
     if match := STORAGE_KEY.search(error):
         root = schema.prefix(live.flags(api))
         yield match[1] if match[1].startswith(f"{root}/") else root + match[1]
         return
     for key in encrypted.keys(api, resource):
-        if time.monotonic() > deadline:
+        if deadline.is_over():
             raise TimeoutError
         yield key
 

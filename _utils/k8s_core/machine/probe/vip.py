@@ -1,7 +1,6 @@
 """The address that the controllers share (``endpoint:managed``): does it result, and who may have it."""
 
 import os
-import time
 from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
@@ -10,7 +9,8 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.controllers.causes import Cause, Check, failed
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.util import messages, net
-from k8s_core.system import files, https, link, observations, processes
+from k8s_core.system import files, https, link, processes, waiting
+from k8s_core.system.waiting import Deadline
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
@@ -71,9 +71,9 @@ def probe(shared: Address, api: Component, others: bool = True) -> Check:
 
 def wait(shared: Address, api: Component, timeout_s: float, others: bool = True) -> Check:
     """Repeat ``probe`` until it passes or times out."""
-    deadline = time.monotonic() + timeout_s
-    while not (result := probe(shared, api, others)).ok and time.monotonic() < deadline:
-        observations.pause(0.5)
+    for _ in waiting.attempts(timeout_s, 0.5):
+        if (result := probe(shared, api, others)).ok:
+            break
     return result
 
 
@@ -83,8 +83,8 @@ def check(shared: Address, api: Component, timeout_s: float = 0) -> Check:
 
     The gate of a new generation uses ``wait`` instead: a firewall is no reason for a rollback.
     """
-    first_failure = first_conflict = None
-    while True:
+    failure = conflict = None  # each counts from when it was first seen
+    for _ in waiting.repeatedly(0.5):
         result, names = probe(shared, api), []
         if result is not WAITING and "holders" not in api["ignore"]:
             try:
@@ -94,13 +94,11 @@ def check(shared: Address, api: Component, timeout_s: float = 0) -> Check:
                 error = f"Cannot count the holders of {shared['address']}: {exc}."
             if error:
                 result = failed(error if result.ok else f"{result.message}. {error}", Cause.ENDPOINT)
-        if result.ok:
-            return result
-        now = time.monotonic()
-        first_failure, first_conflict = first_failure or now, (first_conflict or now) if len(names) > 1 else None
-        if now - first_failure > max(timeout_s, HANDOVER_S) or now - (first_conflict or now) > HANDOVER_S:
-            return result
-        observations.pause(0.5)
+        failure = failure or Deadline(max(timeout_s, HANDOVER_S))
+        conflict = (conflict or Deadline(HANDOVER_S)) if len(names) > 1 else None
+        if result.ok or failure.is_over() or (conflict and conflict.is_over()):
+            break
+    return result
 
 
 def holders(address: str, api: Component) -> list[str]:

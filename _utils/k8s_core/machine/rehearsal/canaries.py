@@ -20,7 +20,8 @@ from k8s_core.model.checks.workloads import BATCH, KINDS, Workload
 from k8s_core.model.config.schema import MANAGER
 from k8s_core.model.config.types import Components
 from k8s_core.model.util import clock
-from k8s_core.system import https, observations
+from k8s_core.system import https
+from k8s_core.system.waiting import Deadline
 
 NAME = workloads.POD_NAME  # also of the Namespace, the ServiceAccount and the PriorityClass
 NAMESPACE = f"/api/v1/namespaces/{NAME}"
@@ -82,19 +83,21 @@ class Canaries:
             pod = {**POD, **json.loads(placement), "priorityClassName": NAME}
             self._expect(expectation, f"{NAMESPACE}/pods", name, pod, is_spread)
 
-    def wait(self, deadline: float) -> None:
+    def wait(self, deadline: Deadline) -> None:
         """Wait until all canaries have a result, or until the components have been idle for a while."""
         for name, reason in self._rejections.items():
             self._give_up(name, f"the rehearsal's own test object was rejected: {reason}")
-        progress, progressed_at = None, time.monotonic()
-        while self._pending and self._collect():
+        progress, silence = None, Deadline(self._silence_s)
+        for _ in deadline.attempts(0.5):
+            if not (self._pending and self._collect()):
+                return
             if (state := (len(self._pending), self._backlog())) != progress:
-                progress, progressed_at = state, time.monotonic()
-            elif time.monotonic() - progressed_at > self._silence_s:
+                progress = state
+                silence.restart()
+            elif silence.is_over():
                 self._fail_pending()
-            for name in [*self._pending] if time.monotonic() > deadline else ():
-                self._give_up(name, TIMEOUT)
-            observations.pause(0.5)
+        for name in [*self._pending]:
+            self._give_up(name, TIMEOUT)
 
     def _expect(self, expectation: Expectation, path: str, name: str, spec: Object, is_spread: bool = False) -> None:
         if name not in self._pending:
@@ -105,7 +108,7 @@ class Canaries:
                 if is_spread:  # the scheduler spreads the pods of a Service as it does those of a ReplicaSet
                     service = {"metadata": {"name": f"spread-{name}"}, "spec": {"clusterIP": "None", "selector": {NAME: name}}}
                     self._client.call(f"{NAMESPACE}/services", "POST", service)
-                exercises.create(self._client, path, {"metadata": metadata, "spec": spec}, time.monotonic() + SILENCE_S)
+                exercises.create(self._client, path, {"metadata": metadata, "spec": spec}, Deadline(SILENCE_S))
                 if name == "cronjob":  # with a missed run, it starts at once
                     status = {"status": {"lastScheduleTime": clock.timestamp(time.time() - 120)}}
                     self._client.call(f"{path}/{name}/status", "PATCH", status, content_type="application/merge-patch+json")

@@ -8,7 +8,6 @@ import base64
 import collections
 import contextlib
 import functools
-import time
 import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -26,7 +25,8 @@ from k8s_core.model.adoption import inspection
 from k8s_core.model.config.schema import MANAGER, SCHEDULER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.keys import configuration
-from k8s_core.system import files, observations, processes
+from k8s_core.system import files, processes
+from k8s_core.system.waiting import Deadline
 
 PAGES = 40  # see ``Client.items``
 ACCOUNT = "/api/v1/namespaces/kube-system/serviceaccounts/default"
@@ -151,23 +151,23 @@ def _account_uid(api: Component) -> str:
 
 def controllers(api: Component, components: Components, timeout_s: float) -> None:
     """Check that the controller manager creates an account and signs a certificate, and that the scheduler tries a pod."""
-    deadline = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     checks = _checks(api, components, _name(), deadline)
-    while checks:
+    for _ in deadline.attempts(0.2):
         try:
             checks = [check for check in checks if not check[2]()]
         except ExerciseFailed as exc:  # on a busy node a response may come too late
             log_ignored(exc)
-            if time.monotonic() > deadline:
+            if deadline.is_over():
                 raise
-        if checks and time.monotonic() > deadline:
-            component, error, _ = checks[0]
-            complaint = processes.complaint(components[component]["unit_name"], since=components[component]["since"])
-            raise ExerciseFailed(component, f"{error}: {complaint}" if complaint else error)
-        observations.pause(0.2)
+        if not checks:
+            return
+    component, error, _ = checks[0]
+    complaint = processes.complaint(components[component]["unit_name"], since=components[component]["since"])
+    raise ExerciseFailed(component, f"{error}: {complaint}" if complaint else error)
 
 
-def _checks(api: Component, components: Components, name: str, deadline: float) -> list[Check]:
+def _checks(api: Component, components: Components, name: str, deadline: Deadline) -> list[Check]:
     """Give the components work, and return the checks that they have done it."""
     if MANAGER not in components and SCHEDULER not in components:
         return []
@@ -221,7 +221,7 @@ def _is_signed(api: Component, name: str) -> bool:
     return bool((_get(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate"))
 
 
-def _create_pod(api: Component, name: str, profile: str, account: str | None, deadline: float) -> dict[str, Any]:
+def _create_pod(api: Component, name: str, profile: str, account: str | None, deadline: Deadline) -> dict[str, Any]:
     """
     Create a pod that no node can take; also the account it needs, if nobody else makes it.
 
@@ -238,17 +238,17 @@ def _create_pod(api: Component, name: str, profile: str, account: str | None, de
         return create(Client(api), f"/api/v1/namespaces/{name}/pods", pod, deadline)
 
 
-def create(client: Client, path: str, document: dict[str, Any], deadline: float) -> dict[str, Any]:
+def create(client: Client, path: str, document: dict[str, Any], deadline: Deadline) -> dict[str, Any]:
     """Create an object whose ServiceAccount or PriorityClass is new. Raises ApiError."""
-    while True:
+    for _ in deadline.attempts(0.2):
         try:
             return client.call(path, "POST", document)
         except ApiError as exc:
-            log_ignored(exc)
-            is_transient = "serviceaccount" in exc.reason or "PriorityClass" in exc.reason  # admission learns of both a bit later
-            if not is_transient or time.monotonic() > deadline:
-                raise
-        observations.pause(0.2)
+            error = exc
+        if "serviceaccount" not in error.reason and "PriorityClass" not in error.reason:  # admission learns of both a bit later
+            break
+        log_ignored(error)
+    raise error
 
 
 def _was_attempted(api: Component, name: str) -> bool:

@@ -16,7 +16,8 @@ from k8s_core.model.checks.impact import TIMEOUT, WITHOUT_DEFAULTS, Answers, Che
 from k8s_core.model.checks.workloads import KINDS, Workload
 from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
 from k8s_core.model.config.types import Components, Instance
-from k8s_core.system import observations
+from k8s_core.system import waiting
+from k8s_core.system.waiting import Deadline
 
 TRIES, KUBELETS, MARGIN_S = 5, 50, 3
 MUTATORS = ("v1/mutatingwebhookconfigurations", "v1/mutatingadmissionpolicybindings", "v1beta1/mutatingadmissionpolicybindings")
@@ -89,7 +90,7 @@ class Inquiry:
         control._due_s = {check: ran_s + MARGIN_S for check, ran_s in self._ran_s.items() if check in checks}
         return control
 
-    def ask_api(self, api: Instance, deadline: float) -> None:
+    def ask_api(self, api: Instance, deadline: Deadline) -> None:
         """Read the untouched data, and ask whether kubelets have access and new pods are admitted. Raises ApiError."""
         pods: dict[str, str] = {}  # the path of one pod on each node
         for subject, workload in _collect(api).items():
@@ -118,7 +119,7 @@ class Inquiry:
         with Client(staged[API], TRIES) as client:
             canaries = Canaries(client, staged, self.answers)
             self._await("scheduling")  # the controller manager may be about to taint a Node
-            deadline = time.monotonic() + timeout_s
+            deadline = Deadline(timeout_s)
             for subject in [*self._workloads, *self._services] if MANAGER in staged else ():
                 canaries.expect_controller(subject, self._nodes)
             for workload in self._workloads.values():
@@ -144,17 +145,17 @@ class Inquiry:
                 self.answers.errors[question] = of_all
 
     def _await(self, check: Check) -> None:
-        observations.pause(max(0, self._working + self._due_s.get(check, 0) - time.monotonic()))
+        waiting.pause(max(0, self._working + self._due_s.get(check, 0) - time.monotonic()))
 
     def _is_asked(self, subject: Subject) -> bool:
         return self._subjects is None or subject in self._subjects
 
-    def _ask_admission(self, client: Client, workload: Workload, deadline: float) -> Object:
+    def _ask_admission(self, client: Client, workload: Workload, deadline: Deadline) -> Object:
         """Record whether the workload's next pod is admitted. Returns the spec that it would have; {} if that is not known."""
         question, pod = Question(workload.subject, "admission"), workloads.sample(workload)
         if not pod:
             return {}
-        if time.monotonic() > deadline:
+        if deadline.is_over():
             self.answers.unknown[question] = TIMEOUT
             return {}
         try:
@@ -189,11 +190,11 @@ class Inquiry:
         # A full quota hides what the plugins before it have added.
         return dict(admitted["spec"]) if not error and "status" in admitted else {}
 
-    def _ask_as_kubelet(self, client: Client, node: str, pod: Object | None, deadline: float) -> None:
+    def _ask_as_kubelet(self, client: Client, node: str, pod: Object | None, deadline: Deadline) -> None:
         for aspect, (method, path, body) in _kubelet_requests(node, pod).items():
             question = Question(Subject("Node", "", node), "access", aspect)
             options = {"content_type": MERGE} if method == "PATCH" else {}
-            if time.monotonic() > deadline:
+            if deadline.is_over():
                 self.answers.unknown[question] = TIMEOUT
                 continue
             try:

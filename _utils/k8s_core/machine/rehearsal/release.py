@@ -1,7 +1,6 @@
 """Check that a new API server still serves every stored kind, and that a new release can read all objects."""
 
 import collections
-import time
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.machine.clients import apiserver, readiness
@@ -15,6 +14,7 @@ from k8s_core.model.config.derive.releases import minor
 from k8s_core.model.config.schema import ORDER
 from k8s_core.model.config.types import Component, Instance
 from k8s_core.model.util import messages
+from k8s_core.system.waiting import Deadline
 
 TRIES, NAMED = 5, 10
 EXPIRED = 410  # the revision was compacted meanwhile
@@ -31,7 +31,7 @@ def changes(api: Component, live: Component) -> bool:
     return disk.release(live["home"]) not in (None, disk.release(api["home"]))
 
 
-def read_all(api: Component, live: Component, revision: int, deadline: float, is_backup: bool = False) -> list[str]:
+def read_all(api: Component, live: Component, revision: int, deadline: Deadline, is_backup: bool = False) -> list[str]:
     """
     Let the API server in the sandbox read all objects as of ``revision``. Returns warnings on what could not be checked.
 
@@ -87,7 +87,7 @@ def unserved(api: Component, running: Instance, component: Component) -> list[st
     return [message]
 
 
-def _check(resource: Resource, new: Client, old: Client | None, revision: int, old_revision: int, deadline: float) -> str:
+def _check(resource: Resource, new: Client, old: Client | None, revision: int, old_revision: int, deadline: Deadline) -> str:
     """Return why a resource was not checked; "" if all of it was read. Raises Failed if the new release is the cause."""
     if not resource.versions:
         return "none of their versions is served"
@@ -106,7 +106,7 @@ def _check(resource: Resource, new: Client, old: Client | None, revision: int, o
     details = f"{error.status} {error.reason[:300]}"
     try:
         present = next((other for other in inventory.of(old).resources if other.name == resource.name), None)
-        if present and not _read(old, present, deadline + sandbox.SPARE_S / 2, old_revision):
+        if present and not _read(old, present, deadline.later(sandbox.SPARE_S / 2), old_revision):
             return f"they cannot be read, and {NO_TIME}"
     except ApiError as exc:
         log_ignored(exc)
@@ -118,10 +118,10 @@ def _check(resource: Resource, new: Client, old: Client | None, revision: int, o
     raise ExerciseFailed(new.api["name"], f"{failure}, which the live release can: {details}")
 
 
-def _read(client: Client, resource: Resource, deadline: float, revision: int) -> bool:
+def _read(client: Client, resource: Resource, deadline: Deadline, revision: int) -> bool:
     """Tell whether all objects were read in time. The server decodes each, and sends only its metadata."""
     objects = client.items(resource.path(resource.versions[0]), accept=apiserver.HEADS, revision=revision)
-    return time.monotonic() < deadline and all(time.monotonic() < deadline for _ in objects)
+    return not deadline.is_over() and not any(deadline.is_over() for _ in objects)
 
 
 def _objects(client: Client, resource: Resource) -> list[str]:

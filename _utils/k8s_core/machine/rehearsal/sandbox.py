@@ -29,7 +29,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
 from k8s_core.model.config.validate import predictions
 from k8s_core.model.formats import systemd
-from k8s_core.system import confined, files, observations, processes, run
+from k8s_core.system import confined, files, processes, run, waiting
 from k8s_core.system.pki import issue
 
 PLACE = "/run/kubernetes-rehearsal"
@@ -336,16 +336,12 @@ def _lock(timeout_s: float) -> None:
     if _STATE.lock:
         return
     lock = _lock_file()  # open as long as the sandbox is ours
-    deadline = time.monotonic() + timeout_s
-    while True:
-        try:
+    for _ in waiting.attempts(timeout_s, 0.3):
+        with suppress(BlockingIOError):
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            break
-        except BlockingIOError:
-            if time.monotonic() > deadline:
-                raise FormulaError(f"another rehearsal of this controller holds {PLACE}.lock") from None
-            observations.pause(0.3)
-    _STATE.lock = lock
+            _STATE.lock = lock
+            return
+    raise FormulaError(f"another rehearsal of this controller holds {PLACE}.lock")
 
 
 def _start_unit(name: str, text: str) -> str:

@@ -28,7 +28,8 @@ from k8s_core.model.config.schema import API, API_CLIENTS, MANAGER, ORDER, SCHED
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.controllers.status import same_data
 from k8s_core.model.util import messages
-from k8s_core.system import observations, processes
+from k8s_core.system import processes, waiting
+from k8s_core.system.waiting import Deadline
 
 BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
 CORRECT = (
@@ -183,7 +184,7 @@ def serving(
 
 
 @contextlib.contextmanager
-def _sandbox(components: Components, name: str, copy: Callable[[str], str | None]) -> Iterator[tuple[str | None, float]]:
+def _sandbox(components: Components, name: str, copy: Callable[[str], str | None]) -> Iterator[tuple[str | None, Deadline]]:
     """Hold the sandbox with the limits of the component ``name``. Yields the path of the data, and the deadline for starts."""
     settings, memory_max_mib = components[name]["rehearsal"], 0
     place = _build(_addresses(components), sandbox.duration_s(components[name]), settings["directory"])
@@ -192,7 +193,7 @@ def _sandbox(components: Components, name: str, copy: Callable[[str], str | None
         data = copy(place)
         memory_max_mib = settings["memory_max_mib"] or _default_memory_mib(data)
         sandbox.bound(memory_max_mib)
-        yield data, time.monotonic() + settings["timeout_s"]
+        yield data, Deadline(settings["timeout_s"])
     except OSError as exc:  # no space in /run, for instance
         raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
     except CommandExecutionError as exc:
@@ -333,7 +334,7 @@ def _run(
     generations: dict[str, str],
     names: list[str],
     data: str | None,
-    deadline: float,
+    deadline: Deadline,
     inspect: Callable[[Access], None] | None = None,
     inquiry: Inquiry | None = None,
     is_baseline: bool = False,
@@ -354,26 +355,26 @@ def _run(
         if not is_baseline:
             _check_apiserver(live, api, revision, has_data=bool(data), is_backup=bool(inspect))
         if inquiry:
-            began = time.monotonic()
+            began, reading = time.monotonic(), Deadline(live["rehearsal"]["timeout_s"])
             if API in names and not is_baseline:
                 warnings += release.unserved(api, inquiry.live.api, live)
-            inquiry.ask_api(api, began + live["rehearsal"]["timeout_s"])
+            inquiry.ask_api(api, reading)
             read_s = time.monotonic() - began
-            deadline += read_s  # the check of the workloads has a limit of its own
+            deadline = deadline.later(read_s)  # the check of the workloads has a limit of its own
         # Only now, because a leader exits if the API server is too busy with reading to renew its lease.
         for name in clients:
             staged[name] = _start_client(components[name], generations[name], api, name in names and not is_baseline)
         for name in clients:
-            _wait(staged[name], deadline)
+            _wait(staged[name], deadline.left_s)
             ready[name] = time.monotonic()
-        exercises.controllers(api, staged, deadline - time.monotonic())
+        exercises.controllers(api, staged, deadline.left_s)
     if inquiry:
         began = time.monotonic()
         inquiry.ask_clients(staged, live["rehearsal"]["timeout_s"] - read_s)
-        deadline += time.monotonic() - began
+        deadline = deadline.later(time.monotonic() - began)
         _watch(staged, clients, 0)  # one that has exited would look as if it ignored its work
     window_s = 0 if is_baseline else components[names[0]]["rehearsal"]["window_s"]
-    _watch(staged, names, max(ready[name] for name in names) + window_s)
+    _watch(staged, names, max(ready[name] for name in names) + window_s - time.monotonic())
     if inquiry:
         inquiry.finish(staged)
     if API in generations and data and release.changes(api, live):  # last, so that a lost lease no longer counts
@@ -397,7 +398,7 @@ def _check_apiserver(component: Component, api: Component, revision: int, has_da
 
 
 def _start_etcd(
-    components: Components, generations: dict[str, str], data: str | None, deadline: float, staged: Components
+    components: Components, generations: dict[str, str], data: str | None, deadline: Deadline, staged: Components
 ) -> Access:
     """Start the throw-away etcd: from etcd's own generation if it is managed. Return what etcdctl needs to reach it."""
     if "etcd" not in generations:
@@ -412,7 +413,7 @@ def _start_etcd(
     changed = {**{flag: None for flag in (*component["first_start"], *alone) if flag in flags}, **sandbox.THROW_AWAY}
     staged["etcd"] = copy = quota.with_its_alarms(sandbox.adapt(component, generations["etcd"], changed))
     sandbox.start(copy, environment=alone, data=sandbox.restore(component, data, member, peer))
-    _wait(copy, deadline)
+    _wait(copy, deadline.left_s)
     tls = [flags[name] for name in ("trusted-ca-file", "peer-cert-file", "peer-key-file")]
     return etcdctl.access_to(flags["advertise-client-urls"], *(path.replace(component["home"], copy["home"], 1) for path in tls))
 
@@ -422,7 +423,7 @@ def _start_apiserver(
     generation: str,
     environment: Access,
     leases: list[str],
-    deadline: float,
+    deadline: Deadline,
     components: Components,
     extra: Settings | None = None,
 ) -> tuple[Component, int]:
@@ -441,7 +442,7 @@ def _start_apiserver(
     sandbox.start(staged)
     while True:
         try:
-            _wait(staged, min(deadline, time.monotonic() + SLOW_S))
+            _wait(staged, min(deadline.left_s, SLOW_S))
             return staged, revision
         except ExerciseFailed as exc:
             log_ignored(exc)
@@ -449,7 +450,7 @@ def _start_apiserver(
             if not processes.of_unit(staged["unit_name"]).pid:
                 raise
             exercises.kms(staged)
-            if time.monotonic() > deadline:
+            if deadline.is_over():
                 raise
             if reason := exercises.unreadable(staged, _encrypted(component), revision):
                 raise ExerciseFailed(staged["name"], reason) from None
@@ -488,20 +489,17 @@ def _check_identity(component: Component, api: Component) -> None:
         raise ExerciseFailed(component["name"], f"on a copy of the data it serves other data than this cluster's: {difference}")
 
 
-def _wait(component: Component, deadline: float) -> None:
-    timeout_s = max(1, deadline - time.monotonic())
+def _wait(component: Component, left_s: float) -> None:
+    timeout_s = max(1, left_s)
     check = sandbox.inside(gate.wait, component, since=component["since"], timeout_s=timeout_s, consecutive=1, thorough=True)
     if not check.ok:
         raise ExerciseFailed(component["name"], check.message)
 
 
-def _watch(components: Components, names: Sequence[str], until: float) -> None:
+def _watch(components: Components, names: Sequence[str], seconds: float) -> None:
     """Watch the rehearsed components for a while: some faults show only after a component was ready."""
-    while True:
+    for _ in waiting.attempts(seconds, 0.3):
         for name in names:
             if not processes.of_unit(components[name]["unit_name"]).pid:
                 complaint = processes.complaint(components[name]["unit_name"], since=components[name]["since"])
                 raise ExerciseFailed(name, f"exited after it was ready: {complaint or 'its journal does not say why'}")
-        if time.monotonic() > until:
-            return
-        observations.pause(0.3)

@@ -4,7 +4,6 @@ import contextvars
 import functools
 import math
 import threading
-import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -39,6 +38,7 @@ from k8s_core.model.controllers.causes import ETCD, OF_EXTENSIONS, READS, Cause,
 from k8s_core.model.util.job import Job
 from k8s_core.system import files, observations, pillar, processes
 from k8s_core.system.pki import expiry
+from k8s_core.system.waiting import Deadline
 
 Results = Iterable[tuple[str, Check]]  # a later one replaces an earlier one of the same name
 
@@ -94,14 +94,14 @@ def run(
     threads = {
         name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in probes
     }
-    deadline = None if timeout_s is None else time.monotonic() + timeout_s
+    deadline = None if timeout_s is None else Deadline(timeout_s)
     for thread in threads.values():
         thread.start()
         thread.join(0 if on_request else STAGGER_S)
     peers = dict.fromkeys(causes.at(ETCD, peer) for component in components.values() for peer in component["neighbours"])
     results: dict[str, Check] = {}
     for name, thread in threads.items():
-        thread.join(deadline and max(deadline - time.monotonic(), 0))
+        thread.join(deadline.left_s if deadline else None)
         is_late, table, needs = thread.is_alive(), tables[name].copy(), probes[name][1]
         if is_late:  # a check that asks other controllers waits for one that is gone
             awaited = peers if needs and name not in components else ()

@@ -2,7 +2,6 @@
 
 import json
 import os
-import time
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -30,7 +29,7 @@ from k8s_core.model.controllers.status import ControllerStatus, Health, MemberSt
 from k8s_core.model.etcd import transition
 from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util.job import Job
-from k8s_core.system import https, observations, outages, pillar, processes, rendering, synced
+from k8s_core.system import https, observations, outages, pillar, processes, rendering, synced, waiting
 from k8s_core.system.pki import expiry
 
 STATE_RUN_S = 600
@@ -124,9 +123,7 @@ def _risks(config: ControllerConfig, is_serving: bool) -> list[str]:
 
 def wait_for_state_runs(job: Job) -> None:
     """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
-    deadline = time.monotonic() + STATE_RUN_S
-    while job.functions["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
-        observations.pause(1)
+    waiting.until(lambda: not job.functions["saltutil.is_running"]("state.*"), STATE_RUN_S, 1)
 
 
 def _components(config: ControllerConfig) -> ControllerStatus:

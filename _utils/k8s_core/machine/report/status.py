@@ -31,6 +31,7 @@ from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util.job import Job
 from k8s_core.system import backups, observations, outages, pillar, processes, rendering
 from k8s_core.system.pki import expiry
+from k8s_core.system.waiting import Deadline
 
 LEAST_S = 3  # for the checks, however long the pillar took
 T = TypeVar("T")
@@ -52,7 +53,8 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
-    components, started, pool = cfg["components"], time.monotonic(), concurrent.futures.ThreadPoolExecutor(4)
+    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(4)
+    deadline = None if timeout_s is None else Deadline(timeout_s)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
     listing = (
         pool.submit(contextvars.copy_context().run, nodes.listed, components[API], probe=True) if API in components else None
@@ -78,7 +80,6 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         report["etcd"] = member
     results = checking.result()
     # The master asks all controllers, and tells if none has listed them.
-    deadline = timeout_s and started + timeout_s
     if (objects := _result(probing, deadline) or _result(listing, deadline)) is not None:
         report["nodes"] = {name: {**node, "labels": {}} for name, node in objects.items()}
     if service := _result(dns, deadline):
@@ -103,10 +104,10 @@ def _probe(
     return probes.probed(cfg["components"][API], objects, kubelets, timeout_s / 2 if timeout_s else probes.LIMIT_S)
 
 
-def _result(future: concurrent.futures.Future[T] | None, deadline: float | None) -> T | None:
+def _result(future: concurrent.futures.Future[T] | None, deadline: Deadline | None) -> T | None:
     """Return the result of a request to the API; None if it has failed, or has not ended by the ``deadline``."""
     with suppress(CommandExecutionError, OSError, concurrent.futures.TimeoutError):
-        return future.result(deadline and max(deadline - time.monotonic(), 0)) if future else None
+        return future.result(deadline.left_s if deadline else None) if future else None
     return None
 
 

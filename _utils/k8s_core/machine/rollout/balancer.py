@@ -27,7 +27,8 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, failed
 from k8s_core.model.formats import keepalived
-from k8s_core.system import files, observations, pillar, processes, run
+from k8s_core.system import files, pillar, processes, run, waiting
+from k8s_core.system.waiting import Deadline
 
 TEMPLATES = "salt://kubernetes_controller/files/endpoint"
 CHECKS = {"haproxy": ["-c", "-f"], "keepalived": ["--config-test", "--use-file"]}  # in the order in which they start
@@ -174,7 +175,7 @@ def _promote_and_gate(api: Component, name: str, timeout_s: float, served: bool)
         processes.systemctl("enable", "--quiet", *vip.UNITS)  # which reloads systemd, too
         for program, verb in plans.items():
             processes.systemctl(verb, _unit_file(program))
-        check = _gate(api, declared, time.monotonic() + timeout_s, served)
+        check = _gate(api, declared, Deadline(timeout_s), served)
     except (CommandExecutionError, OSError) as exc:
         cause = Cause.CHECK_FAILED if isinstance(exc, OSError) else Cause.ENDPOINT
         check = failed(" ".join(describe(exc).split()).rstrip("."), cause)
@@ -182,19 +183,17 @@ def _promote_and_gate(api: Component, name: str, timeout_s: float, served: bool)
     return check._replace(message=check.message + "".join(f" (journal: {line})" for line in complaints))
 
 
-def _gate(api: Component, declared: Files, deadline: float, served: bool) -> Check:
+def _gate(api: Component, declared: Files, deadline: Deadline, served: bool) -> Check:
     """
     Wait until HAProxy has the live configuration and responds, and both programs keep running.
 
     If the address ``served`` before, it has to respond wherever it is. If not, the node that has it may be repaired next.
     """
-    while not _haproxy_has(declared):
-        if time.monotonic() > deadline:
-            return failed("HAProxy did not load its configuration")
-        observations.pause(api["gate"]["interval_s"])
-    check = vip.wait(vip.live_address(api), api, deadline - time.monotonic(), others=served)
+    if not waiting.until(lambda: _haproxy_has(declared), deadline.left_s, api["gate"]["interval_s"]):
+        return failed("HAProxy did not load its configuration")
+    check = vip.wait(vip.live_address(api), api, deadline.left_s, others=served)
     before = {unit: processes.of_unit(unit).pid for unit in vip.UNITS}
-    observations.pause(api["gate"]["window_s"] if check.ok else 0)
+    waiting.pause(api["gate"]["window_s"] if check.ok else 0)
     exited = [unit for unit, pid in before.items() if not pid or processes.of_unit(unit).pid != pid]
     return failed(f"{' and '.join(exited)} exited after the start") if check.ok and exited else check
 

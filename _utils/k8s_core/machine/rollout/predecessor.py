@@ -17,7 +17,8 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.controllers.causes import Check, failed
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
-from k8s_core.system import files, https, observations, pillar, processes, run
+from k8s_core.system import files, https, pillar, processes, run, waiting
+from k8s_core.system.waiting import Deadline
 
 STOP_S = 90
 LINGER_S = 10  # for requests in flight. Watches keep an API server alive for a minute after it has closed its port
@@ -114,16 +115,13 @@ def _unblock_kubelet(component: Component, record: AdoptionRecord) -> str:
     An API server without etcd lets requests time out. The kubelet's main loop then waits half a minute for each attempt to delete
     the mirror pod, and may not get to the manifest for minutes. A new kubelet deletes nothing before the API answers.
     """
-    deadline = time.monotonic() + POD_START_S
-    while not _pid(component, record):
-        if time.monotonic() > deadline:
-            try:
-                processes.systemctl("try-restart", "--no-block", "kubelet.service")
-            except FormulaError as exc:
-                return f" (the kubelet was slow to start the pod, and cannot be restarted: {exc})"
-            return " (the kubelet was slow to start the pod, and was restarted)"
-        observations.pause(1)
-    return ""
+    if waiting.until(lambda: _pid(component, record), POD_START_S, 1):
+        return ""
+    try:
+        processes.systemctl("try-restart", "--no-block", "kubelet.service")
+    except FormulaError as exc:
+        return f" (the kubelet was slow to start the pod, and cannot be restarted: {exc})"
+    return " (the kubelet was slow to start the pod, and was restarted)"
 
 
 def _has_own_unit(component: Component) -> bool:
@@ -147,7 +145,7 @@ def _drain(component: Component, record: AdoptionRecord) -> None:
     match = "" if address in net.WILDCARDS else f"{'ip6' if ':' in address else 'ip'} daddr {address}"
     with suppress(run.Failed):  # no nftables
         run.output(run.program(["nft", "--file", "-"], stdin=REFUSE.replace("PORT", str(port)).replace("ADDRESS", match)))
-        observations.pause(DRAIN_S)
+        waiting.pause(DRAIN_S)
 
 
 def _withdraw(name: str, record: AdoptionRecord) -> None:
@@ -166,26 +164,24 @@ def _withdraw(name: str, record: AdoptionRecord) -> None:
 
 
 def _wait_for_exit(component: Component, record: AdoptionRecord, pid: int) -> None:
-    program, listened = processes.executable(pid) if pid else None, time.monotonic()
-    deadline, linger_s = listened + STOP_S, LINGER_S if component["neighbours"] else DRAIN_S
-    while program and processes.executable(pid) == program:
-        if time.monotonic() > deadline:
-            hint = "" if record["unit"] else " Does the kubelet run?"
-            raise FormulaError(f"process {pid} of its {origin(record)} has not ended after {STOP_S} s.{hint}")
-        if component["name"] != API or _pid(component, record):
-            listened = time.monotonic()
-        elif time.monotonic() - listened > linger_s:
+    program, lingering = processes.executable(pid) if pid else None, Deadline(LINGER_S if component["neighbours"] else DRAIN_S)
+    for _ in waiting.attempts(STOP_S, 0.2):
+        if not program or processes.executable(pid) != program:
+            return
+        if component["name"] != API or _pid(component, record):  # only an API server that no longer listens is killed
+            lingering.restart()
+        elif lingering.is_over():
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        observations.pause(0.2)
+    hint = "" if record["unit"] else " Does the kubelet run?"
+    raise FormulaError(f"process {pid} of its {origin(record)} has not ended after {STOP_S} s.{hint}")
 
 
 def _wait(component: Component, record: AdoptionRecord, began: float) -> Check:
     """The gate of a predecessor. It knows nothing of generations, so it only checks the probe and etcd's revision."""
     gate, passes, error = component["gate"], 0, ""
-    deadline = time.monotonic() + gate["timeout_s"]
-    while passes < gate["consecutive"] and time.monotonic() < deadline:
-        observations.pause(gate["interval_s"])
+    waiting.pause(gate["interval_s"])
+    for _ in waiting.attempts(gate["timeout_s"] - gate["interval_s"], gate["interval_s"]):
         error = _probe(component, record)
         if not error and component["name"] == "etcd":
             try:
@@ -193,7 +189,8 @@ def _wait(component: Component, record: AdoptionRecord, began: float) -> Check:
                     break
             except FormulaError as exc:
                 error = f"cannot read etcd's revision: {exc}"
-        passes = 0 if error else passes + 1
+        if (passes := 0 if error else passes + 1) >= gate["consecutive"]:
+            break
     url, seconds = net.url(*live.address(component, record["flags"])), round(time.monotonic() - began, 1)
     check = Check(f"{url}  {record['release']}") if passes >= gate["consecutive"] else failed(f"{url}: {error or 'not steady'}")
     return check._replace(seconds=seconds, downtime_s=seconds)

@@ -30,7 +30,7 @@ from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
 from k8s_core.model.controllers.change import Changes, ProcessChange
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import observations, pillar, processes
+from k8s_core.system import pillar, processes, waiting
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
 
@@ -603,7 +603,7 @@ def _settle(component: Component, plan: ProcessChange, lock: HeldLock | None) ->
     restarted = lock and component["name"] == "kube-apiserver" and plan.starts
     if restarted and (settle_s := max(component["turn"]["settle_s"], admission.delay_s(component))):
         _begin(component, PromotionStage.SETTLE, f"{settle_s} s")
-        observations.pause(settle_s)
+        waiting.pause(settle_s)
 
 
 def retry(job: Job, name: str) -> list[str]:

@@ -14,7 +14,7 @@ from k8s_core.master.controllers.upgrade import CheckUpgrade
 from k8s_core.master.workflows.upgrade import MigrateObjects
 from k8s_core.model.checks import upgrade
 from k8s_core.model.runs.result import Outcome
-from k8s_core.system import observations
+from k8s_core.system import waiting
 from tests.support.simulated.simulation import Cluster, Interruption
 
 NODES = ["c1", "c2", "c3"]
@@ -191,7 +191,7 @@ def server(monkeypatch):
     server = ApiServer()
     monkeypatch.setattr(apiserver, "request", server)
     monkeypatch.setattr(migration, "time", SimpleNamespace(monotonic=lambda: server.now, sleep=server.sleep))
-    monkeypatch.setattr(observations, "time", migration.time)
+    monkeypatch.setattr(waiting, "time", migration.time)
     monkeypatch.setattr(migration.progress, "tell", lambda job, name, step, text: server.events.append(text))
     return server
 

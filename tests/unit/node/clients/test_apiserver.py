@@ -6,7 +6,7 @@ import pytest
 
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import pods, review
-from k8s_core.system import observations
+from k8s_core.system import waiting
 
 STORED = "c3RvcmVkLXRva2Vu"
 
@@ -14,7 +14,7 @@ STORED = "c3RvcmVkLXRva2Vu"
 @pytest.fixture
 def serve(monkeypatch):
     """A function that sets the responses, and returns the list of requested paths."""
-    monkeypatch.setattr(observations, "pause", lambda _: None)
+    monkeypatch.setattr(waiting, "pause", lambda _: None)
 
     def set_responses(*responses):
         paths = []

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from k8s_core.machine.clients.etcdctl import EtcdError
-from k8s_core.system import observations
+from k8s_core.system import waiting
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
 WELL = {"revision": 50, "applied": 90, "compacted": 10, "hash": 7}
@@ -62,7 +62,7 @@ def survey(node, rows, monkeypatch):
         etcd, naps = Etcd(*looks), []
         node.fake("machine.clients.etcdctl.ask", side_effect=etcd.run)
         node.fake("machine.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
-        monkeypatch.setattr(observations, "time", type("Clock", (), {"sleep": naps.append}))
+        monkeypatch.setattr(waiting, "pause", naps.append)
         found = node.core["machine.etcd.survey.survey"](row, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}
         lasting = node.core["model.etcd.faults.data_faults"](found)

@@ -2,13 +2,13 @@
 
 import ipaddress
 import itertools
-from types import SimpleNamespace
 
 import pytest
 
 from k8s_core.machine.probe import vip
 from k8s_core.model.controllers.causes import Check
-from k8s_core.system import link, observations
+from k8s_core.system import link
+from tests.support.clock import Clock
 
 ADDRESS = "10.8.0.100"
 CONTROLLERS = {"controller-2": {"m2"}, "controller-3": {"m3", "m3-second"}}
@@ -35,11 +35,7 @@ def test_identify(claimants, controllers, here, names):
 @pytest.fixture
 def check(monkeypatch):
     """Run ``vip.check`` on a simulated clock. Each argument is what one count finds; the last one repeats."""
-    clock = SimpleNamespace(
-        now=1.0, monotonic=lambda: clock.now, sleep=lambda seconds: setattr(clock, "now", clock.now + seconds)
-    )
-    monkeypatch.setattr(vip, "time", clock)
-    monkeypatch.setattr(observations, "time", clock)
+    clock = Clock().install(monkeypatch)
     monkeypatch.setattr(vip, "probe", lambda *_: Check("serves"))
 
     def run(*counts, advertised=True, ignore=(), timeout_s=0):
@@ -49,7 +45,7 @@ def check(monkeypatch):
         monkeypatch.setattr(vip.link, "receives", lambda *_: advertised)
         monkeypatch.setattr(vip.messages, "override", lambda name: f"ignore {name}")
         api = {"ignore": ignore, "neighbours": CONTROLLERS}
-        return vip.check({"address": ADDRESS}, api, timeout_s)._replace(seconds=clock.now - 1)
+        return vip.check({"address": ADDRESS}, api, timeout_s)._replace(seconds=clock.slept_s)
 
     return run
 
@@ -80,7 +76,7 @@ def test_holder_needs_no_advertisement(check):
 
 
 def test_conflict_fails_before_the_timeout(check):
-    assert vip.HANDOVER_S < check([vip.HERE, "controller-2"], timeout_s=75).seconds < 2 * vip.HANDOVER_S
+    assert vip.HANDOVER_S <= check([vip.HERE, "controller-2"], timeout_s=75).seconds < 2 * vip.HANDOVER_S
 
 
 def test_override(check):

@@ -11,6 +11,7 @@ from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import inventory
 from k8s_core.machine.rehearsal import release
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
+from k8s_core.system.waiting import Deadline
 
 OLD, NEW, REVISION = "1.36.3", "1.37.2", 7
 DEFINITION = {
@@ -51,8 +52,8 @@ def _servers(monkeypatch):
     monkeypatch.setattr(release.disk, "release", lambda home: home)
 
 
-def read_all(new, live, deadline=math.inf):
-    return " ".join(release.unserved(new, live, live) + release.read_all(new, live, REVISION, deadline))
+def read_all(new, live, timeout_s=math.inf):
+    return " ".join(release.unserved(new, live, live) + release.read_all(new, live, REVISION, Deadline(timeout_s)))
 
 
 def test_object_that_only_the_live_release_reads_is_refused():
@@ -92,11 +93,13 @@ def test_compacted_revision_neither_blames_nor_passes_the_release():
 
 def test_revision_of_a_backup_is_not_looked_for_in_the_cluster():
     with pytest.raises(ExerciseFailed, match="which the live release can"):
-        release.read_all(server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [410]}), REVISION, math.inf, is_backup=True)
+        release.read_all(
+            server(NEW, {"pods": [500]}), server(OLD, copied={"pods": [410]}), REVISION, Deadline(math.inf), is_backup=True
+        )
 
 
 def test_deadline_refuses_nothing():
-    assert "timeout_s has passed: pods." in read_all(server(NEW), server(OLD), deadline=0)
+    assert "timeout_s has passed: pods." in read_all(server(NEW), server(OLD), timeout_s=0)
 
 
 def test_kind_that_a_flag_turns_off():
