@@ -11,6 +11,7 @@ import functools
 import http.server
 import importlib
 import os
+import pkgutil
 import shutil
 import ssl
 import sys
@@ -38,6 +39,8 @@ salt._logging.shutdown_temp_handler()  # it would tell all that was logged once 
 sys.meta_path[:] = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
 
 importlib.import_module("k8s_core").renew(ROOT / "_modules/k8s_config.py")  # before tests import from it, and put fakes there
+for module in pkgutil.walk_packages([str(ROOT / "_utils/k8s_core")], "k8s_core."):
+    importlib.import_module(module.name)  # one that a test imports first could bind that test's fake for good
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
 
 

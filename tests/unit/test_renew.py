@@ -1,6 +1,5 @@
 """A core that is written while it is imported: a copy of the package's own file over small modules, without Salt."""
 
-import importlib
 import os
 import shutil
 import sys
@@ -13,7 +12,8 @@ import pytest
 
 from tests.support import TIMEOUT_S
 
-NAMES = ("model/first", "model/second", "node/third")
+NAMES = ("model/first", "model/second", "machine/third")
+IMPORTS = "from edited_core.model import first, second\nfrom edited_core.machine import third"
 
 
 @pytest.fixture
@@ -21,7 +21,7 @@ def core(tmp_path, helpers, monkeypatch):
     """``edit`` writes an edition of a core, ``load`` returns of which edition each module is that a process then has."""
     root = tmp_path / "extmods"
     home = root / "utils/edited_core"
-    for area in ("model", "node"):
+    for area in ("model", "machine"):
         (home / area).mkdir(parents=True)
         (home / area / "__init__.py").touch()
     shutil.copy(helpers.root / "_utils/k8s_core/__init__.py", home)
@@ -32,9 +32,10 @@ def core(tmp_path, helpers, monkeypatch):
         for name in names:
             (below / f"{name}.py").write_text(f"EDITION = {number}\n{more}")
 
-    def load(caller=root / "modules/any.py"):
-        importlib.import_module("edited_core").renew(caller)
-        return [importlib.import_module(f"edited_core.{name.replace('/', '.')}").EDITION for name in NAMES]
+    def load(caller=root / "modules/any.py", imports=IMPORTS, between=""):
+        entry_point = {"__file__": str(caller)}
+        exec(f"import edited_core\nedited_core.renew(__file__)\n{between}\n{imports}", entry_point)
+        return [entry_point[name].EDITION for name in ("first", "second", "third", "top") if name in entry_point]
 
     yield SimpleNamespace(edit=edit, load=load, home=home, root=root)
     for name in [name for name in sys.modules if name.partition(".")[0] == "edited_core"]:
@@ -46,6 +47,32 @@ def test_an_edit_of_the_same_size_right_after_an_import_is_taken_up(core):
     for number in (1, 2, 3):
         core.edit(number)
         assert core.load() == [number] * 3
+
+
+def test_only_what_the_caller_imports_is_imported(core):
+    core.edit(1)
+    assert core.load(imports="from edited_core.model import first") == [1]
+    assert {name for name in sys.modules if name.startswith("edited_core.")} == {"edited_core.model", "edited_core.model.first"}
+
+
+def test_a_sync_between_two_entry_points_also_replaces_what_the_first_has_imported(core):
+    core.edit(1)
+    assert core.load(imports="from edited_core.model import first") == [1]
+    core.edit(2)
+    assert core.load() == [2] * 3
+
+
+def test_a_sync_between_renew_and_the_callers_imports_does_not_reach_the_caller(core, monkeypatch):
+    core.edit(1)
+    core.load(imports="from edited_core.model import first")
+    monkeypatch.setattr(sys, "synced_meanwhile", lambda: core.edit(22), raising=False)
+    assert core.load(between="import sys; sys.synced_meanwhile()") == [1] * 3
+
+
+def test_the_package_keeps_no_module_of_the_former_version(core):
+    for number in (1, 2):
+        core.edit(number, names=["top"])
+        assert core.load(imports="from edited_core import top") == [number]
 
 
 def test_a_sync_that_begins_while_the_core_is_imported_leaves_no_mixture(core, monkeypatch):
@@ -78,7 +105,7 @@ def test_a_fault_in_the_core_is_told_each_time_until_it_is_mended(core):
 def test_files_of_earlier_releases_do_no_harm(core):
     core.edit(1)
     (core.home / "rollout").mkdir()
-    core.edit(0, "from edited_core.model.first import removed", names=["rollout/stale", "node/stale"])
+    core.edit(0, "from edited_core.model.first import removed", names=["rollout/stale", "machine/stale"])
     assert core.load() == [1] * 3
 
 
