@@ -13,13 +13,13 @@ from k8s_core.machine.probe import dependents
 from k8s_core.model.adoption.inspection import Leftover
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import KeyType
-from k8s_core.system import pillar
+from k8s_core.system import pillar, salt_minion
 from k8s_core.system.loader import JOB
 
 
 def inspect(recipient: str) -> dict[str, str]:
     """Internal. Return another installer's components and their files, encrypted for the public key ``recipient``."""
-    return takeover.seal(takeover.with_surroundings(takeover.inspect(pillar.addresses(JOB))), recipient)
+    return takeover.seal(takeover.with_surroundings(takeover.inspect(salt_minion.addresses(JOB))), recipient)
 
 
 def record() -> list[str]:

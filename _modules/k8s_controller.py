@@ -16,7 +16,7 @@ from k8s_core.machine.report import status as diagnosis
 from k8s_core.machine.rollout import decision
 from k8s_core.model.config import schema
 from k8s_core.model.controllers.status import ControllerStatus, Diagnosis, Health, TrustReport
-from k8s_core.system import pillar
+from k8s_core.system import pillar, salt_minion
 from k8s_core.system.loader import JOB, __salt__
 
 # ``call`` allows only the functions that the master needs, because a site may restrict who can call which function.
@@ -67,7 +67,7 @@ def call(
     """
     if not function.startswith(CALLABLE):
         raise FormulaError(f"function: expected one of {', '.join(CALLABLE)}")
-    with pillar.environment(JOB, saltenv, pillarenv):
+    with salt_minion.environment(JOB, saltenv, pillarenv):
         return __salt__[function](*args, **kwargs)
 
 
@@ -98,7 +98,7 @@ def trust() -> TrustReport:
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
     """Internal. Return the pods that depend on an old CA or key. ``signed`` has the time at which each new one began to sign."""
-    pillar.refresh(JOB)
+    salt_minion.refresh(JOB)
     return running.survey(pillar.api_server(JOB), signed)
 
 
@@ -114,6 +114,6 @@ def issuers(home: str) -> list[str]:
 
 def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[str]:
     """Internal. Return the preflight errors that this controller can predict alone, for the pillar with these ``overrides``."""
-    config = pillar.valid(JOB, pillar={**pillar.refresh(JOB), **overrides})
+    config = pillar.valid(JOB, pillar={**salt_minion.refresh(JOB), **overrides})
     changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
     return early.refusals(config["components"], changing, has_final_files)

@@ -3,7 +3,7 @@
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.system import pillar, synced
+from k8s_core.system import salt_minion, synced
 from k8s_core.system.loader import __context__, __opts__, __pillar__
 
 CURRENT = "k8s_synced_current"  # only "current" is cached, because a cached "stale" would outlive a sync
@@ -23,7 +23,7 @@ def stale(saltenv: str = "base") -> bool:
 
         salt 'controller-*' k8s_formula.stale
     """
-    __context__[pillar.SLS_SALTENV] = saltenv
+    __context__[salt_minion.SLS_SALTENV] = saltenv
     if __pillar__.get(synced.COMPARED) or __context__.get(CURRENT) == saltenv:
         return False
     if synced.is_stale(__opts__, saltenv):

@@ -12,10 +12,11 @@ k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import canary, nodes, probes, volumes, workloads
 from k8s_core.machine.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
-from k8s_core.machine.operations import reboot as boot
+from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
 from k8s_core.model.config.node_schema import Marks
+from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Download
 from k8s_core.model.nodes import node_files
 from k8s_core.model.nodes.displacement import Limits
@@ -23,8 +24,8 @@ from k8s_core.model.nodes.drain import Blocker
 from k8s_core.model.nodes.node_check import Complaint
 from k8s_core.model.nodes.node_gate import Observation, WorkloadReadiness
 from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest, Update, Vitals
-from k8s_core.system import files, pillar, synced
-from k8s_core.system.loader import JOB
+from k8s_core.system import files, salt_minion, synced
+from k8s_core.system.loader import JOB, __salt__
 
 
 def survey(
@@ -69,7 +70,7 @@ def untrusted_plugins() -> str:
 def fetch(downloads: dict[str, list[Download]]) -> bool:
     """Internal. Download and verify this node's programs. ``downloads`` is by architecture."""
     with layout.locked():
-        lifecycle.fetch(JOB.bind(downloads[pillar.architecture(JOB)]))
+        lifecycle.fetch(JOB.bind(downloads[salt_minion.architecture(JOB)]))
     return True
 
 
@@ -288,5 +289,9 @@ def delete(name: str) -> dict[str, Any]:
 
 
 def _api() -> Component:
-    pillar.refresh(JOB)
-    return pillar.api_server(JOB)
+    salt_minion.refresh(JOB)
+    # Through Salt's loader, so that a worker's jobs need not import the code that resolves a pillar.
+    api: Component | None = __salt__["k8s_config.load"]().get("components", {}).get(API)
+    if not api:
+        raise FormulaError("no API server of the formula is declared here")
+    return JOB.bind(api)

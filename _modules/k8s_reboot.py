@@ -6,22 +6,22 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.machine.cluster import admission
-from k8s_core.machine.operations import reboot
+from k8s_core.machine.operations import boot, reboot
 from k8s_core.machine.report import health
 from k8s_core.model.config.schema import API
-from k8s_core.model.controllers.status import BootStatus
+from k8s_core.model.nodes.node_reports import BootStatus
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 
 
 def status() -> BootStatus:
     """Internal. Return the boot ID, and whether a reboot is under way."""
-    return reboot.status()
+    return boot.status()
 
 
 def required() -> bool:
     """Internal. Return whether the system requires a reboot."""
-    return reboot.is_required()
+    return boot.is_required()
 
 
 def problems() -> list[str]:

@@ -7,7 +7,7 @@ import yaml
 
 from tests.support import ROOT
 
-COPIES = ("FORMULA", "_utils/k8s_core/system/pillar.py")
+COPIES = ("FORMULA", "_utils/k8s_core/model/config/schema.py")
 
 
 def test_copies_are_stamped(tmp_path):

@@ -128,7 +128,7 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
     scheduler.run()
     scheduler.minion.fake("service.status", return_value=True)
     scheduler.minion.fake("system.pillar.load", return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
-    scheduler.minion.fake("system.pillar.refresh", hear)
+    scheduler.minion.fake("system.salt_minion.refresh", hear)
     scheduler.minion.fake("k8s_salt.errors", return_value=[])
     assert scheduler.minion.core["machine.report.inspection.survey"](None, (), None, test=True)["due"] == [scheduler.name]
 

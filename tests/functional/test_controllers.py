@@ -8,7 +8,7 @@ import pytest
 import k8s_core
 from k8s_core.master.controllers import certificates
 from k8s_core.master.minions import minion_keys
-from k8s_core.model.controllers.status import file_fingerprint
+from k8s_core.model.config.schema import file_fingerprint
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102"}
 KEY = "kubernetes_controller_pki"

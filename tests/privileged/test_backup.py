@@ -209,10 +209,10 @@ def test_older_proof_does_not_replace_newer(controller, tmp_path):
 def test_backup_metrics(node, controller, recipients, proven, expected):
     controller.values |= {records.TAKEN: '{"at": 2000}', records.PROVEN: json.dumps({"at": proven}) if proven else ""}
     controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
-    node.fake("system.pillar.refresh")
+    node.fake("system.salt_minion.refresh")
     node.fake("system.pillar.valid", return_value=controller.config(recipients=recipients))
     node.fake("machine.report.health.run", return_value={})
-    node.fake("machine.report.metrics._of_generations", return_value=[])
+    node.fake("machine.report.controller_metrics._of_generations", return_value=[])
     node.fake("system.pki.expiry.expiry", return_value={})
     values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected(None)}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)

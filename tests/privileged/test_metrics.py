@@ -17,7 +17,7 @@ def told(node, monkeypatch):
         node.fake("machine.report.health.run", return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
         node.fake("system.pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
-        text = node.core["machine.report.metrics.text"]()
+        text = node.core["machine.report.controller_metrics.text"]()
         lines = [line.rpartition(" ") for line in text.splitlines() if not line.startswith("#")]
         return {name.removeprefix("kubernetes_controller_"): float(value) for name, _, value in lines}
 

@@ -39,7 +39,7 @@ STAGING = """
 def errors(only_unsafe=False):
     from k8s_core.system import loader, pillar
 
-    return [f"code of staging, saltenv {pillar.saltenv(loader.JOB)}"]
+    return [f"code of staging, saltenv {salt_minion.saltenv(loader.JOB)}"]
 """
 pytestmark = pytest.mark.xdist_group("workflows")  # one master for all of them
 

@@ -209,7 +209,8 @@ def metrics(root: Path) -> list[str]:
     file = located(root, f"{CORE}/report/metrics.py")
     file = file if (root / file).exists() else located(root, f"{CORE}/component/metrics.py")
     names = [name for table in definitions(root, f"{file}:HELP") for name in field_names(table)]
-    collected = re.findall(r'Metric\(\s*"(\w+)"', (root / file).read_text()) if names else []
+    sources = "".join(path.read_text() for path in (root / file).parent.glob("*metrics.py"))
+    collected = re.findall(r'Metric\(\s*"(\w+)"', sources)
     return sorted(f"{prefix.value}_{name}" for prefix in definitions(root, f"{file}:PREFIX") for name in {*names} & {*collected})
 
 

@@ -14,7 +14,7 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.formula import Formula
 from k8s_core.master.minions.transport import Transport
-from k8s_core.model.controllers.status import file_fingerprint
+from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.system import synced
 

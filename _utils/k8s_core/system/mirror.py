@@ -11,17 +11,18 @@ import shutil
 import urllib.parse
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import requests
 import salt.utils.http
-import urllib3
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Download
 from k8s_core.model.util import digests, messages
-from k8s_core.system import checksums, pillar
+from k8s_core.system import checksums, salt_minion
 from k8s_core.system.waiting import Deadline
+
+if TYPE_CHECKING:  # it is slow to import and few jobs download, so only the functions that send a request import it
+    import requests
 
 MASTER, PLAIN = "salt://", "http://"
 MIB = 1 << 20
@@ -45,13 +46,15 @@ class MirrorRequest:
     url: str
     redirect: str = ""
 
-    def send(self, method: str) -> requests.Response:
+    def send(self, method: str) -> "requests.Response":
+        import requests
+
         timeout_s, authority = self.download["timeout_s"], _trusted(self.download)
         return requests.request(
             method, self.url, stream=True, timeout=timeout_s, verify=authority, hooks={"response": self._follow}
         )
 
-    def _follow(self, response: requests.Response, **_: Any) -> None:
+    def _follow(self, response: "requests.Response", **_: Any) -> None:
         if not response.is_redirect:
             return
         try:
@@ -103,6 +106,8 @@ def refusal(download: Download) -> str | None:
 
 def unreachable(download: Download) -> str | None:
     """Return an error if the mirror does not respond. Any response counts, even 404."""
+    import requests
+
     if download["source"].startswith(MASTER):
         return None
     request = MirrorRequest(download, download["source"])
@@ -149,6 +154,9 @@ def fetch(download: Download, path: str) -> None:
 
 def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
     """Yield what is at ``url``, as it comes."""
+    import requests
+    import urllib3
+
     if url.startswith(MASTER):
         yield from _of_master(download, url)
         return
@@ -175,7 +183,7 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
 
 def _of_master(download: Download, url: str) -> Iterator[bytes]:
     """Yield a file of the master's file server; it goes through the minion's cache, and does not stay there."""
-    saltenv = pillar.saltenv(download["job"])
+    saltenv = salt_minion.saltenv(download["job"])
     path = download["job"].functions["cp.cache_file"](url, saltenv=saltenv)
     if not path:
         raise FormulaError(f"{download['mirror_key']}: {url} is not on the master's file server (environment {saltenv}).")
@@ -206,7 +214,7 @@ def _trusted(download: Download) -> str | bool:
     return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(dict(download["job"].opts)) or True
 
 
-def _no_fetch(request: MirrorRequest, exc: requests.RequestException) -> str:
+def _no_fetch(request: MirrorRequest, exc: "requests.RequestException") -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
     download, message = request.download, str(exc.args[0]) if exc.args else type(exc).__name__
     message = re.sub(r" (for|with) url: \S+|\?\S+", "", message)

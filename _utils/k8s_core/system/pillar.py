@@ -20,22 +20,19 @@ from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import resolve
 from k8s_core.model.config.derive import certificates, downloads, releases
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
-from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, VERSION
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
 from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES, with_overrides
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, rendering
+from k8s_core.system import files, rendering, salt_minion
+from k8s_core.system.salt_minion import ERRORS
 
-VERSION = "1.2.1"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
-DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
-NOT_SERVED = DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
+NOT_SERVED = salt_minion.DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
 KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
 OWN_BANK = (3008, 7)  # from this Salt on, the bank "pillar" has what targeting reads, and not the compiled pillars
-ENVIRONMENT = "k8s_environment"
-SLS_SALTENV = "k8s_sls_saltenv"
 OUTDATED = (
     "this {machine} caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
     "now: run this again."
@@ -64,7 +61,7 @@ def load(
     if pillar is None and job.opts.get("__role") == "master":
         pillar = of_orchestration(job)
     elif pillar is None:
-        pillar = present_pillar(job) if fresh and job.has_master else job.pillar
+        pillar = salt_minion.present_pillar(job) if fresh and job.has_master else job.pillar
     try:
         limits.check(pillar.get(PILLAR), PILLAR)
     except ConfigError as exc:
@@ -83,10 +80,10 @@ def load(
 
 def of_orchestration(job: Job) -> dict[str, Any]:
     """Return the formula's keys of an orchestration's pillar. ``pillar={...}`` is merged in, whatever Salt's strategy."""
-    values = {key: job.pillar.get(key) for key in (*KEYS, rendering.ERRORS) if key in job.pillar}
-    if job.opts.get("pillar_source_merging_strategy") != "overwrite" or rendering.ERRORS in values:
+    values = {key: job.pillar.get(key) for key in (*KEYS, ERRORS) if key in job.pillar}
+    if job.opts.get("pillar_source_merging_strategy") != "overwrite" or ERRORS in values:
         return values
-    stored = rendering.compile_pillar(dict(job.opts), job.grains, job.minion, saltenv(job), job.opts.get("pillarenv"))
+    stored = rendering.compile_pillar(dict(job.opts), job.grains, job.minion, salt_minion.saltenv(job), job.opts.get("pillarenv"))
     return with_overrides(normalise.of_whole({key: stored[key] for key in KEYS if key in stored}), normalise.of_whole(values))
 
 
@@ -163,62 +160,16 @@ def _without_lease(declared: Mapping[str, Any]) -> dict[str, Any]:
     return {key: {**section, "probe": {**(section.get("probe") or {}), "lease": ""}} for key, section in sections.items()}
 
 
-def present_pillar(job: Job) -> dict[str, Any]:
-    """
-    Ask the master for the pillar of this minion (or compile that of the master's own id, if this runs there).
-
-    The answer has secrets, so no module that an operator calls returns it.
-    """
-    with _compiler(job) as compiler:
-        return cast(dict[str, Any], compiler.compile_pillar())
-
-
 def used(job: Job, present: Mapping[str, Any], share: str) -> UsedPillar:
     """Describe the pillar that ``refresh`` has returned, without its secrets. ``share`` is the key that has the certificates."""
     return {
-        "saltenv": saltenv(job),
-        "pillarenv": _options(job).get("pillarenv"),
+        "saltenv": salt_minion.saltenv(job),
+        "pillarenv": salt_minion.options(job).get("pillarenv"),
         "has_extra_data": bool(job.opts.get("pass_to_ext_pillars")),
         "share": share,
         # The rest of a job reads the loader's pillar, so this also shows whether ``refresh`` has reached that.
         "fingerprints": pillar_parts.fingerprints({key: job.pillar.get(key) for key in present}, share),
     }
-
-
-@contextlib.contextmanager
-def environment(job: Job, saltenv: str | None, pillarenv: str | None) -> Iterator[None]:
-    """Let a function that is no state run take the formula and the pillar from these environments."""
-    if saltenv and job.opts.get("lock_saltenv") and saltenv != job.opts.get("saltenv"):
-        raise FormulaError(f"Salt's setting lock_saltenv does not allow saltenv={saltenv} here. Remove one of them.")
-    job.context[ENVIRONMENT] = {key: value for key, value in (("saltenv", saltenv), ("pillarenv", pillarenv)) if value}
-    try:
-        refresh(job)
-        yield
-    finally:
-        del job.context[ENVIRONMENT]
-        if not job.opts.get("multiprocessing", True):  # then the minion itself has the pillar of this call
-            refresh(job)
-
-
-def named_environment(job: Job) -> dict[str, str]:
-    return dict(job.context.get(ENVIRONMENT, {}))
-
-
-def saltenv(job: Job) -> str:
-    """Return the environment of the formula. In a highstate, only the SLS that is rendered knows it."""
-    return str(named_environment(job).get("saltenv") or job.context.get(SLS_SALTENV) or job.opts.get("saltenv") or "base")
-
-
-def refresh(job: Job) -> Mapping[str, Any]:
-    """
-    Let the rest of this call have the minion's present pillar, certificates included, and return it. A run of states has it
-    anyway, but what a minion keeps for other functions is as old as its last refresh.
-    """
-    if not job.has_master:
-        return job.pillar
-    present = present_pillar(job)
-    job.pillar.update(present)
-    return present
 
 
 def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
@@ -250,7 +201,7 @@ def outdated(job: Job) -> bool:
     """
     if not job.opts.get("pillar_cache") or (job.has_master and job.opts.get("__role") != "master"):
         return False
-    with _compiler(job) as cache, _compiler(job, pillar_cache=False) as compiler:
+    with salt_minion.compiler(job) as cache, salt_minion.compiler(job, pillar_cache=False) as compiler:
         cached, present = _steering(cache.compile_pillar()), _steering(compiler.compile_pillar())
         if cached != present:
             cache.clear_pillar()
@@ -271,9 +222,9 @@ def understood() -> Iterator[None]:
 def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
     """Return what ``pillar`` means here, or ``errors``."""
     if defaults is None:
-        text = job.functions["cp.get_file_str"](DEFAULTS, saltenv=saltenv(job))
+        text = job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=salt_minion.saltenv(job))
         if not text:
-            return {"errors": [NOT_SERVED.format(saltenv=saltenv(job))]}
+            return {"errors": [NOT_SERVED.format(saltenv=salt_minion.saltenv(job))]}
         defaults = job.functions["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
         return {"errors": [f"this minion has version {VERSION} {UNSYNCED}"]}
@@ -299,56 +250,17 @@ def _declared(pillar: Mapping[str, Any]) -> Any:
 
 def _node(job: Job) -> dict[str, Any]:
     """Return the facts of this minion, as ``resolve`` takes them."""
-    return {
-        "id": job.minion,
-        "arch": architecture(job),
-        "interfaces": {name: _addresses(facts) for name, facts in job.functions["network.interfaces"]().items()},
-    }
-
-
-def architecture(job: Job) -> str:
-    """Return it as the paths of dl.k8s.io have it."""
-    machine = job.grains.get("cpuarch", "x86_64")
-    return str(ARCHITECTURES.get(machine, machine))
-
-
-def addresses(job: Job) -> list[str]:
-    return [address for own in _node(job)["interfaces"].values() for address in own]
+    return {"id": job.minion, "arch": salt_minion.architecture(job), "interfaces": salt_minion.interfaces(job)}
 
 
 def _some_address(job: Job, interface: object) -> str:
     """Return an address of this minion: of the declared interface, or else of any other but the loopback."""
-    interfaces = _node(job)["interfaces"]
+    interfaces = salt_minion.interfaces(job)
     addresses = [
         *interfaces.get(str(interface), []),
         *(address for name in interfaces if name != "lo" for address in interfaces[name]),
     ]
     return next((address for address in addresses if not address.startswith(("fe80:", "169.254."))), "127.0.0.1")
-
-
-def _addresses(facts: Mapping[str, Any]) -> list[str]:
-    """Return the IPv4 and IPv6 addresses in what Salt tells of an interface, the secondary ones last."""
-    entries = [{"type": family, **entry} for family in ("inet", "inet6") for entry in facts.get(family) or []]
-    return [entry["address"] for entry in [*entries, *(facts.get("secondary") or [])] if entry["type"] in ("inet", "inet6")]
-
-
-def _options(job: Job) -> dict[str, Any]:
-    """Return Salt's options as a state run would have them."""
-    # Salt 3006 and 3007 ask the master in a thread of their own, in which the loader's names mean nothing.
-    opts, named = dict(job.opts), named_environment(job)
-    return dict(salt.utils.state.get_sls_opts(opts, **named)) if named else opts
-
-
-@contextlib.contextmanager
-def _compiler(job: Job, **settings: object) -> Iterator[Any]:
-    """Yield the object from which Salt takes this machine's pillar, given these other ``settings``."""
-    opts = {**_options(job), "pillar": {}, **settings}  # Salt starts from the pillar that the options hold
-    compiler = salt.pillar.get_pillar(opts, dict(job.grains), opts["id"], saltenv(job), pillarenv=opts.get("pillarenv"))
-    try:
-        yield compiler
-    finally:
-        if hasattr(compiler, "destroy"):  # the cache of Salt 3006 and 3007 has nothing to close
-            compiler.destroy()
 
 
 def _steering(pillar: Mapping[str, Any]) -> dict[str, Any]:

@@ -25,11 +25,11 @@ from k8s_core.model.config.parse import limits, spellings
 from k8s_core.model.config.parse.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.util.encoding import BOM
+from k8s_core.system.salt_minion import ERRORS
 
 log = logging.getLogger(__name__)
 
 COMPILER, JINJA = "salt.pillar", "salt.utils.templates"  # loggers
-ERRORS = "_errors"  # of a pillar: what Salt says of it
 LIMITED = (PILLAR, CLUSTERS)
 DECLARATION = rf"""({PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?)["']?[ \t]*:"""  # a literal start is searched fast
 TAG = re.compile(r"\{[{%#].{0,1000}?[}%#]\}", re.S)  # of Jinja

@@ -5,11 +5,12 @@ import platform
 import salt.version
 
 from k8s_core.errors import suppress
-from k8s_core.system import pillar, run
+from k8s_core.model.config.schema import VERSION
+from k8s_core.system import run
 
 
 def of_machine() -> dict[str, str]:
-    versions = {"formula": pillar.VERSION, "salt": str(salt.version.__version__), "python": platform.python_version()}
+    versions = {"formula": VERSION, "salt": str(salt.version.__version__), "python": platform.python_version()}
     versions |= {"kernel": platform.release(), "architecture": platform.machine(), "os": "unknown", "systemd": "unknown"}
     with suppress(OSError):
         versions["os"] = platform.freedesktop_os_release()["PRETTY_NAME"]

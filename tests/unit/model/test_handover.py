@@ -8,6 +8,7 @@ import pytest
 from k8s_core.machine.kubelet import incumbent
 from k8s_core.master.nodes import changes
 from k8s_core.model.config.derive import workers
+from k8s_core.model.config.node_schema import UPSTREAM_RESOLVER
 from k8s_core.model.formats import systemd
 from k8s_core.model.nodes import handover, inventory, node_files
 
@@ -73,8 +74,9 @@ def test_stopped_kubelet_has_unknown_settings_and_keeps_its_balancer(target, tmp
 @pytest.mark.parametrize("is_upstream", [True, False])
 def test_resolver_is_named_unless_the_unit_chooses_the_same(target, tmp_path, monkeypatch, has_stub, is_upstream):
     (tmp_path / "resolv.conf").write_text(f"nameserver {'127.0.0.53' if has_stub else '10.0.0.2'}\n")
-    monkeypatch.setattr(handover, "RESOLVER", str(tmp_path / "resolv.conf"))
-    settings = {"resolvConf": handover.UPSTREAM_RESOLVER if is_upstream else handover.RESOLVER}
+    for module in (handover, incumbent):
+        monkeypatch.setattr(module, "RESOLVER", str(tmp_path / "resolv.conf"))
+    settings = {"resolvConf": UPSTREAM_RESOLVER if is_upstream else handover.RESOLVER}
     monkeypatch.setattr(incumbent, "installer", SimpleNamespace(kubelet_flags=dict, kubelet_settings=lambda: settings))
     assert ("resolv" in handover.report(target(), machine(foreign_settings=incumbent.settings()))) is (has_stub != is_upstream)
 

@@ -6,6 +6,7 @@ import salt.config
 from k8s_core.errors import ConfigError
 from k8s_core.model.config.parse import clusters
 from k8s_core.system import rendering
+from k8s_core.system.salt_minion import ERRORS
 
 BROKEN = {
     "tab": ("a:\n  token: s3cret\n\tb: 1\n", 3),
@@ -74,7 +75,7 @@ def test_pillarenv(compile_files):
 
 
 def test_minion_reports_no_text():
-    (error,) = rendering.faults({rendering.ERRORS: ["Rendering SLS 'own' failed, render error:\ntoken: s3cret"]}, [])
+    (error,) = rendering.faults({ERRORS: ["Rendering SLS 'own' failed, render error:\ntoken: s3cret"]}, [])
     assert "'own'" in error and "s3cret" not in error
 
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.machine.clients.apiserver import ApiError, Client
 from k8s_core.machine.cluster import nodes, workloads
+from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.config.types import Instance
-from k8s_core.model.controllers.status import Dns
 from k8s_core.model.nodes.node_health import LOGS, SANDBOX
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.system import observations, waiting

@@ -13,8 +13,7 @@ from collections.abc import Iterator
 from k8s_core.errors import FormulaError
 from k8s_core.machine.generation import disk, owners
 from k8s_core.model.config.types import Download, Releases
-from k8s_core.model.config.validate.consistency import SHARED
-from k8s_core.model.util.paths import holds
+from k8s_core.model.util.paths import SHARED, holds
 from k8s_core.system import checksums, files, mirror
 from k8s_core.system.checksums import Installed
 

@@ -6,8 +6,9 @@ import re
 from k8s_core.machine.probe import installer
 from k8s_core.model.adoption import directives
 from k8s_core.model.config import node_schema
+from k8s_core.model.config.node_schema import DETECTED_RESOLVER, RESOLVER, UPSTREAM_RESOLVER
 from k8s_core.model.formats import systemd
-from k8s_core.model.nodes import handover, node_files
+from k8s_core.model.nodes import node_files
 from k8s_core.system import files, processes
 
 USUAL_KUBECONFIG = "/etc/kubernetes/kubelet.conf"  # of kubeadm and kubespray, for a kubelet that does not run
@@ -17,8 +18,8 @@ def settings() -> dict[str, str]:
     """Return its flags as ``--NAME``, and the fields of its configuration, each as JSON; {} if it does not run."""
     entries = {f"--{flag}": value for flag, value in installer.kubelet_flags().items()} | installer.kubelet_settings()
     if entries:
-        has_stub = re.search(r"^nameserver 127\.0\.0\.53", files.text(handover.RESOLVER), re.M)
-        entries[handover.DETECTED_RESOLVER] = handover.UPSTREAM_RESOLVER if has_stub else handover.RESOLVER
+        has_stub = re.search(r"^nameserver 127\.0\.0\.53", files.text(RESOLVER), re.M)
+        entries[DETECTED_RESOLVER] = UPSTREAM_RESOLVER if has_stub else RESOLVER
     return {
         str(key): json.dumps(node_files.HIDDEN if value and node_files.is_private(str(key)) else value, default=str)
         for key, value in entries.items()

@@ -16,7 +16,7 @@ from typing import Any
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.generation import disk, store
 from k8s_core.model.config import masking, node_schema
-from k8s_core.model.controllers.status import file_fingerprint
+from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.nodes import node_files, node_reports
 from k8s_core.model.pki import pem
 from k8s_core.system import files

@@ -19,7 +19,7 @@ from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.pki import pem
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, mirror, pillar, processes, run
+from k8s_core.system import files, mirror, processes, run, salt_minion
 
 CLIENT_CERTIFICATE = f"{layout.STATE}/pki/kubelet-client-current.pem"
 STANDARD_UNITS = (f"{KUBELET}.service", f"{PROXY}.service")  # of a worker that was set up by hand
@@ -222,7 +222,7 @@ def _keep_copy(path: str) -> None:
 
 def delivered(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
     """Return the files of this node's pillar, which must have the ``expected`` fingerprints. Raises FormulaError."""
-    share = pillar.present_pillar(job).get(SHARE)
+    share = salt_minion.present_pillar(job).get(SHARE)
     texts = {name: str(share[name]) for name in expected if name in share} if isinstance(share, Mapping) else {}
     if node_reports.fingerprints(texts, True) != expected:
         raise FormulaError(UNDELIVERED)

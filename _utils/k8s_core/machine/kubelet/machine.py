@@ -19,7 +19,7 @@ from k8s_core.model.nodes import handlers, node_health, node_reports
 from k8s_core.model.nodes.node_reports import Machine, Runtime, SurveyRequest
 from k8s_core.model.util import net
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, https, observations, pillar, processes, run
+from k8s_core.system import files, https, observations, processes, run, salt_minion
 
 EXEMPTION = "/etc/needrestart/conf.d/kubernetes_node.conf"
 NEEDRESTART = systemd.needrestart([KUBELET, PROXY, containerd.UNIT], "nodes")
@@ -42,7 +42,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
     """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
     live, links = layout.read("live"), disk.links(layout.HOME)
     own = runtime(question["socket"], question.get("adopts_runtime", False))  # a question of release 1.1 lacks that
-    arch, lacking = pillar.architecture(job), needs(job, question)
+    arch, lacking = salt_minion.architecture(job), needs(job, question)
     rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in node_schema.RUNTIME_PROGRAMS]
     good, facts, unprepared = layout.read("good"), surroundings.facts(job), _unprepared(own, lacking, question["ipv6"])
     manifests = [layout.manifest(texts) for texts in (live, good)]

@@ -12,7 +12,7 @@ from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.node_reports import Host
 from k8s_core.model.util import net
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, pillar, processes
+from k8s_core.system import files, processes, salt_minion
 
 CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
 # Far below the thresholds of a kubelet, which may be turned off, and which do not cover the disk of the logs.
@@ -28,7 +28,7 @@ def facts(job: Job) -> Host:
     parsed = map(net.parse_ip, str(flags.get("node-ip") or "").split(","))
     addresses = [str(address) for address in parsed if address and not address.is_unspecified]
     return {
-        "addresses": pillar.addresses(job),
+        "addresses": salt_minion.addresses(job),
         "kubelet_addresses": addresses,
         "swap": [line.split()[0] for line in files.text("/proc/swaps").splitlines()[1:]],
         "cgroup_v1": not os.path.exists(CGROUP_V2),

@@ -24,7 +24,7 @@ from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.controllers import tasks
 from k8s_core.model.runs.order import Order
-from k8s_core.system import files, pillar, processes, run
+from k8s_core.system import files, processes, run, salt_minion
 
 RESULT = "restored"
 UNREADABLE = (
@@ -70,7 +70,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
     copied: preview.Stored = {}
     path, joins = transfer.received(components, order), encrypted.joins(api)
     if joins:
-        pillar.refresh(etcd["job"])  # it has the keys
+        salt_minion.refresh(etcd["job"])  # it has the keys
 
     def inspect(access: etcdctl.Access) -> None:
         copied.update(sandbox.inside(preview.listed, etcd, access))

@@ -12,9 +12,9 @@ from k8s_core.machine.clients import neighbours, readiness
 from k8s_core.machine.generation import adoption, disk
 from k8s_core.machine.probe import space
 from k8s_core.model.adoption import inspection
+from k8s_core.model.config.grammar.flags import WRITTEN
 from k8s_core.model.config.schema import API, listed
 from k8s_core.model.config.types import Component, Components, Settings
-from k8s_core.model.config.validate.predictions import WRITTEN
 from k8s_core.model.formats import go_yaml
 from k8s_core.system import files, processes
 

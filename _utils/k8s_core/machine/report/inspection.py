@@ -21,16 +21,17 @@ from k8s_core.machine.probe import foreign, triage
 from k8s_core.machine.report import drift
 from k8s_core.machine.report.health import risks
 from k8s_core.machine.rollout import decision
-from k8s_core.model.config.schema import API
+from k8s_core.model.config.schema import API, file_fingerprint
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Components, ControllerConfig
 from k8s_core.model.controllers.causes import OF_THE_CLUSTER, UNKNOWN
-from k8s_core.model.controllers.status import ControllerStatus, Health, MemberStatus, certificate_identity, file_fingerprint
+from k8s_core.model.controllers.status import ControllerStatus, Health, MemberStatus, certificate_identity
 from k8s_core.model.etcd import transition
 from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util.job import Job
-from k8s_core.system import https, observations, outages, pillar, processes, rendering, synced, waiting
+from k8s_core.system import https, observations, outages, pillar, processes, rendering, salt_minion, synced, waiting
 from k8s_core.system.pki import expiry
+from k8s_core.system.salt_minion import ERRORS
 
 STATE_RUN_S = 600
 KUBELET_S, KUBELETS_AT_ONCE = 2, 64
@@ -50,11 +51,11 @@ def survey(
     status: ControllerStatus = {
         "formula": digest,
         "code": code,
-        "saltenv": pillar.saltenv(job),
+        "saltenv": salt_minion.saltenv(job),
         "errors": job.functions["k8s_salt.errors"](),
     }
-    present = pillar.refresh(job)
-    if rendering.ERRORS in present:  # only the master knows file and line
+    present = salt_minion.refresh(job)
+    if ERRORS in present:  # only the master knows file and line
         return {**status, "errors": rendering.faults(present, []), "unrendered": True}
     loaded = pillar.load(job, pillar=present)
     status["errors"] += loaded.get("errors", [])

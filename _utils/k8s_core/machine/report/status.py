@@ -29,8 +29,9 @@ from k8s_core.model.controllers.status import Diagnosis, EtcdStatus
 from k8s_core.model.etcd import space
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util.job import Job
-from k8s_core.system import backups, observations, outages, pillar, processes, rendering
+from k8s_core.system import backups, observations, outages, pillar, processes, rendering, salt_minion
 from k8s_core.system.pki import expiry
+from k8s_core.system.salt_minion import ERRORS
 from k8s_core.system.waiting import Deadline
 
 LEAST_S = 3  # for the checks, however long the pillar took
@@ -39,8 +40,8 @@ T = TypeVar("T")
 
 @observations.once()
 def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
-    started, present = time.monotonic(), pillar.refresh(job)
-    errors = rendering.faults(present, []) if rendering.ERRORS in present else pillar.load(job, pillar=present).get("errors")
+    started, present = time.monotonic(), salt_minion.refresh(job)
+    errors = rendering.faults(present, []) if ERRORS in present else pillar.load(job, pillar=present).get("errors")
     if errors:
         return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors]}
     cfg = pillar.valid(job, pillar=present)

@@ -12,7 +12,8 @@ from k8s_core.model.config.parse import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.util.job import Job
-from k8s_core.system import pillar, rendering, run, versions
+from k8s_core.system import run, salt_minion, versions
+from k8s_core.system.salt_minion import ERRORS
 
 UNITS = (*ORDER, "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", "salt-minion")
 LINES, LINE_CHARS = 1000, 2000
@@ -24,10 +25,11 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
     """The pillar is not resolved, so this also works where it is invalid."""
     releases = {name: disk.release(home) for name, home in homes.items()}
     report: dict[str, Any] = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
-    present = pillar.refresh(job)
-    if rendering.ERRORS in present or not present.get(PILLAR):
+    present = salt_minion.refresh(job)
+    if ERRORS in present or not present.get(PILLAR):
         return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
-    defaults = salt.utils.yaml.safe_load(job.functions["cp.get_file_str"](pillar.DEFAULTS, saltenv=pillar.saltenv(job)) or "{}")
+    text = job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=salt_minion.saltenv(job))
+    defaults = salt.utils.yaml.safe_load(text or "{}")
     return _with_journals(report, UNITS, masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present))
 
 

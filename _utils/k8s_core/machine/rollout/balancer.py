@@ -27,7 +27,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, failed
 from k8s_core.model.formats import keepalived
-from k8s_core.system import files, pillar, processes, run, waiting
+from k8s_core.system import files, processes, run, salt_minion, waiting
 from k8s_core.system.waiting import Deadline
 
 TEMPLATES = "salt://kubernetes_controller/files/endpoint"
@@ -42,7 +42,7 @@ Verb = Literal["start", "restart", "reload", "enable"]  # of systemctl
 
 def contents(api: Component, context: dict[str, Any]) -> Files:
     """Return the files of the declared generation. Raises FormulaError if a template is missing or cannot be rendered."""
-    saltenv = pillar.saltenv(api["job"])
+    saltenv = salt_minion.saltenv(api["job"])
     values = {**context, "directory": f"{vip.home(api)}/live", "keepalived_word": keepalived.word}
     values["controllers"] = dict(sorted(context["controllers"].items()))  # the pillar's order must not change a priority
     if match := keepalived.UNREADABLE.search(context["interface"]):

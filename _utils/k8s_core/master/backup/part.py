@@ -24,11 +24,11 @@ from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.parse import clusters, fields
-from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR
+from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR, VERSION
 from k8s_core.model.config.types import Config
 from k8s_core.model.runs.request import with_overrides
 from k8s_core.model.util import clock, encoding
-from k8s_core.system import age, archives, pillar
+from k8s_core.system import age, archives
 from k8s_core.system.pki import fingerprints
 
 FORMAT = 2  # part of the digest, so that an older part without the fingerprints of its keys is replaced
@@ -89,7 +89,7 @@ def facts(config: Config, live: list[Any]) -> dict[str, Any]:
 
     ``live`` is the encryption that the controllers use, which differs from the declared one during a rotation.
     """
-    return {"formula": pillar.VERSION, "encryption": live, "declared": config["encryption"]}
+    return {"formula": VERSION, "encryption": live, "declared": config["encryption"]}
 
 
 def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[str, ArchivedFile]:

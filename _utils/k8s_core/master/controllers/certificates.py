@@ -12,8 +12,8 @@ from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import archive, forecast, material, rotation, shared
 from k8s_core.master.state import cluster
-from k8s_core.model.config.schema import API, ORDER
-from k8s_core.model.controllers.status import ControllerStatus, file_fingerprint
+from k8s_core.model.config.schema import API, ORDER, file_fingerprint
+from k8s_core.model.controllers.status import ControllerStatus
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.model.runs.result import Outcome, Result

@@ -13,6 +13,7 @@ from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.minions.formula import Formula
 from k8s_core.model.config import resolve
 from k8s_core.model.config.parse import clusters, normalise
+from k8s_core.model.config.schema import VERSION
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency
 from k8s_core.model.etcd import bootstrap
@@ -67,8 +68,8 @@ class Declaration:
 
     def resolve(self, declared: Any) -> Config:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""
-        if self.formula.defaults.get("version") != pillar.VERSION:
-            raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Next: `salt-run saltutil.sync_all`"])
+        if self.formula.defaults.get("version") != VERSION:
+            raise ConfigError([f"This master has version {VERSION} of the modules. Next: `salt-run saltutil.sync_all`"])
         with pillar.understood():
             config = resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
         roots = [root for roots in (self.opts.get("file_roots") or {}).values() for root in roots]

@@ -15,7 +15,7 @@ import salt.utils.yaml
 from k8s_core.errors import FormulaError
 from k8s_core.master.minions.transport import Transport
 from k8s_core.model.config.sections import TABLE
-from k8s_core.system import pillar, run, synced
+from k8s_core.system import pillar, run, salt_minion, synced
 
 log = logging.getLogger(__name__)
 
@@ -42,12 +42,12 @@ class Formula:
             with open(location, "rb") as file:
                 return file.read()
 
-        defaults = content(pillar.DEFAULTS.removeprefix("salt://"))
+        defaults = content(salt_minion.DEFAULTS.removeprefix("salt://"))
         if not defaults:
             raise FormulaError(pillar.NOT_SERVED.format(saltenv=saltenv))
         prefixes = tuple(f"_{kind}/k8s_" for kind in (*synced.KINDS, "runners"))
         listed = server.file_list({"saltenv": saltenv})
-        if pillar.DEFAULTS.removeprefix("salt://") not in listed:  # without any code, every minion's would pass as current
+        if salt_minion.DEFAULTS.removeprefix("salt://") not in listed:  # without any code, every minion's would pass as current
             raise FormulaError(synced.UNLISTED.format(saltenv=saltenv))
         paths = [path for path in listed if path.startswith(prefixes) and path.endswith(".py")]
         code = {path.removeprefix("_"): data for path in paths if (data := content(path)) is not None}

@@ -11,9 +11,9 @@ from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import node_schema
+from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Finding
-from k8s_core.model.controllers.status import Dns
 from k8s_core.model.nodes import node_health, node_reports
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
 from k8s_core.model.nodes.node_health import CHECKS

@@ -11,7 +11,7 @@ from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import drain, jobs
-from k8s_core.model.controllers.status import BootStatus
+from k8s_core.model.nodes.node_reports import BootStatus
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Data, Operation, OperationKind, RebootSelection
 from k8s_core.model.runs.request import Request, command

@@ -9,9 +9,9 @@ import yaml
 
 from k8s_core.errors import suppress
 from k8s_core.model.config.grammar import flags as flag_kinds
+from k8s_core.model.config.grammar.flags import WRITTEN
 from k8s_core.model.config.schema import listed
 from k8s_core.model.config.types import Settings
-from k8s_core.model.config.validate.predictions import WRITTEN
 from k8s_core.model.util.paths import holds
 
 PATH = re.compile(r'(?<![\w.-])/(?!/)[^\s,:="]*')

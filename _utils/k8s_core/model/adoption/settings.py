@@ -18,10 +18,9 @@ from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
 from k8s_core.model.config.types import Component
-from k8s_core.model.config.validate import consistency
 from k8s_core.model.config.validate.predictions import PRIVILEGED_PORTS
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.util.paths import holds
+from k8s_core.model.util.paths import SHARED, holds
 
 # Flags whose files replace a default one. The formula makes all its other files itself.
 DOCUMENTS = {"audit-policy-file": "audit-policy.yaml", "authentication-config": "authentication.yaml"}
@@ -151,7 +150,7 @@ class SectionBuilder:
         """
         directory = path if flag.endswith("-dir") else posixpath.dirname(path)
         others = [self.default["log_dir"], *self.texts, *self.predecessor["sources"], *NOT_OURS, *self.shared]
-        if consistency.SHARED.fullmatch(directory) or any(holds(directory, other) for other in others):
+        if SHARED.fullmatch(directory) or any(holds(directory, other) for other in others):
             if flag == "wal-dir":
                 raise FormulaError(f"etcd's --wal-dir {path} is shared with other files, and has to be a directory of its own.")
             return False

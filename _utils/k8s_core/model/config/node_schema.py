@@ -22,6 +22,8 @@ AUTHORITIES = ("ca.crt", "client-ca.crt")
 PAIR = ("kubelet.key", "kubelet.crt")
 CREDENTIALS = (*AUTHORITIES, *PAIR)  # no part of a generation, so a rollback never brings back a CA
 CONTAINERD = "unix:///run/containerd/containerd.sock"
+RESOLVER, UPSTREAM_RESOLVER = "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"
+DETECTED_RESOLVER = "$RESOLV_CONF"  # an extra key in a kubelet's settings: the resolver that the formula's unit would choose
 SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
 CORDON_MANAGER = "kubernetes-controller-drain"
 # A kubelet registers with this taint. It is removed once the Node has its declared labels and taints, and has started a pod.
@@ -64,3 +66,13 @@ def taint_object(text: str) -> dict[str, str]:
     pair, _, effect = text.rpartition(":")
     key, _, value = pair.partition("=")
     return {"key": key, "value": value, "effect": effect}
+
+
+class Dns(TypedDict):
+    """Describes the Service at the address that kubelets give to pods as their DNS server."""
+
+    address: str
+    namespace: str
+    name: str  # "" if there is no such Service
+    selector: str  # as kubectl takes it
+    ready: int  # the number of its ready endpoints

@@ -1,11 +1,13 @@
 """This module defines the names that the whole formula shares, such as its pillar key and the components."""
 
+import hashlib
 from collections.abc import Mapping
 from typing import Any, Literal
 
 ComponentKey = Literal["etcd", "apiserver", "controller_manager", "scheduler"]  # in the pillar
 ComponentName = Literal["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
+VERSION = "1.2.1"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
 PILLAR = "kubernetes_controller"
 FORMULA = "kubernetes-controller-formula"  # the formula's name in API requests and in fingerprints
 PREFIX = "/registry"  # of kube-apiserver's objects in etcd, if --etcd-prefix says nothing else
@@ -38,3 +40,13 @@ def prefix(flags: Mapping[str, Any]) -> str:
         pkg/storage/etcd3/store.go).
     """
     return "".join(f"/{part}" for part in str(flags.get("etcd-prefix", PREFIX)).split("/") if part)
+
+
+def file_fingerprint(text: str | bytes) -> str:
+    """
+    Return the fingerprint of a file that the master distributes.
+
+    Leading and trailing white space is ignored, because Salt's pillar may drop it.
+    """
+    content = text.encode() if isinstance(text, str) else text
+    return hashlib.sha256(FORMULA.encode() + b" file " + content.strip()).hexdigest()

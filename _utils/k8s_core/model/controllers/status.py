@@ -9,6 +9,7 @@ from cryptography import x509
 
 from k8s_core.model.backups.backup import Copy
 from k8s_core.model.backups.restore import RestoreNote
+from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.controllers.causes import Finding, Problem
 from k8s_core.model.controllers.tasks import Task
@@ -91,16 +92,6 @@ class EtcdStatus(TypedDict):
     quota: int  # in bytes; 0 for no quota
 
 
-class Dns(TypedDict):
-    """Describes the Service at the address that kubelets give to pods as their DNS server."""
-
-    address: str
-    namespace: str
-    name: str  # "" if there is no such Service
-    selector: str  # as kubectl takes it
-    ready: int  # the number of its ready endpoints
-
-
 class Diagnosis(TypedDict, total=False):
     """Holds a controller's part of the status. With an invalid pillar it has only ``findings``, which Salt delivers as lists."""
 
@@ -173,11 +164,6 @@ class TrustReport(TypedDict):
     signs: list[str]
 
 
-class BootStatus(TypedDict):
-    boot_id: str
-    pending: bool  # it is being drained, or shuts down
-
-
 class PodGroup(TypedDict):
     """Counts a group of pods and names the first of them. A cluster may have too many to name them all."""
 
@@ -200,16 +186,6 @@ ROTATED_KINDS = ("service-account", "client-ca", "serving-ca", "front-proxy-ca",
 def trust_fingerprint(kind: str, text: str) -> str:
     """Return the fingerprint by which controllers report a CA or key that they accept."""
     return hashlib.sha256(f"{FORMULA} {kind}\0{text}".encode()).hexdigest()
-
-
-def file_fingerprint(text: str | bytes) -> str:
-    """
-    Return the fingerprint of a file that the master distributes.
-
-    Leading and trailing white space is ignored, because Salt's pillar may drop it.
-    """
-    content = text.encode() if isinstance(text, str) else text
-    return hashlib.sha256(FORMULA.encode() + b" file " + content.strip()).hexdigest()
 
 
 def certificate_identity(certificate: x509.Certificate) -> dict[str, str]:

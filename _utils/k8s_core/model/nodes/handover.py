@@ -16,7 +16,7 @@ from k8s_core.model.adoption import inspection
 from k8s_core.model.config.derive import election, workers
 from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.grammar.kinds import Path
-from k8s_core.model.config.node_schema import CONTAINERD
+from k8s_core.model.config.node_schema import CONTAINERD, DETECTED_RESOLVER, RESOLVER, UPSTREAM_RESOLVER
 from k8s_core.model.config.parse import fields
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import node_check, node_files
@@ -24,8 +24,6 @@ from k8s_core.model.nodes.inventory import Target
 from k8s_core.model.nodes.node_reports import CONTAINER_FLAG, CONTAINER_SETTING, Machine
 from k8s_core.model.util import net
 
-RESOLVER, UPSTREAM_RESOLVER = "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"
-DETECTED_RESOLVER = "$RESOLV_CONF"  # an extra key in a kubelet's settings: the resolver that the formula's unit would choose
 UNKNOWN = "It does not run, so its settings are unknown, and would be lost. Start it first to have them compared."
 
 # These settings are not compared: the formula has its own credentials and paths, the Node is registered already, and the

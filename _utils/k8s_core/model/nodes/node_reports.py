@@ -20,7 +20,7 @@ from k8s_core.model.config.node_schema import (
     taint_object,
     taint_text,
 )
-from k8s_core.model.controllers.status import file_fingerprint
+from k8s_core.model.config.schema import file_fingerprint
 
 NO_NETWORK = "NetworkReady=false"
 # After a change of one of these, kubelet or containerd no longer finds or keeps the running containers.
@@ -253,3 +253,8 @@ def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks, obsta
 def has_marks(node: NodeObject, marks: Marks) -> bool:
     """Tell whether a Node has all of these labels and taints."""
     return marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}
+
+
+class BootStatus(TypedDict):
+    boot_id: str
+    pending: bool  # it is being drained, or shuts down

@@ -17,9 +17,10 @@ from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store
 from k8s_core.master.report.record import Recorder
 from k8s_core.model.config import masking
+from k8s_core.model.config.schema import VERSION
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util.job import Job
-from k8s_core.system import pillar, run
+from k8s_core.system import run, salt_minion
 from k8s_core.system.pki import issue
 
 NODES = ["controller-1", "controller-2", "controller-3"]
@@ -87,7 +88,7 @@ def site(master_pillar, minions, helpers, monkeypatch):
         return site.responses[-1]
 
     monkeypatch.setattr(Declaration, "stored", property(lambda _: stored))
-    monkeypatch.setattr(pillar, "refresh", lambda job: site.pillar)
+    monkeypatch.setattr(salt_minion, "refresh", lambda job: site.pillar)
     site.job = Job({}, {}, {}, {}, {"cp.get_file_str": lambda path, saltenv: defaults})
     monkeypatch.setattr(run, "program", program)
     monkeypatch.setattr(support.ShowStatus, "execute", lambda self, run: site.status)
@@ -118,7 +119,7 @@ def test_contents(site, runner, tmp_path, capsys):
     assert (members["status.txt"], json.loads(members["status.json"])) == ("etcd is down\n", site.status.fields)
     versions = yaml.safe_load(members["versions.yaml"])
     assert [*versions] == ["master", *NODES]
-    assert (versions[NODES[0]]["systemd"], versions["master"]["formula"]) == ("systemd 252", pillar.VERSION)
+    assert (versions[NODES[0]]["systemd"], versions["master"]["formula"]) == ("systemd 252", VERSION)
     assert {name for name in members if name.startswith("journals/")} == {
         f"journals/{node}/{unit}.log" for node in NODES for unit in node_support.UNITS
     }

@@ -10,13 +10,14 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.machine.operations import reboot
+from k8s_core.machine.operations import boot, reboot
 from k8s_core.machine.report import health
 from k8s_core.master.engine import operations
 from k8s_core.master.nodes import reboot as steps
 from k8s_core.model.controllers.causes import Cause, failed
 from k8s_core.model.runs.request import RebootArguments
 from k8s_core.model.runs.result import Outcome
+from k8s_core.system import salt_minion
 from tests.support.simulated.simulation import Cluster, Interruption
 
 NODES = ["c1", "c2", "c3"]
@@ -169,19 +170,19 @@ def node(monkeypatch, tmp_path):
     config = {"components": rows, "endpoint": {"managed": True, "address": "10.8.0.100"}}
     (tmp_path / "boot_id").write_text("first\n")
     for module, name, value in [
-        (reboot, "BOOT_ID", str(tmp_path / "boot_id")),
-        (reboot, "DRAINING", str(tmp_path / "lock")),
-        (reboot, "REQUIRED", str(tmp_path / "required")),
-        (reboot, "KERNELS", str(tmp_path / "vmlinuz-*")),
-        (reboot, "CONTAINER", str(tmp_path / "container")),
+        (boot, "BOOT_ID", str(tmp_path / "boot_id")),
+        (boot, "DRAINING", str(tmp_path / "lock")),
+        (boot, "REQUIRED", str(tmp_path / "required")),
+        (boot, "KERNELS", str(tmp_path / "vmlinuz-*")),
+        (boot, "CONTAINER", str(tmp_path / "container")),
         (reboot, "_is_served_elsewhere", lambda *_: node.failing != "address"),
         (reboot, "HANDOVER_S", 0),
-        (reboot.run, "program", node.program),
-        (reboot.pillar, "present_pillar", lambda job: {}),
+        (boot.run, "program", node.program),
+        (salt_minion, "present_pillar", lambda job: {}),
         (reboot.pillar, "valid", lambda job, pillar: config),
         (reboot.restart_lock, "held", lambda row: node.commands.append("lock") or contextlib.nullcontext()),
         (reboot.redundancy, "wait", lambda row: node.commands.append(f"ready {row['name']}")),
-        (reboot.leader, "hand_over", lambda row: node.commands.append(f"hand over, pending {reboot.status()['pending']}")),
+        (reboot.leader, "hand_over", lambda row: node.commands.append(f"hand over, pending {boot.status()['pending']}")),
     ]:
         monkeypatch.setattr(module, name, value)
     return node
@@ -205,7 +206,7 @@ def test_failed_drain_starts_everything(node, failing):
     assert {"start", "etcd", "kube-apiserver", "kube-scheduler", "kubernetes-keepalived"} <= {
         *node.commands[-1].replace(".service", "").split()
     }
-    assert reboot.status() == {"boot_id": "first", "pending": False}
+    assert boot.status() == {"boot_id": "first", "pending": False}
 
 
 @pytest.mark.parametrize(("boot_id", "system"), [("earlier", "running"), ("first", "stopping"), ("first", "")])
@@ -220,22 +221,22 @@ def test_repeated_job_does_nothing(node, boot_id, system):
 )
 def test_is_required(node, monkeypatch, file, tool, required):
     if file:
-        Path(reboot.REQUIRED).touch()
-    monkeypatch.setattr(reboot.shutil, "which", lambda name: tool is not None)
+        Path(boot.REQUIRED).touch()
+    monkeypatch.setattr(boot.shutil, "which", lambda name: tool is not None)
     node.failing = tool and "needs-restarting"
-    assert reboot.is_required() is required
+    assert boot.is_required() is required
 
 
 @pytest.fixture
-def boot(node, monkeypatch, tmp_path):
+def start_kernel(node, monkeypatch, tmp_path):
     """Return a function that installs kernels, and boots one so many seconds later."""
 
     def install(running, installed, after_s=60):
         for release in installed:
             (tmp_path / f"vmlinuz-{release}").touch()
-        monkeypatch.setattr(reboot.shutil, "which", lambda name: None)
-        monkeypatch.setattr(reboot.os, "uname", lambda: SimpleNamespace(release=running))
-        monkeypatch.setattr(reboot.time, "clock_gettime", lambda clock: -after_s)
+        monkeypatch.setattr(boot.shutil, "which", lambda name: None)
+        monkeypatch.setattr(boot.os, "uname", lambda: SimpleNamespace(release=running))
+        monkeypatch.setattr(boot.time, "clock_gettime", lambda clock: -after_s)
 
     return install
 
@@ -252,25 +253,25 @@ def boot(node, monkeypatch, tmp_path):
         ("5.14.0-427.el9.x86_64", "5.14.0-427.2.1.el9_4.x86_64"),
     ],
 )
-def test_newer_kernel_requires_a_reboot(boot, older, newer):
-    boot(older, [older, newer])
-    assert reboot.is_required()
-    boot(newer, [])
-    assert not reboot.is_required()
-    boot(older, [])
-    Path(reboot.CONTAINER).touch()
-    assert not reboot.is_required()
+def test_newer_kernel_requires_a_reboot(start_kernel, older, newer):
+    start_kernel(older, [older, newer])
+    assert boot.is_required()
+    start_kernel(newer, [])
+    assert not boot.is_required()
+    start_kernel(older, [])
+    Path(boot.CONTAINER).touch()
+    assert not boot.is_required()
 
 
 @pytest.mark.parametrize("installed", [[], ["6.1.0-59-rt-amd64"], ["6.1.0-59-amd64.dpkg-new"], ["0-rescue-0123abcd"], ["linux"]])
-def test_other_kernels_require_no_reboot(boot, installed):
-    boot("6.1.0-37-amd64", installed)
-    assert not reboot.is_required()
+def test_other_kernels_require_no_reboot(start_kernel, installed):
+    start_kernel("6.1.0-37-amd64", installed)
+    assert not boot.is_required()
 
 
-def test_kernel_that_was_updated_in_place_requires_a_reboot(boot):
-    boot("6.1.0-37-amd64", ["6.1.0-37-amd64"], after_s=-60)
-    assert reboot.is_required()
+def test_kernel_that_was_updated_in_place_requires_a_reboot(start_kernel):
+    start_kernel("6.1.0-37-amd64", ["6.1.0-37-amd64"], after_s=-60)
+    assert boot.is_required()
 
 
 def test_overdue_backup_is_no_problem(monkeypatch):

@@ -8,9 +8,9 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.etcd import hold
-from k8s_core.machine.operations import departure, reboot, repair
+from k8s_core.machine.operations import boot, departure, reboot, repair
 from k8s_core.machine.rollout import together
-from k8s_core.system import processes
+from k8s_core.system import processes, salt_minion
 
 HELD = [{"step": "ready", "held": True}, {"step": "in", "held": True}, {"step": "aside"}]  # the last as release 1.0.0 wrote it
 STARTS = {
@@ -35,10 +35,10 @@ def commands(monkeypatch):
 @pytest.fixture
 def config(monkeypatch, tmp_path):
     document = {"components": {"etcd": {"name": "etcd", "home": str(tmp_path), "neighbours": {}}}, "endpoint": {"managed": False}}
-    monkeypatch.setattr(reboot, "DRAINING", str(tmp_path / "lock"))
-    monkeypatch.setattr(reboot, "status", lambda: {"boot_id": "boot", "pending": False})
-    monkeypatch.setattr(reboot, "_schedule", lambda _: None)
-    monkeypatch.setattr(reboot.pillar, "present_pillar", lambda job: {})
+    monkeypatch.setattr(boot, "DRAINING", str(tmp_path / "lock"))
+    monkeypatch.setattr(boot, "status", lambda: {"boot_id": "boot", "pending": False})
+    monkeypatch.setattr(boot, "schedule", lambda _: None)
+    monkeypatch.setattr(salt_minion, "present_pillar", lambda job: {})
     monkeypatch.setattr(reboot.pillar, "valid", lambda job, pillar: document)
     return document
 

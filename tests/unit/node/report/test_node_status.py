@@ -4,21 +4,21 @@ import pytest
 import yaml
 
 from k8s_core.machine.report import health, inspection
+from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.controllers import causes
-from k8s_core.model.controllers.status import file_fingerprint
 from k8s_core.system.processes import Process
 
 
 @pytest.fixture
 def survey(node):
-    node.fake("system.pillar.refresh", return_value=node.opts["pillar"])
+    node.fake("system.salt_minion.refresh", return_value=node.opts["pillar"])
     node.fake("k8s_salt.errors", return_value=[])
     return node.modules["k8s_controller.survey"]
 
 
 def test_files_are_reported_as_fingerprints(survey, node, declared, material, resolve):
     pillar = {"kubernetes_controller": declared, "kubernetes_controller_pki": {**material, "a": {"directory": "in it"}}}
-    node.fake("system.pillar.refresh", return_value=pillar)
+    node.fake("system.salt_minion.refresh", return_value=pillar)
     node.fake("system.pillar.load", return_value=resolve())
     node.fake("system.processes.of_unit", lambda name: Process("active" if name == "etcd" else "inactive"))
     status = survey()
@@ -38,7 +38,7 @@ def test_invalid_pillar_is_reported_alone(survey, node):
 
 
 def test_unrendered_pillar_is_marked(survey, node):
-    node.fake("system.pillar.refresh", return_value={"_errors": ["Rendering SLS 'own' failed."]})
+    node.fake("system.salt_minion.refresh", return_value={"_errors": ["Rendering SLS 'own' failed."]})
     status = survey()
     assert (status["unrendered"], len(status["errors"])) == (True, 1)
 

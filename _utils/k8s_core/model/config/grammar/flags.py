@@ -9,6 +9,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.grammar.kinds import Invalid, Json, Place, Table, ValueKind
 
+WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
 # These lists exist because no binary can be asked for a flag's type while an SLS renders. The preflight does ask the binary, and
 # a test compares the lists with all binaries.
 # Flags that Kubernetes takes once per element and never splits at commas: stringArray, namedCertKey and a mapStringString

@@ -18,6 +18,7 @@ from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Components, Config, Settings
 from k8s_core.model.config.validate import nesting, node_errors
 from k8s_core.model.util import messages, net, paths
+from k8s_core.model.util.paths import SHARED
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
 # The unit options that affect a process's environment variables.
@@ -39,11 +40,6 @@ ASKED_BY = (
     *("peer-cert-file", "peer-key-file", "trusted-ca-file"),
 )
 LEAST_QUOTA = 10 * 1000 * 1000  # bytes; an empty cluster has more than one MB
-# System directories, which no component may own.
-SHARED = re.compile(
-    r"/(bin|boot|dev|etc|home|lib|lib64|media|mnt|opt|proc|root|run|sbin|srv|sys|tmp|usr|var)?"
-    r"|/usr/local|/var/(cache|lib|log|spool|tmp)"
-)
 
 
 # -- keys with each other ---------------------------------------------------------------------------------------------

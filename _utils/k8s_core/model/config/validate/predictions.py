@@ -10,13 +10,12 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from k8s_core.model.config.grammar.flags import WRITTEN
 from k8s_core.model.config.parse import fields
 from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.config.types import Component, ControllerConfig
-from k8s_core.model.config.validate import consistency
-from k8s_core.model.util.paths import holds
+from k8s_core.model.util.paths import SHARED, holds
 
-WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
 # With ProtectSystem=strict, a unit can write only to these paths, to ReadWritePaths, and to those of options that match MORE.
 WRITABLE = ("/dev", "/proc", "/tmp", "/var/tmp")  # noqa: S108 (each unit has its own)
 MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
@@ -81,7 +80,7 @@ def unwritable(component: Component) -> dict[str, str]:
         if not path.startswith("/") or any(holds(place, path) for place in places):
             continue
         above = path if flag.endswith("-dir") else posixpath.dirname(path)
-        own = f"{above}/{component['name']}" if consistency.SHARED.fullmatch(above) else above
+        own = f"{above}/{component['name']}" if SHARED.fullmatch(above) else above
         messages[path] = (
             f"{PILLAR}:{component['key']}:settings:{flag}: {component['name']} may not write to {path}. Let it write to a "
             f'directory of its own, and name that in {PILLAR}:{component["key"]}:directories, such as `{own}: "0750"`.'
