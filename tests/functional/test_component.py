@@ -1034,8 +1034,8 @@ def connected(node, rows, apply):
     api.run()
     api.changed = api.declare({"settings": {"v": 4}})
     node.fake("machine.clients.apiserver.is_ready", return_value=True)
-    node.fake("machine.probe.connections._ask", lambda api_server, names=None: {"kubelet w1": api.error()})
-    with mock.patch.dict(node.core.names("machine.probe.connections"), RECONNECT_S=0.5):
+    node.fake("machine.rollout.connections._ask", lambda api_server, names=None: {"kubelet w1": api.error()})
+    with mock.patch.dict(node.core.names("machine.rollout.connections"), RECONNECT_S=0.5):
         yield api
 
 

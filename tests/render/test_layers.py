@@ -191,6 +191,38 @@ def files_with(kinds, pattern):
     }
 
 
+def test_only_downloads_use_a_library_for_http():
+    users = {
+        name for name, path in MODULES.items() for module, _ in imports(parse(path)) if module in ("requests", "urllib.request")
+    }
+    assert users == {"system.mirror"}
+    assert files_with(ast.Call, r"ssl\.(SSLContext|create_default_context)\(|HTTPSConnection\(") == {"system.https"}
+
+
+def test_only_clients_read_and_write_objects():
+    """The others ask a server how it is, and for nothing that it stores."""
+    users = files_with(ast.Attribute, r"\bhttps\.(request|Session|greet)\b")
+    assert {name for name in users if not name.startswith("machine.clients.")} == {
+        "_modules/k8s_health",  # a deprecated function, whose caller names the path
+        "machine.kubelet.machine",  # /livez of the endpoint
+        "machine.operations.reboot",  # /readyz at the shared address
+        "machine.probe.consensus",  # /health of an external etcd
+        "machine.probe.damage",  # /metrics of etcd
+        "machine.probe.installer",  # /version and /members of predecessors
+        "machine.probe.triage",  # /version and /health of etcd
+        "machine.probe.vip",  # /readyz at the shared address
+        "machine.rehearsal.canaries",  # /metrics of the controller manager
+        "machine.report.inspection",  # /healthz of the kubelet
+    }
+
+
+def test_probes_change_no_file_and_no_unit():
+    changes = (
+        r"\b(files|os|shutil)\.(write|move|remove\w*|unlink|rename|replace|rmtree|makedirs|ch(mod|own))\(|systemctl\(.(?!show)"
+    )
+    assert [name for name in files_with(ast.Call, changes) if name.startswith("machine.probe.")] == []
+
+
 def test_only_the_helper_sleeps():
     assert files_with(ast.Call, r"\bsleep\(") == {
         "system.waiting",

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from k8s_core.machine.rehearsal import baseline, sandbox
+from k8s_core.model.util.units import MIB
 from tests.support.nodes import busy
 from tests.support.nodes.busy import document, flags, manifest, once, report, run
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, variant
@@ -22,7 +23,7 @@ def cluster(bare_shared):
     for node in cluster.lab.nodes[1:]:
         node.kill()
     run(cluster, "deploy")
-    ballast = {"ballast": base64.b64encode(os.urandom(baseline.MIB - 1024)).decode()}
+    ballast = {"ballast": base64.b64encode(os.urandom(MIB - 1024)).decode()}
     for first in range(0, baseline.SMALL_MIB + 10, 10):
         names = [f"ballast-{number}" for number in range(first, first + 10)]
         busy.create(cluster.kubectl, *(document("v1", "ConfigMap", "default", name, binaryData=ballast) for name in names))

@@ -8,16 +8,16 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from typing import IO
 
-from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
+from k8s_core.model.util.units import MIB
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 
 
 @contextlib.contextmanager
 def writing(stream: IO[bytes]) -> Iterator[tarfile.TarFile]:
-    with tarfile.open(fileobj=stream, mode="w|", bufsize=backup.MIB) as archive:
-        vars(archive)["copybufsize"] = backup.MIB  # an argument that the types of tarfile.open lack
+    with tarfile.open(fileobj=stream, mode="w|", bufsize=MIB) as archive:
+        vars(archive)["copybufsize"] = MIB  # an argument that the types of tarfile.open lack
         yield archive
 
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile, BackupNote, Listing
+from k8s_core.model.util.units import MIB
 from k8s_core.system import age, archives, files, waiting
 
 MAX_NOTE_BYTES = 4096
@@ -57,7 +58,7 @@ def store(
                     archive.add(snapshot, backup.SNAPSHOT)
             else:
                 with open(snapshot, "rb") as source:
-                    shutil.copyfileobj(source, stream, backup.MIB)
+                    shutil.copyfileobj(source, stream, MIB)
         files.move(f"{path}.part", path)
     finally:
         with suppress(FileNotFoundError):

@@ -16,6 +16,7 @@ import pathlib
 import pwd
 import re
 import shlex
+import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
@@ -71,6 +72,11 @@ def naming(path: str) -> Iterator[None]:
 def remove(path: str) -> None:
     with suppress(FileNotFoundError):
         os.unlink(path)
+
+
+def remove_tree(path: str) -> None:
+    """Remove a file, a link, or a directory with all that it has."""
+    (shutil.rmtree if os.path.isdir(path) and not os.path.islink(path) else remove)(path)
 
 
 def remove_empty(*directories: str) -> None:

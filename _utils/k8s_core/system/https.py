@@ -1,6 +1,6 @@
 """
-The only TLS client of the formula. It verifies servers against a CA file, ignores proxies of the environment, and limits time
-and size of each whole request, whatever the server sends.
+This is the TLS client for the cluster's own servers. It verifies them against a CA file, ignores proxies of the environment, and
+limits time and size of each whole request, whatever the server sends. Downloads need proxies and redirects: see ``mirror``.
 """
 
 import http.client
@@ -11,11 +11,11 @@ import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypedDict
 
+from k8s_core.model.util.units import MIB
 from k8s_core.system import outages
 from k8s_core.system.waiting import Deadline
 
 TIMEOUT_S = 5  # to connect; by default also for a whole request, and for each silence in one that may take longer
-MIB = 1 << 20
 PIECE = 1 << 16  # bytes that are read at once
 Greeting = Literal["refused", "taken", "none"]  # see ``greet``
 

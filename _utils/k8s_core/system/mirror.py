@@ -18,6 +18,7 @@ import salt.utils.http
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Download
 from k8s_core.model.util import digests, messages
+from k8s_core.model.util.units import MIB
 from k8s_core.system import checksums, salt_minion
 from k8s_core.system.waiting import Deadline
 
@@ -25,7 +26,6 @@ if TYPE_CHECKING:  # it is slow to import and few jobs download, so only the fun
     import requests
 
 MASTER, PLAIN = "salt://", "http://"
-MIB = 1 << 20
 MOST_MIB = 1024  # of one file: the largest that is published has some 100
 SUMS_MIB = 1
 WHOLE = 20  # a whole download may take this many times the limit for one response

@@ -12,11 +12,12 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model.util.units import MIB
 from k8s_core.system import files
 from k8s_core.system.waiting import Deadline
 
 TIMEOUT_S = 120
-MOST_MIB, MIB = 16, 1 << 20
+MOST_MIB = 16
 PIECE = 1 << 16  # bytes that are read at once
 NOT_STARTED = (126, 127)  # setpriv's exit statuses for that
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"

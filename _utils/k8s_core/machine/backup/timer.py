@@ -8,7 +8,6 @@ import contextlib
 import glob
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -198,7 +197,7 @@ def _scratch(directory: str) -> Iterator[str]:
         f"etcd-{backup.ANY_STAMP}.db.gz*.part",
     ):
         for path in glob.glob(f"{glob.escape(directory)}/{pattern}"):
-            (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
+            files.remove_tree(path)
     with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=directory) as scratch:
         yield scratch
 

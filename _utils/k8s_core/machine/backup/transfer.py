@@ -16,6 +16,7 @@ from k8s_core.model.backups import backup, sealed
 from k8s_core.model.config.types import Components
 from k8s_core.model.runs.order import Order
 from k8s_core.model.util.job import Job
+from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files, run
 
 TIMEOUT_S = 600
@@ -43,7 +44,7 @@ def gzip(path: str) -> str:
     """Replace a file by ``path``.gz, and return the SHA-256 of that."""
     digest = hashlib.sha256()
     with open(path, "rb") as source, open(f"{path}.gz", "wb", opener=files.private) as target:
-        while block := source.read(backup.MIB):
+        while block := source.read(MIB):
             member = backup.compress(block)
             digest.update(member)
             target.write(member)
@@ -125,7 +126,7 @@ def sweep(directory: str) -> None:
     patterns = (f"{PREFIX}{backup.ANY_STAMP}.db*", f"{PREFIX}{'[0-9a-f]' * 16}.db.part", f"{snapshot.PLACE}{PREFIX}*.db*")
     for path in [path for pattern in patterns for path in glob.glob(f"{glob.escape(directory)}/{pattern}")]:
         if time.time() - os.path.getmtime(path) > OLD_S:
-            (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
+            files.remove_tree(path)
 
 
 def clear(path: str) -> None:

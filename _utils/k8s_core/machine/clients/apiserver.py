@@ -170,6 +170,14 @@ def running(api: Instance, generation: str) -> Iterator[Instance]:
         yield {"name": api["name"], "address": api["address"], "port": api["port"], "home": home, "stands_for": api["home"]}
 
 
+def get(address: str, port: int, path: str, authority: str | None, pair: tuple[str, str] | None, **options: Any) -> Object:
+    """Return an object from an API server that is not this machine's live one. Raises FormulaError, OSError and ValueError."""
+    response = https.request(address, port, path, authority, pair, **options)
+    if error := error_of(response):
+        raise FormulaError(error)
+    return dict(json.loads(response["body"]))
+
+
 def peek(api: Instance, path: str) -> Object | None:
     """Return an object, or None if the API server does not return it at once, for whatever reason."""
     with suppress(FormulaError):

@@ -77,7 +77,7 @@ def is_etcd_leader(job: Job) -> bool:
 
 def is_intact(home: str, name: str) -> bool:
     contents = disk.read(os.path.join(home, "generations", name))
-    return bool(contents) and disk.digest_of(contents) == disk.digest_in(name)
+    return bool(contents) and disk.is_intact(contents, name)
 
 
 def prune_generations(home: str, keep: int) -> list[str]:

@@ -12,8 +12,9 @@ from k8s_core.machine.clients import etcdctl
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import space
 from k8s_core.model.util import clock
+from k8s_core.model.util.units import MIB
 
-SMALL = 16 * space.MIB  # of data in use: a member reads as much without a pause that its clients notice
+SMALL = 16 * MIB  # of data in use: a member reads as much without a pause that its clients notice
 MOST_S = 300  # for a compaction, and for one member's data
 
 

@@ -19,9 +19,9 @@ from k8s_core.machine.clients import etcdctl
 from k8s_core.model.backups import backup
 from k8s_core.model.config.types import Component
 from k8s_core.model.util import clock, messages
+from k8s_core.model.util.units import MIB
 from k8s_core.system import files, run
 
-MIB = 1 << 20
 DRAFT, PLACE = "snapshot.db", ".snapshot-"  # while it is written: its name, and how that of its directory begins
 KEPT = f"etcd-{backup.ANY_STAMP}-before-*.db"
 ALL_S = 300  # for a program that reads or writes all of the data

@@ -107,14 +107,14 @@ def as_prepared(component: Component, name: str | None) -> Files:
     if not name:
         return {}
     present = disk.read(os.path.join(component["home"], "generations", name))
-    if not present or disk.digest_of(present) == disk.digest_in(name):
+    if not present or disk.is_intact(present, name):
         return present
     groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), component["group"]}
     for group in groups:
         original = {
             file: entry._replace(user="root", group=group, mode=_mode(component, file)) for file, entry in present.items()
         }
-        if disk.digest_of(original) == disk.digest_in(name):
+        if disk.is_intact(original, name):
             return original
     return present
 

@@ -133,6 +133,11 @@ def digest_in(name: str) -> str:
     return name.partition(".")[0]
 
 
+def is_intact(files: Files, name: str) -> bool:
+    """Tell whether a generation's files are still those whose digest is in its name."""
+    return digest_of(files) == digest_in(name)
+
+
 def text_of(files: Files, name: str) -> str:
     return files[name].text if name in files else ""
 

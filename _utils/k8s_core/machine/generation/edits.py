@@ -1,7 +1,8 @@
 """
 This module finds the files of a controller that somebody has edited on the machine.
 
-Such an edit may be what keeps the cluster running, so only an operator's deploy replaces it, and never a renewal.
+Such an edit may be what keeps the cluster running, so a renewal leaves it to an operator's deploy. ``decision.kept_edits`` has
+the exceptions: the component is down, or its certificate would expire otherwise.
 """
 
 import os
@@ -21,7 +22,7 @@ MARK, MARK_TEXT = ".edited", "This generation has files that were edited on this
 
 
 def are_kept(job: Job) -> bool:
-    """Tell whether this state run belongs to a renewal, which replaces no edited file."""
+    """Tell whether this state run belongs to a renewal, which tries to keep edited files."""
     return bool(job.pillar.get(KEEP_EDITS))
 
 
@@ -49,7 +50,7 @@ def of_endpoint(home: str, units: tuple[str, ...]) -> list[str]:
     """Return the paths of the edited ``units`` of HAProxy and keepalived, and of their generation if it was edited."""
     if not (name := _settled(home)):
         return []
-    paths = [path for unit in units for path in _edited_copy(home, f"{unit}.service", unit)]
+    paths = [path for unit in units for path in _edited_copy(unit, f"{home}/live/{unit}.service")]
     return [*paths, f"{home}/live/"] if _is_edited(disk.read(f"{home}/live"), name) else paths
 
 
@@ -57,7 +58,7 @@ def carried(component: Component, live: disk.Files, name: str) -> disk.Files:
     """Return the files that a copy of the live generation needs to keep the edits, that of systemd's unit included."""
     group = live["start"].group
     mark = {MARK: disk.GenerationFile(MARK_TEXT, "0640", "root", group, secret=False)}
-    if paths := _unit(component):
+    if _settled(component["home"]) and (paths := _unit(component)):
         return {"unit": disk.GenerationFile(files.text(paths[0]), "0644", "root", group, secret=False), **mark}
     return mark if _is_edited(live, name) else {}
 
@@ -69,17 +70,17 @@ def _settled(home: str) -> str | None:
 
 
 def _is_edited(generation: disk.Files, name: str) -> bool:
-    return MARK in generation or disk.digest_of(generation) != disk.digest_in(name)
+    return MARK in generation or not disk.is_intact(generation, name)
 
 
 def _unit(component: Component) -> list[str]:
-    return _edited_copy(component["home"], "unit", component["name"])
+    return _edited_copy(component["name"], f"{component['home']}/live/unit")
 
 
-def _edited_copy(home: str, file: str, unit: str) -> list[str]:
+def _edited_copy(unit: str, original: str) -> list[str]:
     """Return the path of systemd's copy of a live file, if it differs; otherwise nothing."""
-    text = files.text(path := f"{service.UNITS}/{unit}.service")
-    return [path] if text and _settled(home) and text != files.text(f"{home}/live/{file}") else []
+    path = f"{service.UNITS}/{unit}.service"
+    return [path] if service.copy_differs(unit, original) and files.text(path) else []
 
 
 def _of_other_issuers(live: disk.Files, declared: disk.Files) -> list[str]:

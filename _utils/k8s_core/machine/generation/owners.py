@@ -188,7 +188,7 @@ def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
 def _generation(component: Component, name: str) -> Iterator[Drift]:
     """Yield the paths of a generation whose owner or mode has changed. That cannot be known if their content has changed too."""
     directory, prepared = f"{component['home']}/generations/{name}", build.as_prepared(component, name)
-    if not prepared or disk.digest_of(prepared) != disk.digest_in(name):
+    if not prepared or not disk.is_intact(prepared, name):
         return
     for part, file in {"": prepared["start"]._replace(mode=f"{build.DIRECTORY_MODE:04o}"), **prepared}.items():
         path, owner, mode = f"{directory}/{part}".rstrip("/"), Account(file.user, file.group), int(file.mode, 8)

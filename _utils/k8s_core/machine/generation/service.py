@@ -15,7 +15,11 @@ UNIT_MODE = 0o600  # nothing in it is secret, but the CIS benchmark wants it so 
 
 def unit_differs(component: Instance) -> bool:
     """Tell whether systemd's unit file differs from the live generation's."""
-    return files.text(f"{UNITS}/{component['name']}.service") != files.text(f"{component['home']}/live/unit")
+    return copy_differs(component["name"], f"{component['home']}/live/unit")
+
+
+def copy_differs(unit: str, original: str) -> bool:
+    return files.text(f"{UNITS}/{unit}.service") != files.text(original)
 
 
 def unit_exposed(component: Instance) -> bool:

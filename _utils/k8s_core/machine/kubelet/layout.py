@@ -19,7 +19,7 @@ from k8s_core.model.config import masking, node_schema
 from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.nodes import node_files, node_reports
 from k8s_core.model.pki import pem
-from k8s_core.system import files
+from k8s_core.system import files, observations
 
 CONFIG, UNITS, STATE = "/etc/kubernetes", "/etc/systemd/system", "/var/lib/kubelet"
 RUNTIME_CONFIG = node_schema.runtime_path(node_schema.RUNTIME_CONFIG)
@@ -64,6 +64,7 @@ def stored(name: str) -> dict[str, str]:
     return _texts(f"{HOME}/generations/{name}")
 
 
+@observations.observed
 def _texts(directory: str) -> dict[str, str]:
     return {name: files.text(f"{directory}/{name}") for name in sorted(os.listdir(directory))} if os.path.isdir(directory) else {}
 

@@ -1,6 +1,5 @@
 """The first part of the gate: the kubelet runs and reports. The node asks the API itself, so this needs no master."""
 
-import json
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
@@ -11,7 +10,7 @@ from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.util import clock, net
-from k8s_core.system import https, processes
+from k8s_core.system import processes
 from k8s_core.system.waiting import Deadline
 
 WINDOW_S = 5  # in which a kubelet posts its first status, and a kube-proxy with a bad configuration exits
@@ -65,7 +64,4 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
 def _get(path: str) -> dict[str, Any]:
     host, port = net.place(layout.server())
     pair = layout.place("kubelet.crt"), layout.place("kubelet.key")
-    response = https.request(str(host), port or 443, path, layout.place("ca.crt"), pair)
-    if error := apiserver.error_of(response):
-        raise FormulaError(error)
-    return dict(json.loads(response["body"]))
+    return apiserver.get(str(host), port or 443, path, layout.place("ca.crt"), pair)

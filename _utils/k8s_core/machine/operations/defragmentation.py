@@ -9,11 +9,11 @@ from k8s_core.machine.etcd import leader as etcd_leader
 from k8s_core.machine.etcd import quota, restart_lock
 from k8s_core.machine.probe import gate, redundancy
 from k8s_core.model.config.types import Component
-from k8s_core.model.etcd import space
 from k8s_core.model.etcd.space import Usage
+from k8s_core.model.util.units import MIB
 
 # The least that is worth freeing: a share of the database, and an absolute size for a small one.
-MIN_SHARE, MIN_BYTES = 0.1, 16 * space.MIB
+MIN_SHARE, MIN_BYTES = 0.1, 16 * MIB
 
 
 def due(etcd: Component) -> Usage | None:

@@ -9,7 +9,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import revision
 from k8s_core.machine.etcd import datadir, hold, members, restart_lock, survey
 from k8s_core.machine.generation import adoption, belongings, disk, service
-from k8s_core.machine.probe import connections
+from k8s_core.machine.rollout import connections
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.transition import How, MembershipChange

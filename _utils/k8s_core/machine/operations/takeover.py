@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import shutil
 import zlib
 from collections.abc import Collection, Iterable
 
@@ -143,7 +142,7 @@ def revert(component: Component, test: bool) -> Changes:
         if is_live:
             promotion.revert(component, record)
         for path in (f"{component['home']}/{name}" for name in departure.OURS):
-            (shutil.rmtree if os.path.isdir(path) and not os.path.islink(path) else files.remove)(path)
+            files.remove_tree(path)
         if not any(adoption.load(name) for name in ORDER if name != component["name"]):  # the others need them until then
             owners.put_back(record.get("places", {}))
         adoption.forget(component["name"])

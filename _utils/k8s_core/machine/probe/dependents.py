@@ -1,12 +1,11 @@
 """How the nodes of another installer find DNS and the API, as far as this controller's kubelet and API server tell."""
 
-import json
 import re
 import socket
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from k8s_core.errors import describe, suppress
+from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.generation import live
 from k8s_core.machine.probe import installer
@@ -16,7 +15,7 @@ from k8s_core.model.checks import guarantees
 from k8s_core.model.config.schema import listed
 from k8s_core.model.config.types import Settings
 from k8s_core.model.util import net
-from k8s_core.system import files, https, observations
+from k8s_core.system import files, observations
 
 Reader = Callable[[str], Mapping[str, Any] | None]  # returns the object at a path of the API, if it can
 SAMPLE, TIMEOUT_S = 32, 5  # kubelets that are asked, and for each request
@@ -27,11 +26,10 @@ def reader(flags: Settings) -> Reader:
 
     def read(path: str) -> Mapping[str, Any] | None:
         pair = live.proxy_pair(flags) or live.client_pair(flags)
-        with suppress(OSError, ValueError):
-            response = https.request(
+        with suppress(FormulaError, OSError, ValueError):
+            return apiserver.get(
                 *installer.api_place(flags), path, None, pair, headers=apiserver.FORMULA_USER, whole_s=TIMEOUT_S, most_mib=16
             )
-            return dict(json.loads(response["body"])) if response["status"] == 200 else None
         return None
 
     return read

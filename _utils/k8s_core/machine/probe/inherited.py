@@ -83,7 +83,7 @@ def _damaged_files(component: Component, unit: Process) -> list[Finding]:
     errors, binary, live = [], disk.binary(home), disk.links(home)["live"] or ""
     if binary and not os.access(binary.path, os.X_OK):
         errors.append(f"{binary.path} is missing or not executable")
-    if disk.digest_of(disk.read(f"{home}/generations/{live}")) != disk.digest_in(live):
+    if not disk.is_intact(disk.read(f"{home}/generations/{live}"), live):
         errors.append(f"the files in {home}/live were changed")
     elif service.unit_differs(component):
         errors.append("its unit was changed")

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from k8s_core.errors import describe, suppress
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.util.units import MIB
 
-MIB = 1024 * 1024
 LEAST_FILES = 1000  # that can still be made; a run makes some hundred
 # etcd makes the next file of its log, of 64 MB, before it needs it, and exits if it cannot.
 NEXT_LOG_MIB = 64

@@ -16,10 +16,11 @@ from k8s_core.model.config.grammar.flags import WRITTEN
 from k8s_core.model.config.schema import API, listed
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.formats import go_yaml
+from k8s_core.model.util.units import MIB
 from k8s_core.system import files, processes
 
 MEMORY = "/dev/shm"  # noqa: S108 (the file has no name)
-MIB, SMALL_MIB = 1 << 20, 256
+SMALL_MIB = 256
 SMALL_SHARE, MEMORY_SHARE = 1 / 8, 1 / 4  # of the available memory: for a small copy, and for one that fits on no disk
 DISK_RESERVE = 0.15  # with a smaller share of its disk free, a kubelet begins to evict pods
 # Flags that only connect the components with each other, with their keys and with the rehearsal.

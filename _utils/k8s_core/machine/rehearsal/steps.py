@@ -28,10 +28,11 @@ from k8s_core.model.config.schema import API, API_CLIENTS, MANAGER, ORDER, SCHED
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.controllers.status import same_data
 from k8s_core.model.util import messages
+from k8s_core.model.util.units import MIB
 from k8s_core.system import processes, waiting
 from k8s_core.system.waiting import Deadline
 
-BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
+BASE_MIB, FOR_DATA = 2048, 4  # four processes take 700 to 900 MiB, and of some kinds several times their size
 CORRECT = (
     "Correct the pillar: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more time, "
     "raise kubernetes_controller:rollout:rehearsal:timeout_s."

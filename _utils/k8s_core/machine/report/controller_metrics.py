@@ -24,6 +24,7 @@ from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.pki import pem
 from k8s_core.model.util.job import Job
+from k8s_core.model.util.units import MIB
 from k8s_core.system import files, observations, pillar, salt_minion
 from k8s_core.system.pki import expiry
 
@@ -113,7 +114,7 @@ def _of_generations(components: Components) -> Iterable[Metric]:
         yield Metric("failed", labels, wanted in store.failures(component["home"]))
         yield Metric("cut_off", labels, links["live"] != links["good"])
         for directory, free in space.free_mib(component).items():
-            yield Metric("free_bytes", {**labels, "directory": directory}, free * space.MIB)
+            yield Metric("free_bytes", {**labels, "directory": directory}, free * MIB)
 
 
 def _changes(component: Component) -> dict[str, Any]:

@@ -8,7 +8,8 @@ from k8s_core.errors import NotYetAvailable, describe, suppress
 from k8s_core.machine.cluster import identity, revision
 from k8s_core.machine.etcd import quota
 from k8s_core.machine.generation import adoption, difference, disk, edits, owners, renewal, service, store
-from k8s_core.machine.probe import connections, foreign, gate
+from k8s_core.machine.probe import foreign, gate
+from k8s_core.machine.rollout import connections
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers import change
 from k8s_core.system import processes
@@ -68,8 +69,9 @@ def kept_edits(component: Component, changes: change.Changes) -> list[str]:
     """
     if not edits.are_kept(component["job"]) or not (paths := edits.of_component(component)):
         return []
-    is_expiring = _replaced_expiring(component, changes) - renewal.due(component, is_refused=False).keys()
-    return paths if processes.of_unit(component["name"]).pid and not is_expiring else []
+    expiring = _replaced_expiring(component, changes)
+    would_expire = expiring and expiring - renewal.due(component, is_refused=False).keys()
+    return paths if processes.of_unit(component["name"]).pid and not would_expire else []
 
 
 def _replaced_expiring(component: Component, changes: change.Changes) -> set[str]:

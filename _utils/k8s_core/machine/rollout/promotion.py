@@ -19,9 +19,9 @@ from k8s_core.machine.cluster import admission, identity, revision
 from k8s_core.machine.etcd import datadir, hold, leader, members, quota, restart_lock, snapshot
 from k8s_core.machine.generation import adoption, difference, disk, owners, renewal, service, store
 from k8s_core.machine.preflight import published, versions
-from k8s_core.machine.probe import connections, foreign, gate, redundancy, vip
+from k8s_core.machine.probe import foreign, gate, redundancy, vip
 from k8s_core.machine.rehearsal import stamps, steps
-from k8s_core.machine.rollout import decision, predecessor
+from k8s_core.machine.rollout import connections, decision, predecessor
 from k8s_core.model.adoption.inspection import origin
 from k8s_core.model.backups import restore
 from k8s_core.model.config.types import Component

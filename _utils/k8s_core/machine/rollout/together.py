@@ -3,7 +3,7 @@
 from k8s_core.machine.cluster import revision
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.generation import disk, owners, service, store
-from k8s_core.machine.probe import connections
+from k8s_core.machine.rollout import connections
 from k8s_core.model.config.types import Component, Components
 from k8s_core.system import processes
 

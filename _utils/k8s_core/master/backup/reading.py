@@ -24,8 +24,9 @@ from typing import IO, Any, cast
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import signing
 from k8s_core.model.backups import backup
-from k8s_core.model.backups.backup import MIB, ArchivedFile, Contents
+from k8s_core.model.backups.backup import ArchivedFile, Contents
 from k8s_core.model.pki import pem
+from k8s_core.model.util.units import MIB
 from k8s_core.system import age, backups, files
 
 DECOMPRESSORS = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}

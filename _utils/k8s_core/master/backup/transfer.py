@@ -26,6 +26,7 @@ from k8s_core.master.minions import orders
 from k8s_core.model.backups import backup, sealed
 from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.runs.order import Order
+from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files
 
 WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
@@ -75,7 +76,7 @@ def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
             backups.require_room(os.path.dirname(target), size - file.tell(), f"the file from {minion}")
             file.truncate(min(file.tell(), size) // PIECE * PIECE)
             file.seek(0)
-            while block := file.read(backup.MIB):
+            while block := file.read(MIB):
                 digest.update(block)
             for piece in _pieces(run, minion, offer, file.tell(), size):
                 digest.update(piece)
@@ -90,7 +91,7 @@ def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
 
 def _pieces(run: Run, minion: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:
     opts, failures = run.transport.opts, 0
-    limit = int(opts.get("file_recv_max_size", 0)) * backup.MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
+    limit = int(opts.get("file_recv_max_size", 0)) * MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
     progress, advised = TransferProgress(run, f"fetching from {minion}", size, offset), False
     while offset < size:
         if not limit and not advised and size > EVENT_WINDOW:

@@ -16,13 +16,13 @@ from typing import Any, NamedTuple, TypedDict
 from k8s_core.errors import suppress
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.util import encoding
+from k8s_core.model.util.units import MIB
 
 SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
 KEYS, SIGNATURE = "master.tar.age", "master.json"  # replace PILLAR and PKI in an encrypted backup
 NAME = re.compile(r"(kubernetes|etcd)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z")  # an etcd-… has no keys
 FILE = re.compile(rf"({NAME.pattern})\.(?:tar|db\.gz)(?:\.age)?")
 INDEX, PROOF = ".json", ".proven"  # suffixes of the files beside a backup: its ``BackupNote``, and when it passed a drill
-MIB = 1 << 20
 RESERVE = 64 * MIB  # the disk space that a backup leaves free
 SAMPLE, SAMPLES = 2048, 8
 STAMP = "%Y%m%dT%H%M%SZ"

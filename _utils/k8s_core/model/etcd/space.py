@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple
 
 from k8s_core.errors import suppress
+from k8s_core.model.util.units import MIB
 
-MIB = 1 << 20
 # etcd's error when it is full: all members are healthy, and accept no writes.
 NO_SPACE = re.compile(r"alarm:NOSPACE|Active Alarm\(s\): (NOSPACE ?)+$")
 DEFAULT = 2 << 30  # etcd's default quota: https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota
