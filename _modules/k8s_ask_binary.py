@@ -1,4 +1,4 @@
-"""This module asks a binary which flags it accepts. Its functions keep callers of release 0.1.0 working."""
+"""Deprecated. This module asks a binary which flags it accepts. Its functions keep callers of release 0.1.0 working."""
 
 import k8s_core
 

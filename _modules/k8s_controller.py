@@ -71,11 +71,6 @@ def call(
         return __salt__[function](*args, **kwargs)
 
 
-def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> ControllerStatus:
-    """Deprecated. Alias of ``survey``."""
-    return survey(known, lost)
-
-
 def report() -> dict[str, Any]:
     """Internal. Return the ids of etcd's members and cluster, and the UID of kube-system."""
     return inspection.cluster(pillar.components(JOB, fresh=True))
@@ -117,3 +112,8 @@ def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[s
     config = pillar.valid(JOB, pillar={**salt_minion.refresh(JOB), **overrides})
     changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
     return early.refusals(config["components"], changing, has_final_files)
+
+
+def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> ControllerStatus:
+    """Deprecated. Alias of ``survey``."""
+    return survey(known, lost)

@@ -1,4 +1,4 @@
-"""This module merges the pillar over the defaults. Its functions keep callers of release 0.1.0 working."""
+"""Deprecated. This module merges the pillar over the defaults. Its functions keep callers of release 0.1.0 working."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""This module queries this controller's etcd member. It keeps callers of release 0.1.0 working."""
+"""Deprecated. This module queries this controller's etcd member. It keeps callers of release 0.1.0 working."""
 
 import k8s_core
 

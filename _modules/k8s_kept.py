@@ -1,4 +1,4 @@
-"""This module archives the master's certificates and keys. Its functions keep callers of release 0.1.0 working."""
+"""Deprecated. This module archives the master's certificates and keys. Its functions keep callers of release 0.1.0 working."""
 
 from contextlib import AbstractContextManager
 

@@ -1,4 +1,4 @@
-"""This module reads and writes kubeconfig files. Its functions keep callers of release 0.1.0 working."""
+"""Deprecated. This module reads and writes kubeconfig files. Its functions keep callers of release 0.1.0 working."""
 
 from typing import Any
 

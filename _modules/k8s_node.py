@@ -1,6 +1,6 @@
 """
-This module has the functions that the master calls on nodes, and those that it calls on a controller to read or change Node
-objects. ``k8s_core.model.nodes.node_reports`` describes the results.
+This module has a node's metrics, the functions that the master calls on nodes, and those that it calls on a controller to read
+or change Node objects. ``k8s_core.model.nodes.node_reports`` describes the results.
 """
 
 import contextlib
@@ -26,6 +26,27 @@ from k8s_core.model.nodes.node_gate import Observation, WorkloadReadiness
 from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest, Update, Vitals
 from k8s_core.system import files, salt_minion, synced
 from k8s_core.system.loader import JOB, __salt__
+
+
+def metrics(path: str | None = None) -> str:
+    """
+    Return the health of this node's machine and programs as Prometheus metrics, or write them to a file.
+
+    path
+        Absolute path of a ``.prom`` file in the node exporter's textfile collector directory (default: return the metrics).
+
+    docs/monitoring.md lists the metrics and shows how to schedule this function.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-call k8s_node.metrics /var/lib/prometheus/node-exporter/kubernetes_node.prom
+    """
+    text = as_metrics.formatted(as_metrics.of_kubelet(JOB))
+    if path:
+        files.write(path, text, mode="0644")
+    return path or text
 
 
 def survey(
@@ -153,27 +174,6 @@ def clear_network(ranges: list[str]) -> bool:
 def journals() -> dict[str, Any]:
     """Internal. Return the support data of kubelet, kube-proxy and containerd, in the format of ``k8s_support.collect``."""
     return support.of_kubelet()
-
-
-def metrics(path: str | None = None) -> str:
-    """
-    Return the health of this node's machine and programs as Prometheus metrics, or write them to a file.
-
-    path
-        Absolute path of a ``.prom`` file in the node exporter's textfile collector directory (default: return the metrics).
-
-    docs/monitoring.md lists the metrics and shows how to schedule this function.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-call k8s_node.metrics /var/lib/prometheus/node-exporter/kubernetes_node.prom
-    """
-    text = as_metrics.formatted(as_metrics.of_kubelet(JOB))
-    if path:
-        files.write(path, text, mode="0644")
-    return path or text
 
 
 def remove() -> bool:

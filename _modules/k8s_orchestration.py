@@ -1,6 +1,6 @@
 """
-This module has the functions that the orchestrations of release 0.2.0 called on the master while they rendered. It keeps a site's
-own orchestrations working.
+Deprecated. This module has the functions that the orchestrations of release 0.2.0 called on the master while they rendered. It
+keeps a site's own orchestrations working.
 
 ``cfg`` is the configuration of the cluster, as ``map.jinja`` has it.
 """

@@ -1,4 +1,6 @@
-"""This module matches the resource patterns of an encryption configuration. It keeps callers of release 0.1.0 working."""
+"""
+Deprecated. This module matches the resource patterns of an encryption configuration. It keeps callers of release 0.1.0 working.
+"""
 
 import k8s_core
 

@@ -1,4 +1,4 @@
-"""This module inspects the master's certificates. It keeps callers of release 0.1.0 working."""
+"""Deprecated. This module inspects the master's certificates. It keeps callers of release 0.1.0 working."""
 
 import k8s_core
 

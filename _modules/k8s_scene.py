@@ -1,4 +1,7 @@
-"""This module checks a rehearsal that was set up with ``k8s_stage``. Its functions keep callers of release 0.1.0 working."""
+"""
+Deprecated. This module checks a rehearsal that was set up with ``k8s_stage``. Its functions keep callers of release 0.1.0
+working.
+"""
 
 import k8s_core
 

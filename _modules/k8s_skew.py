@@ -1,4 +1,4 @@
-"""This module checks the version skew rules. Its functions keep callers of release 0.1.0 working."""
+"""Deprecated. This module checks the version skew rules. Its functions keep callers of release 0.1.0 working."""
 
 from collections.abc import Collection
 from typing import Any

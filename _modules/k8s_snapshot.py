@@ -1,4 +1,4 @@
-"""This module saves etcd snapshots on a controller. Its functions keep callers of release 0.1.0 working."""
+"""Deprecated. This module saves etcd snapshots on a controller. Its functions keep callers of release 0.1.0 working."""
 
 import k8s_core
 

@@ -1,5 +1,5 @@
 """
-This module builds the sandbox of a rehearsal step by step. Its functions keep callers of release 0.1.0 working.
+Deprecated. This module builds the sandbox of a rehearsal step by step. Its functions keep callers of release 0.1.0 working.
 
 A ``row`` is the name of a component, or its entry in the components of ``k8s_config.load``.
 """

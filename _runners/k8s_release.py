@@ -111,10 +111,10 @@ def _cluster(declaration: Declaration, cluster: str | None, release: str | None,
 
 def _architectures(cfg: Config) -> set[str]:
     """Return the architectures of the controllers and workers."""
-    nodes = list({**cfg["controllers"], **cfg["workers"]})
+    minions = list({**cfg["controllers"], **cfg["workers"]})
     with contextlib.closing(Transport(__opts__)) as transport:
-        responses = transport.call(nodes, "grains.get", "cpuarch")
+        responses = transport.call(minions, "grains.get", "cpuarch")
     architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}
     if not architectures:
-        raise FormulaError(f"No controller reported its architecture. Next: `salt -L {','.join(nodes)} test.ping`")
+        raise FormulaError(f"No controller reported its architecture. Next: `salt -L {','.join(minions)} test.ping`")
     return architectures

@@ -1,4 +1,4 @@
-"""These states create and restore backups on the master."""
+"""Deprecated. These states create and restore backups on the master."""
 
 from dataclasses import replace
 from typing import Any

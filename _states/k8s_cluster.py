@@ -1,4 +1,4 @@
-"""This state records the cluster's identity on the master."""
+"""Deprecated. This state records the cluster's identity on the master."""
 
 from typing import Any
 

@@ -1,4 +1,6 @@
-"""These states let an orchestration check the controllers, before it changes anything and after it has delivered files."""
+"""
+Deprecated. These states let an orchestration check the controllers, before it changes anything and after it has delivered files.
+"""
 
 from typing import Any
 
@@ -6,8 +8,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.master.commands.standalone import Standalone
-from k8s_core.master.controllers import plan
-from k8s_core.master.controllers import steps as nodes
+from k8s_core.master.controllers import plan, steps
 from k8s_core.master.controllers.certificates import AwaitCertificates
 from k8s_core.master.controllers.rotation import RejectMinion
 from k8s_core.master.minions.transport import QUEUE
@@ -29,7 +30,7 @@ def agreed(name: str, controllers: dict[str, str]) -> dict[str, Any]:
     Only controllers whose modules differ from the master's are synced. A test run syncs nothing, and skips controllers that have
     no modules.
     """
-    return STANDALONE.state(name, nodes.CheckControllers(name), {"controllers": controllers})
+    return STANDALONE.state(name, steps.CheckControllers(name), {"controllers": controllers})
 
 
 def rejected(name: str) -> dict[str, Any]:
@@ -74,8 +75,8 @@ def compared(name: str, controllers: list[str]) -> dict[str, Any]:
         Minion IDs (list). If a controller did not report, all of its components count as due.
     """
     with STANDALONE.run({}) as run:
-        due = {node: ", ".join(status["due"]) or "nothing" for node, status in run.cluster.controllers.items()}
-    return Result("; ".join(f"{node}: {due.get(node, 'not known')}" for node in controllers)).as_state(name)
+        due = {minion: ", ".join(status["due"]) or "nothing" for minion, status in run.cluster.controllers.items()}
+    return Result("; ".join(f"{minion}: {due.get(minion, 'not known')}" for minion in controllers)).as_state(name)
 
 
 def rolled(name: str, node: str, sls: list[str], pillar: dict[str, Any]) -> dict[str, Any]:

@@ -69,20 +69,6 @@ def managed(
         return step.attempt(run).as_state(name)
 
 
-def taken_back(name: str) -> dict[str, Any]:
-    """
-    Deprecated. Undo the changes that this run made to the master's files only because the pillar had changed. Use this only if no
-    controller has started to use the new files.
-
-    name
-        The master's ``pki:directory``.
-    """
-    with STANDALONE.run({"pki": {"directory": name}}) as run:
-        return (run.undo.pop().attempt(run) if run.undo else Result("The pillar had changed no certificate or key.")).as_state(
-            name
-        )
-
-
 def rotated(name: str, pki: Pki, authorities: list[str], step: RotationStage) -> dict[str, Any]:
     """
     Ensure that the rotation of CAs, or of the service-account key, has reached at least the stage ``step``.
@@ -108,6 +94,45 @@ def rotated(name: str, pki: Pki, authorities: list[str], step: RotationStage) ->
             - step: trust
     """
     return STANDALONE.rotation(name, rotation.AdvanceRotation(name, authorities, step), {"pki": pki})
+
+
+def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
+    """
+    Ensure that CAs, or the service-account key, are replaced on the master without overlap: the old ones are not trusted.
+
+    name
+        The master's ``pki:directory``.
+    pki
+        The key ``pki`` of the cluster's resolved configuration.
+    authorities
+        Names of CAs, or ``service-account`` (list).
+
+    Only the master's files change. All components that use the old keys must stop before any starts with the new keys.
+    Afterwards, apply ``rotated`` with the step ``end``.
+
+    .. code-block:: yaml
+
+        The kubernetes CA is replaced on the master:
+          k8s_pki.exchanged:
+            - name: /srv/kubernetes_controller/pki
+            - pki: {{ cfg.pki | json }}
+            - authorities: [kubernetes]
+    """
+    return STANDALONE.rotation(name, rotation.ReplaceKeys(name, authorities), {"pki": pki})
+
+
+def taken_back(name: str) -> dict[str, Any]:
+    """
+    Deprecated. Undo the changes that this run made to the master's files only because the pillar had changed. Use this only if no
+    controller has started to use the new files.
+
+    name
+        The master's ``pki:directory``.
+    """
+    with STANDALONE.run({"pki": {"directory": name}}) as run:
+        return (run.undo.pop().attempt(run) if run.undo else Result("The pillar had changed no certificate or key.")).as_state(
+            name
+        )
 
 
 def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> dict[str, Any]:
@@ -138,31 +163,6 @@ def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
         Workers (list) that the master cannot update, because they are not its minions.
     """
     return STANDALONE.state(name, unreached.ReportCutOff(name, (), workers), {"pki": pki})
-
-
-def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
-    """
-    Ensure that CAs, or the service-account key, are replaced on the master without overlap: the old ones are not trusted.
-
-    name
-        The master's ``pki:directory``.
-    pki
-        The key ``pki`` of the cluster's resolved configuration.
-    authorities
-        Names of CAs, or ``service-account`` (list).
-
-    Only the master's files change. All components that use the old keys must stop before any starts with the new keys.
-    Afterwards, apply ``rotated`` with the step ``end``.
-
-    .. code-block:: yaml
-
-        The kubernetes CA is replaced on the master:
-          k8s_pki.exchanged:
-            - name: /srv/kubernetes_controller/pki
-            - pki: {{ cfg.pki | json }}
-            - authorities: [kubernetes]
-    """
-    return STANDALONE.rotation(name, rotation.ReplaceKeys(name, authorities), {"pki": pki})
 
 
 def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""This state renews the certificates of workers that were set up with ``k8s_rollout.worker``."""
+"""Deprecated. This state renews the certificates of workers that were set up with ``k8s_rollout.worker``."""
 
 from typing import Any
 

@@ -2,6 +2,7 @@
 
 import ast
 import re
+import runpy
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,27 +11,7 @@ ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/commands.md"
 REQUEST = ROOT / "_utils/k8s_core/model/runs/request.py"
 # The execution functions meant for operators. The others serve the formula's states, or are aliases.
-FUNCTIONS = (
-    "k8s_health.status",
-    "k8s_health.metrics",
-    "k8s_node.metrics",
-    "k8s_certificate.expiry",
-    "k8s_component.retry",
-    "k8s_component.start",
-    "k8s_etcd.members",
-    "k8s_etcd.quarantine",
-    "k8s_etcd.unquarantine",
-    "k8s_encryption.live",
-    "k8s_encryption.left",
-    "k8s_preflight.publish",
-    "k8s_review.listed",
-    "k8s_config.load",
-    "k8s_formula.stale",
-    "k8s_salt.errors",
-    "k8s_rotation.status",
-    "k8s_archive.listed",
-    "k8s_archive.restore",
-)
+FUNCTIONS = ("k8s_about.functions", *runpy.run_path(str(ROOT / "_modules/k8s_about.py"))["functions"]())
 HEADER = """\
 # Commands
 

@@ -15,7 +15,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.machine.backup import records, scheduled
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.operations import preview
-from k8s_core.machine.report import metrics
+from k8s_core.machine.report import controller_metrics
 from k8s_core.master.state import restoring
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.controllers.causes import Cause, Check
@@ -214,7 +214,7 @@ def test_backup_metrics(node, controller, recipients, proven, expected):
     node.fake("machine.report.health.run", return_value={})
     node.fake("machine.report.controller_metrics._of_generations", return_value=[])
     node.fake("system.pki.expiry.expiry", return_value={})
-    values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected(None)}
+    values = {(metric.name, *metric.labels.values()): metric.value for metric in controller_metrics._collected(None)}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
     names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")
     assert [values[name, "renewal"] for name in names] == [5, 9, True]

@@ -59,6 +59,22 @@ def test_each_execution_function_is_in_the_manual_or_marked():
     assert unmarked == set(COMMANDS["FUNCTIONS"])
 
 
+def test_the_list_for_operators_is_the_first_function_that_sys_doc_shows(node):
+    assert min(node.modules["sys.doc"]("k8s_*")) == "k8s_about.functions"
+
+
+@EACH
+def test_functions_for_operators_come_first_in_their_file_and_deprecated_ones_last(kind, module):
+    ranks = [[text.startswith(mark) for mark in reversed(MARKS)] for _, text in public(kind, module)]
+    assert ranks == sorted(ranks)
+
+
+@EACH
+def test_a_file_with_only_deprecated_functions_says_so_first(kind, module):
+    summary = ast.get_docstring(ast.parse((ROOT / kind / f"{module}.py").read_text()))
+    assert summary.startswith("Deprecated. ") == all(text.startswith("Deprecated. ") for _, text in public(kind, module))
+
+
 @EACH
 def test_every_argument_is_documented(kind, module):
     missing = []
