@@ -2,7 +2,8 @@
 Let the code of one checkout write what it keeps between runs. Its real workflows run on its own simulated cluster.
 
 Usage: PYTHONPATH=ROOT:ROOT/_utils stored.py DIRECTORY. Each of SITUATIONS gets a directory there, with the master's records.
-``task log`` has the results of scheduled tasks, and ``node`` is the directory of a node's generations.
+``task log`` has the results of scheduled tasks, and ``node`` is the directory of a node's generations. From 1.2.1 on, ``edited``
+is the directory of a component whose certificate was renewed after an edit.
 """
 
 import shutil
@@ -14,15 +15,16 @@ from typing import Any
 from unittest import mock
 
 from k8s_core.master.state.task_log import TaskLog
+from k8s_core.system import files
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
 
 try:
-    from k8s_core.machine.generation import store
+    from k8s_core.machine.generation import disk, renewal, store
     from k8s_core.machine.kubelet import layout
     from k8s_core.model.runs.request import Request, Workflow
 except ModuleNotFoundError:  # until 1.2.1
     from k8s_core.model.request import Request, Workflow
-    from k8s_core.node.generation import store
+    from k8s_core.node.generation import disk, renewal, store
     from k8s_core.node.kubelet import layout
 
 WORKERS = ["w1", "w2", "w3"]
@@ -33,6 +35,8 @@ RUNTIME = {
     "proxy": {"url": "http://proxy.example.com:3128", **PASSWORD},
 }
 SUCCEEDED, FAILED, TIMEOUT, ERROR = 1_700_000_000, 1_700_086_400, 1_700_090_000, "w1: kubelet keeps exiting"
+UNEDITED = {"start": "exec kube-scheduler\n", "tls.crt": "the old certificate"}
+RENEWED = {"tls.crt": "the new certificate"}
 
 
 def found(directory: Path) -> Cluster:
@@ -97,6 +101,24 @@ def write_node(directory: Path, cluster: Cluster) -> None:
         store.record_failure(layout.HOME, layout.keep(failing), ERROR)
 
 
+def scheduler(home: Path) -> dict[str, Any]:
+    return {"name": "kube-scheduler", "home": str(home), "group": "root", "files": {}}
+
+
+def write_edited(home: Path) -> None:
+    """Add a flag to a live generation by hand, and then renew its certificate."""
+    (generation := home / "generations/new").mkdir(parents=True)
+    for name, text in UNEDITED.items():
+        (generation / name).write_text(text)
+    with mock.patch.object(files, "owner", lambda _: ("root", "root")), mock.patch("os.chown"), mock.patch("os.fchown"):
+        generation = generation.rename(generation.with_name(disk.digest_of(disk.read(str(generation)))))
+        store.promote(str(home), generation.name)
+        (generation / "start").write_text("exec kube-scheduler --v=9\n")
+        renewed = renewal.prepare(scheduler(home), RENEWED)
+    store.promote(str(home), renewed)
+    store.promote(str(home), renewed, "good")
+
+
 def main() -> None:
     directory = Path(sys.argv[1])
     original = found(directory / "pki")
@@ -105,6 +127,8 @@ def main() -> None:
         shutil.copytree(cluster.state, directory / name)
     write_task_log(directory / "task log")
     write_node(directory / "node", original)
+    if hasattr(renewal, "edits"):
+        write_edited(directory / "edited")
 
 
 if __name__ == "__main__":

@@ -49,7 +49,8 @@ AMBIGUOUS = [("k8s_rollout.rotate_service_account", (None, None, value)) for val
 # Fields of a record that only some runs have.
 OPTIONAL = {
     "api_down", "archive", "awaits", "backup", "backups", "behind", "certificates", "changes", "clusters", "error", "extraction",
-    "kubeconfig", "missing", "pending", "problems", "runs", "signer", "status", "summary", "turn", "unfinished", "workloads",
+    "kubeconfig", "missing", "pending", "problems", "runs", "signer", "status", "summary", "turn", "unfinished", "unrenewed",
+    "workloads",
 }  # fmt: skip
 # Why a function of 0.1.0 has no alias: it took internal data by one of these arguments, or it returned keys.
 INTERNAL_ARGUMENTS = {"row", "components", "cfg", "pki", "api", "handle", "answers", "records", "old"}

@@ -14,13 +14,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.machine.generation import disk, store
+from k8s_core.machine.generation import build, disk, edits, store
 from k8s_core.machine.kubelet import containerd, layout
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
 from k8s_core.model.controllers import tasks
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.runs.result import Outcome
+from k8s_core.system import files
 from tests.support import interface
 
 SCRIPT = Path(__file__).with_name("stored.py")
@@ -179,3 +180,15 @@ def test_files_of_the_runtime_keep_their_places_programs_and_secrets(home):
     # The way back to the good generation needs a drain.
     assert {*node_reports.container_settings(live, True)} - {*node_reports.container_settings(good, True)} == {"containerd=2.3"}
     assert "open-sesame" not in layout.redact("proxy login nodes:open-sesame")
+
+
+@pytest.mark.parametrize("stored", [version for version in RELEASES if version != "1.2.0"], indirect=True)
+def test_edit_on_a_controller_is_still_found_after_a_renewal(stored, monkeypatch):
+    """The renewed generation matches its digest, so only its mark keeps the next renewal from replacing the edit."""
+    monkeypatch.setattr(files, "owner", lambda status: ("root", "root"))
+    home = stored / "edited"
+    live = disk.read(f"{home}/live")
+    declared = {name: live[name]._replace(text=text) for name, text in (script.UNEDITED | script.RENEWED).items()}
+    monkeypatch.setattr(build, "contents", lambda component: declared)
+    assert disk.digest_of(live) == disk.target(str(home), "live")
+    assert edits.of_component(script.scheduler(home)) == [f"{home}/live/start"]
