@@ -6,13 +6,15 @@
 {{ unready }}
 {% else %}
 {% set timer = "kubernetes-backup.timer" %}
-{% set lacks_age = cfg.backups.recipients and not salt["cmd.which"]("age") %}
-{% set lacks_package = lacks_age or cfg.backups.destination and not salt["cmd.which"]("rclone") %}
+{% set missing_packages = [] %}
+{% for program in cfg.packages.backups if not salt["cmd.which"](program) %}
+{% do missing_packages.append(program) %}
+{% endfor %}
 
 include:
   - kubernetes_controller.flush
 {% if cfg.backups.schedule %}
-{% if lacks_package %}
+{% if missing_packages %}
   - kubernetes_controller.prepare
 {% endif %}
 {% for path, text in cfg.scheduled.items() %}
@@ -41,7 +43,7 @@ The program of scheduled backups is installed:
     - name: {{ quoted(cfg.conf_dir) }}
     - recipients: {{ quoted(cfg.backups.recipients) }}
     - destination: {{ quoted(cfg.backups.destination) }}
-{% if lacks_package %}
+{% if missing_packages %}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}

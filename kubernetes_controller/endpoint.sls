@@ -18,8 +18,6 @@ Changes of the shared address wait for an operator's deploy:
 keepalived waits until the other controllers have this one as a peer:
   test.succeed_without_changes: []
 {% else %}
-{% set template_values = dict(cfg.endpoint, id=cfg.node.id, controllers=cfg.controllers, peers=peering.peers,
-                              api_port=cfg.apiserver.port, interface=cfg.interface) %}
 
 include:
   - kubernetes_controller.flush
@@ -28,7 +26,7 @@ include:
 HAProxy and keepalived run as declared:
   k8s_endpoint.running:
     - api: {{ quoted(cfg.components["kube-apiserver"]) }}
-    - words: {{ quoted(template_values) }}
+    - words: {{ quoted(dict(cfg.balancer, peers=peering.peers)) }}
     - require:
       - k8s_component: kube-apiserver runs as declared
 

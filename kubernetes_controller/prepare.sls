@@ -34,8 +34,7 @@ needrestart does not restart the control plane:
 {% set before_packages = "file: needrestart does not restart the control plane" %}
 {% endif %}
 
-{% for program in ("haproxy", "keepalived") if cfg.endpoint.managed and cfg.rollout.mode == "automatic" %}
-{% if not salt["cmd.which"](program) %}
+{% for program in cfg.packages.endpoint if not salt["cmd.which"](program) %}
 
 {{ program }} is masked so that its package does not start it:
   service.masked:
@@ -43,23 +42,20 @@ needrestart does not restart the control plane:
     - require:
       - {{ before_packages }}
 
-{{ program }} is installed here:
+{{ program }} is installed for the shared address:
   pkg.installed:
     - name: {{ program }}
     - require:
       - service: {{ program }} is masked so that its package does not start it
-{% endif %}
 {% endfor %}
 
-{% for program, key in {"age": "recipients", "rclone": "destination"}.items() if cfg.backups.schedule and cfg.backups[key] %}
-{% if not salt["cmd.which"](program) %}
+{% for program in cfg.packages.backups if not salt["cmd.which"](program) %}
 
-{{ program }} is installed here, for backups:{{ key }}:
+{{ program }} is installed for scheduled backups:
   pkg.installed:
     - name: {{ program }}
     - require:
       - {{ before_packages }}
-{% endif %}
 {% endfor %}
 
 {% for name, component in cfg.components.items() %}

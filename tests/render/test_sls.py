@@ -11,7 +11,6 @@ import yaml
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from k8s_core.machine.report import drift
 from k8s_core.model.runs.request import RUNNER_ONLY, Options, Workflow
 from tests.support import ROOT
 
@@ -144,22 +143,10 @@ def test_an_account_that_is_there_is_left_as_it_is_and_only_a_missing_one_is_mad
     assert len(accounts) == (1 if testmode else 4)
 
 
-def test_the_survey_knows_every_state_beside_the_components():
-    """A new state needs its counterpart in machine/report/drift.py, and a case in tests/system/test_drift.py."""
-    root = ROOT / "kubernetes_controller"
-    included = re.findall(r"^  - kubernetes_controller\.(\w+)", (root / "init.sls").read_text(), re.M)
-    assert {*included} - {*drift.SLS} == {"flush", "rehearsal", "renewal", "etcd", "apiserver", "controller_manager", "scheduler"}
-    functions = {sls: re.findall(r"^  (?!test\.)\w+\.(\w+):", (root / f"{sls}.sls").read_text(), re.M) for sls in drift.SLS}
-    assert {sls: " ".join(names) for sls, names in functions.items()} == {
-        "binaries": "reachable installed pruned",
-        "preflight": "passed",
-        "prepare": "directory managed masked installed installed present present",
-        "objects": "applied cluster_info",
-        "links": "linked",
-        "endpoint": "running ready",
-        "backups": "managed backup_program configured absent backup_unit_loaded running",
-        "health": "ready",
-    }
+def test_the_sls_that_the_manual_calls_internal_say_so_at_their_head():
+    (row,) = re.findall(r"^\| (.*) \| \| internal steps", (ROOT / "docs/pillar.md").read_text(), re.M)
+    heads = {path.stem: path.read_text().splitlines()[1] for path in ROOT.glob("kubernetes_controller/*.sls")}
+    assert {name for name, head in heads.items() if "# Internal. " in head} == {*re.findall(r"`(\w+)`", row)}
 
 
 @pytest.mark.parametrize(("before", "after"), [(0o770, "0771"), (0o2775, "2775"), (None, "0755")])

@@ -1,8 +1,8 @@
 """
-Whether the SLS beside the components would change anything. For the components, ``decision.due`` tells.
+This module tells whether the SLS files of a controller would change anything. For the components, ``decision.due`` tells that.
 
-A test run of the SLS would take longer than all the rest of a survey. Each function here asks what the states of its SLS ask, and
-tests/system/test_drift.py compares the two.
+A dry run of the SLS files would take longer than the rest of a survey. So each function here walks the same lists of the
+configuration as the SLS of its name. tests/render/test_drift.py fails unless it checks each state, with the same arguments.
 """
 
 import grp
@@ -71,18 +71,12 @@ def _prepare(job: Job, config: ControllerConfig) -> bool:
     for component in config["components"].values():
         grp.getgrnam(component["group"])
         pwd.getpwnam(component["user"])
-    backups, exemption = config["backups"], f"{NEEDRESTART}/conf.d/kubernetes_controller.conf"
-    programs = [*balancer.CHECKS] if config["endpoint"]["managed"] and config["rollout"]["mode"] == "automatic" else []
-    if backups["schedule"]:
-        if backups["recipients"]:
-            programs.append("age")
-        if backups["destination"]:
-            programs.append("rclone")
+    exemption = f"{NEEDRESTART}/conf.d/kubernetes_controller.conf"
     return (
         not os.path.isdir(logs := config["log_dir"])
         or (not os.path.islink(logs) and not os.stat(logs).st_mode & stat.S_IXOTH)  # Salt leaves a link's target alone
         or (os.path.isdir(NEEDRESTART) and not files.has(exemption, config["needrestart"], 0o644))
-        or not all(job.functions["cmd.which"](name) for name in programs)
+        or not all(job.functions["cmd.which"](name) for names in config["packages"].values() for name in names)
     )
 
 
@@ -109,9 +103,7 @@ def _endpoint(job: Job, config: ControllerConfig) -> bool:
         return os.path.isfile("/etc/systemd/system/kubernetes-keepalived.service")
     if vip.is_unknown(api := config["components"][API]):
         return False
-    context = {"id": job.minion, "peers": vip.peers(api, ()), "api_port": config["apiserver"]["port"], **config["endpoint"]}
-    context |= {"controllers": config["controllers"], "interface": config["interface"]}
-    return bool(balancer.compare(api, balancer.contents(api, context)))
+    return bool(balancer.compare(api, balancer.contents(api, {**config["balancer"], "peers": vip.peers(api, ())})))
 
 
 def _backups(job: Job, config: ControllerConfig) -> bool:
@@ -123,7 +115,7 @@ def _backups(job: Job, config: ControllerConfig) -> bool:
         texts[credentials] = rclone.config(pillar.remotes(job))
     return (
         not all(files.has(path, text, 0o600) for path, text in texts.items())
-        or os.path.lexists(credentials) != bool(backups["destination"])
+        or (not backups["destination"] and os.path.lexists(credentials))
         or bool(program.outdated(config["conf_dir"], masterless=not job.has_master))
         or any(processes.needs_reload(f"{unit}.{kind}") for kind in ("service", "timer"))
         or not processes.is_scheduled(f"{unit}.timer")

@@ -97,7 +97,8 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
 
 
 def _of_controller(cfg: Declared, facts: dict[str, Any], local: Components) -> ControllerConfig:
-    """Return the configuration with a controller's components, downloads and backup files added."""
+    """Return the configuration with a controller's components added, and with what else its SLS files and its survey want."""
+    own = {"id": facts["id"], "interface": cfg["interface"], "api_port": cfg["apiserver"]["port"]}
     return {
         **cfg,
         **OperatorNotes(),  # empty; mypy wants to see optional keys
@@ -108,7 +109,15 @@ def _of_controller(cfg: Declared, facts: dict[str, Any], local: Components) -> C
         "releases": downloads.releases(cfg),
         "needrestart": systemd.needrestart([*local, "kubernetes-(haproxy|keepalived|backup|reboot|rehearsal-.+)"]),
         "scheduled": schedule.files(cfg, facts["id"], local),
+        "packages": _packages(cfg),
+        "balancer": {**cfg["endpoint"], **own, "controllers": cfg["controllers"]},
     }
+
+
+def _packages(cfg: Declared) -> dict[str, list[str]]:
+    backups, has_balancer = cfg["backups"], cfg["endpoint"]["managed"] and cfg["rollout"]["mode"] == "automatic"
+    tools = {"age": backups["recipients"], "rclone": backups["destination"]} if backups["schedule"] else {}
+    return {"endpoint": ["haproxy", "keepalived"] if has_balancer else [], "backups": [name for name in tools if tools[name]]}
 
 
 def _of_cluster(cfg: Declared) -> Config:

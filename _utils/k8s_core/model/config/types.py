@@ -206,6 +206,8 @@ class ControllerConfig(sections.Declared, OperatorNotes):
     releases: list[Releases]
     needrestart: str  # the configuration that keeps needrestart from restarting the formula's units
     scheduled: dict[str, str]  # the files of scheduled backups, by path
+    packages: dict[str, list[str]]  # by the SLS that needs them; each has a program of its own name
+    balancer: dict[str, Any]  # the values for the templates of HAProxy and keepalived, except for the peers
 
 
 AnyConfig = sections.Declared | Config
