@@ -13,6 +13,7 @@ from k8s_core.master.backup import catalog
 from k8s_core.master.commands import execution, runner
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.config.parse import clusters
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.runs import arguments, request
 from k8s_core.model.runs.request import Request, Workflow
@@ -68,7 +69,7 @@ def _request(workflow: str, declaration: Declaration, positional: list[Any], typ
     if str(typed.get("mods") or next(iter(positional), "")).startswith(f"{PILLAR}."):  # a site's own SLS has its own keys
         arguments.parse({"pillar": arguments.overrides}, {"pillar": overrides})
         if not typed.get("pillar_enc"):  # with pillar_merge_lists, Salt has added its lists to the stored ones
-            once = request.with_overrides(once, {key: overrides[key] for key in pillar.KEYS if key in overrides})
+            once = with_overrides(once, {key: overrides[key] for key in pillar.KEYS if key in overrides})
     arguments.refuse_private_keys([once], {})
     arguments.refuse_lost_names(runner.command_line(__opts__).keywords.get("pillar", ""))
     merged = {name: __pillar__.get(name) for name in request.ARGUMENTS if name in __pillar__}

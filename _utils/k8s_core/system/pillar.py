@@ -20,11 +20,12 @@ from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import resolve
 from k8s_core.model.config.derive import certificates, downloads, releases
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, VERSION
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
-from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES, with_overrides
+from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
 from k8s_core.system import files, rendering, salt_minion

@@ -30,13 +30,14 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.backups import restore
 from k8s_core.model.config import resolve
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER, file_fingerprint
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.types import State
 from k8s_core.model.keys import configuration
-from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_overrides
+from k8s_core.model.runs.request import OVERRIDES, Request, Workflow
 from k8s_core.system.pki import fingerprints
 from tests.support import ROOT
 from tests.support.simulated import simulated_data, simulated_leftovers, simulated_nodes

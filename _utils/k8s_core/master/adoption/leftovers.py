@@ -25,6 +25,7 @@ from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import expiry, issue
+from k8s_core.system.pki.fingerprints import keys_in
 
 APPROVED = f"{steps.ARCHIVE}/leftovers.json"  # in pki:directory: the identities that may be signed, by controller and path
 ETCD_CA = "etcd-ca.crt"
@@ -41,20 +42,18 @@ def authorities(pki: Pki, brought: Collection[str] = ()) -> Authorities:
     for name in (name for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]):
         paths = rotation.paths_of(pki["directory"], name)
         if current := keys.certificates(files.text(paths["public"]))[:1]:
-            in_use = {*brought, *_keys(paths["public"]), *_keys(paths["next_public"])}
-            known[name] = current + [files.text(path) for path in rotation.halves(pki, name) if in_use.isdisjoint(_keys(path))]
+            in_use = {*brought, *keys_in(paths["public"]), *keys_in(paths["next_public"])}
+            known[name] = current + [files.text(path) for path in rotation.halves(pki, name) if in_use.isdisjoint(keys_in(path))]
     return known
-
-
-def _keys(path: str) -> list[str]:
-    return pem.public_keys(files.text(path))
 
 
 def judge(pki: Pki, reports: Mapping[str, Any]) -> list[LeftoverVerdict]:
     """Return the verdicts on the leftover files that the controllers have reported."""
     # An external etcd may still use a CA that Kubernetes has dropped. Only a kubeconfig is certainly not meant for that etcd.
     brought = (
-        [] if pki["authorities"]["etcd"]["managed"] else _keys(f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}")
+        []
+        if pki["authorities"]["etcd"]["managed"]
+        else keys_in(f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}")
     )
     known, verdicts = authorities(pki), []
     for controller, report in ((controller, report) for controller, report in reports.items() if isinstance(report, list)):

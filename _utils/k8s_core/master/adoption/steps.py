@@ -8,7 +8,6 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import predecessors
-from k8s_core.master.controllers import survey
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.pki import archive
@@ -32,7 +31,7 @@ def ask(run: Run, minions: Sequence[str], function: str, *arguments: Any) -> dic
     responses = run.transport.call(minions, f"k8s_adoption.{function}", *arguments)
     failures = {name: [error_of(responses.get(name))] for name in minions if not isinstance(responses.get(name), (list, bool))}
     if failures:
-        raise FormulaError("\n".join(survey.grouped(failures)))
+        raise FormulaError("\n".join(messages.grouped(failures)))
     return responses
 
 
@@ -177,7 +176,7 @@ class RemovePredecessors(Step):
         store(pki["directory"], texts)
         run.flush()
         deleted = ask(run, [*self.sources], "finish", predecessors.authority_keys(pki))
-        lines = survey.grouped({minion: [f"deleted {', '.join(paths)}."] if paths else [] for minion, paths in deleted.items()})
+        lines = messages.grouped({minion: [f"deleted {', '.join(paths)}."] if paths else [] for minion, paths in deleted.items()})
         return Result(" ".join([f"The manifests and units are in {directory}.", *lines]), changes={directory: "made"})
 
 

@@ -46,7 +46,7 @@ def prove(run: Run, source: str) -> str:
     keys.require(contents)
     keys.verify(contents, pki)
     document = keys.encryption_config(contents, pki, run.config["encryption"], controller)
-    order: Order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
+    order: Order = {"name": clock.compact(time.time())}
     path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
     run.cleanup.callback(files.remove, path)
     try:

@@ -14,7 +14,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import orders
-from k8s_core.model.backups import backup, manifests
+from k8s_core.model.backups import manifests
 from k8s_core.model.backups.backup import Contents
 from k8s_core.model.backups.resources import Selection
 from k8s_core.model.config.schema import PROVIDERS
@@ -22,6 +22,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.order import Order, Payload
+from k8s_core.model.util import clock
 from k8s_core.system import checksums, files
 from k8s_core.system.pki import fingerprints
 
@@ -42,7 +43,7 @@ def fetch(run: Run, controller: str, contents: Contents, selection: Selection) -
 
     Return the path of the fetched file, which exists until the run ends, and the controller's report.
     """
-    directory, order = run.config["backups"]["sets"], Order(name=time.strftime(backup.STAMP, time.gmtime()))
+    directory, order = run.config["backups"]["sets"], Order(name=clock.compact(time.time()))
     encryption, path = os.path.join(directory, catalog.ENCRYPTION), os.path.join(directory, FETCHED)
     for file in (encryption, path, f"{path}.part"):
         files.remove(file)  # left by a run that was killed

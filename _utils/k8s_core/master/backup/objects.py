@@ -10,10 +10,10 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.model.backups import backup
 from k8s_core.model.backups.manifests import Omission
 from k8s_core.model.backups.resources import Selection
 from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import clock
 from k8s_core.system import files
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
@@ -87,7 +87,7 @@ def _command(run: Run, path: str, largest: int, report: dict[str, Any]) -> str:
 def _output(run: Run) -> str:
     """Return the output path. Raises FormulaError if it cannot be written, so that the command fails before the work begins."""
     if not (path := run.request.path):
-        return os.path.join(run.config["backups"]["sets"], f"extract-{time.strftime(backup.STAMP, time.gmtime())}.yaml")
+        return os.path.join(run.config["backups"]["sets"], f"extract-{clock.compact(time.time())}.yaml")
     directory = os.path.dirname(path)
     if not os.path.isdir(directory) or not os.access(directory, os.W_OK | os.X_OK, effective_ids=True):
         raise FormulaError(f"output: {directory} is not a directory to which {files.account()}, the master's user, can write.")

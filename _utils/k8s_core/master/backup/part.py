@@ -24,9 +24,9 @@ from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.parse import clusters, fields
+from k8s_core.model.config.parse.merge import nested, with_overrides
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR, VERSION
 from k8s_core.model.config.types import Config
-from k8s_core.model.runs.request import with_overrides
 from k8s_core.model.util import clock, encoding
 from k8s_core.system import age, archives
 from k8s_core.system.pki import fingerprints
@@ -77,7 +77,7 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
         if value is None:
             warnings.append(f"Backups lack the pillar key {key}, because the master's own id does not have it.")
         else:
-            values = with_overrides(values, _nested(key.split(":"), value))
+            values = with_overrides(values, nested({tuple(key.split(":")): value}))
     foreign = clusters.foreign_paths(stored, run.request.cluster) if run.request.cluster else ()
     text = "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps(values, default=_plain)), sort_keys=False)
     return Part(archives.read_directory(config["pki"]["directory"], foreign), text, warnings)
@@ -122,10 +122,6 @@ def _references(config: Config) -> list[list[str]]:
     names = {file["pillar"] for key in CONTROL_PLANE for file in config[key]["files"].values() if "pillar" in file}
     paths = [name.partition("{")[0].rpartition(":")[0].split(":") if "{" in name else name.split(":") for name in sorted(names)]
     return [path for path in paths if path[0] not in ("", PILLAR, config["pki"]["pillar"])]
-
-
-def _nested(path: list[str], value: Any) -> Any:
-    return {path[0]: _nested(path[1:], value)} if path else value
 
 
 def _plain(value: object) -> str:

@@ -11,6 +11,7 @@ from k8s_core.master.pki import rotation
 from k8s_core.model.controllers.status import DependentPods
 from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
 from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util.messages import some
 
 USED_BY_PODS = ("kubernetes", SERVICE_ACCOUNT)
 IGNORE_PODS = (
@@ -137,14 +138,7 @@ def pod_advice(pods: DependentPods) -> list[str]:
         (pods["wait"], f"Wait until {pods['until']}, or restart these pods. They may have a token of the former key until then"),
         (pods["recreate"], "Create the token Secrets of these pods again, then restart them. Nothing renews such a token"),
     )
-    lines = []
-    for group, text in groups:
-        if group["count"]:
-            names = ", ".join(group["names"])
-            if others := group["count"] - len(group["names"]):
-                names += f" and {others} more"
-            lines.append(f"{text}: {names}.")
-    return lines
+    return [f"{text}: {some(group['names'], len(group['names']), group['count'])}." for group, text in groups if group["count"]]
 
 
 @dataclass(frozen=True)

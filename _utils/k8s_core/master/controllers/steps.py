@@ -15,6 +15,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.runs import result
 from k8s_core.model.runs.request import KEEP_EDITS, Options
 from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 from k8s_core.system import pillar, synced
 
 FORMULA = "kubernetes_controller"
@@ -91,7 +92,7 @@ def agreement(run: Run) -> Result:
             f"dry run, sync them first.\n  Next: salt -L {','.join(names)} saltutil.sync_all"
         )
         return Result(message, Outcome.UNKNOWN)
-    notes = survey.grouped({minion: status["notes"] for minion, status in statuses.items()})
+    notes = messages.grouped({minion: status["notes"] for minion, status in statuses.items()})
     return Result(f"{', '.join(statuses)}: responded, and the pillar is valid.", warnings=notes)
 
 
@@ -171,7 +172,7 @@ class StartAll(Step):
         if failed := [minion for minion in minions if not isinstance(responses.get(minion), list)]:
             run.outage = None  # the others are started
             raise FormulaError(
-                "\n".join(survey.grouped({minion: [str(responses.get(minion, "no response"))] for minion in failed}))
+                "\n".join(messages.grouped({minion: [str(responses.get(minion, "no response"))] for minion in failed}))
             )
         return Result(f"Started on {', '.join(minions)}.")
 

@@ -14,7 +14,7 @@ from k8s_core.model.config import salt_settings
 from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, FormerController
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
-from k8s_core.model.util import messages
+from k8s_core.model.util.messages import grouped
 from k8s_core.system import pillar, synced, waiting
 from k8s_core.system.run import last_line
 
@@ -97,11 +97,6 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
         )
         for minion in former
     }
-
-
-def grouped(texts: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return one line for each distinct message, which begins with the names of all machines that have this message."""
-    return [f"{', '.join(machines)}: {text}" for machines, text in dict.fromkeys(messages.by_machines(texts))]
 
 
 def _is_current(response: object, formula: Formula) -> bool:

@@ -6,13 +6,13 @@ from typing import cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Override
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ class CheckUpgrade(Step):
             if minion not in usages
         }
         errors, warnings = upgrade.judge(target, usages, self.ignore)
-        warnings += survey.grouped(failures)
+        warnings += messages.grouped(failures)
         if errors:
             return Result("\n".join([*errors, "Nothing was touched."]), Outcome.FAILED, warnings=warnings)
         return Result("See the warnings." if warnings else "Passed.", warnings=warnings)

@@ -24,6 +24,7 @@ from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import has_type
 from k8s_core.model.pki import uses
 from k8s_core.model.runs.result import Result
+from k8s_core.model.util import clock
 from k8s_core.system import files, versions
 from k8s_core.system.run import last_line
 
@@ -46,7 +47,7 @@ class WriteArchive(Step):
 
     def execute(self, run: Run) -> Result:
         declaration, cluster = run.declaration, run.request.cluster
-        directory, name = declaration.record_dir(cluster), time.strftime("support-%Y%m%dT%H%M%SZ", time.gmtime())
+        directory, name = declaration.record_dir(cluster), f"support-{clock.compact(time.time())}"
         place = run.request.path or directory
         is_directory = not run.request.path or place.endswith("/") or os.path.isdir(place)
         path = os.path.join(place, f"{name}.tar.gz") if is_directory else place

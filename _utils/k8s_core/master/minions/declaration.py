@@ -13,11 +13,12 @@ from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.minions.formula import Formula
 from k8s_core.model.config import resolve
 from k8s_core.model.config.parse import clusters, normalise
+from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.schema import VERSION
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency
 from k8s_core.model.etcd import bootstrap
-from k8s_core.model.runs.request import with_overrides
 from k8s_core.system import pillar, rendering, schedules
 
 RECORD_DIR = "/var/log/kubernetes_controller"
@@ -84,9 +85,7 @@ class Declaration:
         Overrides on the command line are ignored. The directory holds the run lock, so a run with another directory would not
         wait for other runs.
         """
-        declared = self.unchecked(cluster)
-        rollout = declared.get("rollout") if isinstance(declared, Mapping) else None
-        directory = rollout.get("record_dir") if isinstance(rollout, Mapping) else None
+        directory = value_at(self.unchecked(cluster), "rollout", "record_dir")
         return directory if isinstance(directory, str) and directory.startswith("/") else RECORD_DIR
 
     def rendering_errors(self, minion: str) -> list[str]:

@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine.step import Run, error_of
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.runs.result import Result
+from k8s_core.model.util import messages
 from k8s_core.system.waiting import Deadline
 
 CHUNK = 50  # the most nodes in a job that has arguments for each node, because Salt repeats all arguments in every response
@@ -35,7 +35,7 @@ def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
             if isinstance(response, dict):
                 return response
             errors[node] = [error_of(response)]
-    raise FormulaError("\n".join(survey.grouped(errors)))
+    raise FormulaError("\n".join(messages.grouped(errors)))
 
 
 def listed(run: Run, names: Sequence[str] | None = None, kubelets: Sequence[str] | None = None) -> dict[str, NodeObject]:

@@ -6,7 +6,6 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step
@@ -16,7 +15,7 @@ from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Data, Operation, OperationKind, RebootSelection
 from k8s_core.model.runs.request import Request, command
 from k8s_core.model.runs.result import Outcome, Result
-from k8s_core.model.util import clock
+from k8s_core.model.util import clock, messages
 from k8s_core.system import waiting
 
 POLL_S, CONTACT_S = 1, 4
@@ -88,7 +87,7 @@ class CheckRestartable(Step):
         names = list(run.config["controllers"])
         responses = dict.fromkeys(names, "no response") | run.transport.call(names, "k8s_reboot.problems")
         problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
-        if errors := survey.grouped(problems):
+        if errors := messages.grouped(problems):
             raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
         return Result("Passed.")
 

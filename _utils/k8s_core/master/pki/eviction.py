@@ -8,10 +8,10 @@ from k8s_core.master.pki import rotation, workers
 from k8s_core.model.config.derive import certificates, runtime
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.etcd.bootstrap import Mark
-from k8s_core.model.pki import pem
 from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import tree
+from k8s_core.system.pki.fingerprints import keys_in
 
 # Who loses access when each CA or key is replaced, and how to restore that access.
 ENDS = {
@@ -58,7 +58,7 @@ def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
     file is missing or unreadable, the minion is assumed to have the current CA or key.
     """
     copies, steps = _handed(pki, minion), rotation.signing(pki["directory"])
-    known = {key for copy in copies for key in _keys(copy)}  # compare by public key, as a worker's files have other names
+    known = {key for copy in copies for key in keys_in(copy)}  # compare by public key, as a worker's files have other names
     is_worker = bool(copies) and all(copy.split("/")[-2] == workers.KEY for copy in copies)
     names = []
     for name in rotation.managed(pki):
@@ -70,14 +70,10 @@ def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
         else:
             handed_out = any(paths["public"] in row["sources"] for row in pki["deliveries"])
             evidence = _handed(pki, minion, os.path.basename(paths["public"]))
-        unproven = handed_out and not (evidence and all(map(_keys, [paths["public"], *evidence])))
-        if unproven or known & {key for path in in_use for key in _keys(path)}:
+        unproven = handed_out and not (evidence and all(map(keys_in, [paths["public"], *evidence])))
+        if unproven or known & {key for path in in_use for key in keys_in(path)}:
             names.append(name)
     return bool(copies), names
-
-
-def _keys(path: str) -> list[str]:
-    return pem.public_keys(files.text(path))
 
 
 def by_hand(cfg: Config, minion: str) -> list[str]:

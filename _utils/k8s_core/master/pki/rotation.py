@@ -505,9 +505,6 @@ def _keys(path: str) -> list[str] | None:
 
 
 def _text(path: str) -> str | None:
-    try:
-        with open(path, "rb") as handle:
-            return encoding.plain(handle.read())
-    except FileNotFoundError as exc:
-        log_ignored(exc)
-        return None
+    with suppress(FileNotFoundError), open(path, "rb") as handle:
+        return encoding.plain(handle.read())
+    return None

@@ -10,9 +10,12 @@ from k8s_core.model.adoption.inspection import Inspection, named_paths, origin
 from k8s_core.model.adoption.ledger import Entries
 from k8s_core.model.adoption.leftovers import LeftoverVerdict
 from k8s_core.model.adoption.proposal import Proposal
+from k8s_core.model.config.parse import merge
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import contents, pem
+from k8s_core.model.util import messages
 
 ORDER = ("release", "controllers", "cluster", "endpoint", "etcd", "encryption", "apiserver", "controller_manager", "scheduler")
 SHORT_LIST = 50  # characters
@@ -41,11 +44,11 @@ def findings(
             lines.setdefault(name, {})[controller] = [*own]
     reasons, additions = _open_offers(proposed, declared)
     return {
-        "changes": [f"{name}: {line}" for name, own in lines.items() for line in proposal.grouped(own, everywhere=False)],
+        "changes": [f"{name}: {line}" for name, own in lines.items() for line in messages.grouped(own, everywhere=False)],
         "differences": [*proposed.differences.values()],
         "notes": [*reasons, *proposed.notes],
         "carried": proposed.carried,
-        "additions": {PILLAR: proposal.nested(additions)} if additions else {},
+        "additions": {PILLAR: merge.nested(additions)} if additions else {},
     }
 
 
@@ -57,12 +60,10 @@ def _open_offers(proposed: Proposal, declared: Mapping[str, Any]) -> tuple[list[
     """
     reasons, additions = [], Entries()
     for reason, path, values in proposed.offers:
-        present: Any = declared
-        for key in path:
-            present = present.get(key) if isinstance(present, Mapping) else None
-        if any(value not in listed(present or []) for value in values):
+        present = listed(value_at(declared, *path) or [])
+        if any(value not in present for value in values):
             reasons.append(f"{reason} The YAML below keeps that.")
-            own = additions.setdefault(path, [*listed(present or [])])
+            own = additions.setdefault(path, [*present])
             own += [value for value in values if value not in own]
     return reasons, additions
 
@@ -73,7 +74,7 @@ def text(inspections: Mapping[str, Inspection], lines: Mapping[str, Any]) -> str
         controller: [f"{name} {entry['release']} ({origin(entry)})" for name, entry in inspection["components"].items()]
         for controller, inspection in inspections.items()
     }
-    heading = "\n".join(proposal.grouped({controller: [f"{', '.join(entries)}."] for controller, entries in running.items()}))
+    heading = "\n".join(messages.grouped({controller: [f"{', '.join(entries)}."] for controller, entries in running.items()}))
     sections = [heading, _section("Not carried over, or to be checked before you confirm:", lines["notes"])]
     if lines["additions"]:
         sections.append(f"Merge what you need into the pillar, or save it as a second pillar file:\n{_yaml(lines['additions'])}")
@@ -102,7 +103,7 @@ def remains(inspections: Mapping[str, Inspection], verdicts: Sequence[LeftoverVe
             "Static pods, which are yours to upgrade": {*inspection.get("static_pods", [])},
         }
         others[controller] = [f"{title}: {', '.join(sorted(own))}." for title, own in kinds.items() if own]
-    return "\n".join([*lines, _section("These stay, too:", proposal.grouped(others, everywhere=False))]).strip()
+    return "\n".join([*lines, _section("These stay, too:", messages.grouped(others, everywhere=False))]).strip()
 
 
 def _unused(inspection: Inspection, known: Collection[str], has_etcd: bool) -> set[str]:

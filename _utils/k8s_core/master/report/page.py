@@ -11,7 +11,7 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.report import changes, summary
-from k8s_core.master.report.record import describe
+from k8s_core.master.report.record import as_number, describe
 from k8s_core.model.formats.html import Html, element
 from k8s_core.model.runs.record import ProgressEvent, Record, TableRow
 from k8s_core.system import files
@@ -118,7 +118,7 @@ def _time_line(data: Record) -> Iterable[Html]:
             lanes.setdefault((event["node"], component), []).append(event)
     if not lanes:
         return
-    end = max([_number(data.get("seconds")), *(event["after_s"] for event in data["progress"]), 1.0])
+    end = max([as_number(data.get("seconds")), *(event["after_s"] for event in data["progress"]), 1.0])
     yield element("h2", "Timeline")
     yield element("p", *[element("span", element("i", kind=kind), name) for kind, name in KINDS.items()], kind="legend faint")
     yield element("div", *_marks(end), kind="axis faint")
@@ -173,7 +173,7 @@ def _stretches(progress: list[ProgressEvent], end: float, old_serves: bool = Fal
 
 def _outcome(row: TableRow, data: Record) -> str:
     """Return the result and the downtime of a component's change, in one line."""
-    downtime = f", down for {_number(row.get('away_s')):.1f} s" if row.get("away_s") else ""
+    downtime = f", down for {as_number(row.get('away_s')):.1f} s" if row.get("away_s") else ""
     result = summary.outcome(row, data)
     return f"{result}{downtime}" if result else ""
 
@@ -205,8 +205,8 @@ def _what_changed(data: Record) -> Iterable[Html]:
 def _steps(data: Record) -> Iterable[Html]:
     """Yield the table of the run's steps, including those that were not started."""
     rows = [
-        element("tr", element("td", f"{_number(step.get('after_s')):.0f} s"), element("td", step["name"]),
-                element("td", f"{_number(step['seconds']):.1f} s"), element("td", "failed" if step["result"] is False else ""))
+        element("tr", element("td", f"{as_number(step.get('after_s')):.0f} s"), element("td", step["name"]),
+                element("td", f"{as_number(step['seconds']):.1f} s"), element("td", "failed" if step["result"] is False else ""))
         for step in data.get("steps", [])
     ]  # fmt: skip
     rows += [element("tr", element("td", "-"), element("td", name), element("td", "-"), element("td", "not started"))
@@ -247,7 +247,3 @@ def _certificate(days: float, until: str, machines: str, parts: dict[str, list[s
         element("td", until, kind="until" if known else ""),
         element("td", element("span", machines, kind="faint"), element("p", names)),
     )
-
-
-def _number(value: object) -> float:
-    return float(value) if isinstance(value, (int, float)) else 0.0

@@ -109,7 +109,7 @@ class Recorder:
         elif not responses.states(response) and responses.failed(response):  # errors of rendering, or of Salt itself
             text = "\n".join(map(str, response)) if isinstance(response, list) else str(response)
             failures.append({**step, "said": _without_traceback(text)})
-        for key, state in sorted(responses.states(response).items(), key=lambda item: _number(item[1].get("__run_num__"))):
+        for key, state in sorted(responses.states(response).items(), key=lambda item: as_number(item[1].get("__run_num__"))):
             tag = Tag.parse(key)
             is_component = tag.module == "k8s_component" and tag.name in ORDER
             part = tag.name if is_component else part_of(state.get("__sls__")) or word(tag.id)
@@ -194,13 +194,14 @@ def word(text: object) -> str:
     return " ".join(str(text).split())[:MAX_FACT_CHARS]
 
 
+def as_number(value: object) -> float:
+    """Return a number that a minion reported; 0 for any other value."""
+    return value if isinstance(value, (int, float)) else 0
+
+
 def _add(items: list[Any], item: object) -> None:
     if item not in items:
         items.append(item)
-
-
-def _number(value: object) -> float:
-    return value if isinstance(value, (int, float)) else 0
 
 
 def _fact(key: str, value: object) -> object:

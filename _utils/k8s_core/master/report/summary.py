@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterable, Sized
 from typing import Any, Literal
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import suppress
 from k8s_core.master.report import terminal
 from k8s_core.model.runs.record import UNKNOWN, Message, Record, TableRow, label
 from k8s_core.model.util import clock, messages
@@ -243,9 +243,6 @@ def count(things: Sized, name: str) -> str:
 
 
 def _is_salt(pid: int) -> bool:
-    try:
-        with open(f"/proc/{pid}/cmdline", "rb") as handle:
-            return b"salt" in handle.read()
-    except OSError as exc:
-        log_ignored(exc)
-        return False
+    with suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as handle:
+        return b"salt" in handle.read()
+    return False

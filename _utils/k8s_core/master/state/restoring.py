@@ -15,10 +15,11 @@ from typing import Any, Final, Literal, TypedDict, cast
 
 from k8s_core.model.runs import operation, request
 from k8s_core.model.runs.request import Request
-from k8s_core.model.util import clock
+from k8s_core.model.util import clock, messages
 from k8s_core.system import files
 
 PLAN = "restore.json"
+MAX_KINDS = 6  # in a message
 ASKED: Final = "asked"
 BEGUN: Final = "begun"
 DONE: Final = "done"
@@ -84,7 +85,7 @@ def clear(directory: str) -> None:
 def new_name(directory: str) -> str:
     """Return a name for a new restore: the current time, or the next second if the last restore has that name."""
     now, last = time.time(), plan(directory).get("name")
-    names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(moment)) for moment in (now, now + 1))
+    names = (clock.compact(moment) for moment in (now, now + 1))
     return next(name for name in names if name != last)
 
 
@@ -164,18 +165,16 @@ def describe_differences(differing: dict[str, Any]) -> str:
     ]
     if not parts:
         return "The snapshot has the same objects as the cluster."
-    more = sum(differing["lost"].values()) - len(differing["names"])
     text = f"Of the cluster's objects, {'; '.join(parts)}."
-    if differing["names"]:
-        suffix = f" and {more} more" if more else ""
-        text += f"\nThese would be lost: {', '.join(differing['names'])}{suffix}."
+    if names := differing["names"]:
+        text += f"\nThese would be lost: {messages.some(names, len(names), sum(differing['lost'].values()))}."
     return text
 
 
-def _by_kind(counts: dict[str, int], most: int = 6) -> str:
+def _by_kind(counts: dict[str, int]) -> str:
     ranked = sorted(counts.items(), key=lambda item: -item[1])
-    more = sum(number for _, number in ranked[most:])
-    parts = [f"{kind} {number}" for kind, number in ranked[:most]]
+    more = sum(number for _, number in ranked[MAX_KINDS:])
+    parts = [f"{kind} {number}" for kind, number in ranked[:MAX_KINDS]]
     if more:
         parts.append(f"{more} of other kinds")
     return ", ".join(parts)

@@ -19,6 +19,7 @@ from k8s_core.master.minions import orders
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.runs.record import Record
@@ -116,8 +117,7 @@ class TaskLog:
         log.info("The controllers' metrics do not show the master's tasks: %s", " ".join(errors))
 
     def _declared(self, key: str) -> Mapping[str, Any]:
-        declared = self._declaration.unchecked(self._request.cluster)
-        section = declared.get(key) if isinstance(declared, Mapping) else None
+        section = value_at(self._declaration.unchecked(self._request.cluster), key)
         return section if isinstance(section, Mapping) else {}
 
     def _update(self, name: str, **fields: Any) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import leftovers, predecessors, steps
 from k8s_core.master.backup.steps import BackUpFirst
-from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Apply, Survey, options
 from k8s_core.master.engine import operations
@@ -213,7 +212,7 @@ def give_back(run: Run) -> Iterator[Step]:
     stages = _stages(run.cluster)
     if run.cluster.errors:
         raise FormulaError("\n".join([*run.cluster.errors, "If a controller is gone for good, remove it from the pillar first."]))
-    if errors := survey.grouped(steps.ask(run, [*stages], "obstacles")):
+    if errors := messages.grouped(steps.ask(run, [*stages], "obstacles")):
         raise FormulaError("\n".join([*errors, "Nothing was changed."]))
     yield operations.begin(OperationKind.ADOPTION, "adoption", operations.abandon_command(run.request, OperationKind.ADOPTION))
     for node in reversed([*stages]):

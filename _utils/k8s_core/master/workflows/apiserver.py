@@ -8,7 +8,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.master.backup.steps import BackUpFirst
-from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Apply, Survey, options
 from k8s_core.master.engine import operations
@@ -22,6 +21,7 @@ from k8s_core.model.keys import configuration
 from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import Options, Request, command
 from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 
 ISSUER, FINISH = "service-account-issuer", "Finish the rotation"
 STAGES = {"add": "Add the new key", "promote": "Encrypt with the new key", "drop": "Drop the old key"}
@@ -84,7 +84,7 @@ def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any])
         if not (isinstance(response, dict) and response.get("serves"))
     }
     if errors:
-        lines = [*survey.grouped(errors), "Keys are replaced only while all controllers serve; nothing was touched."]
+        lines = [*messages.grouped(errors), "Keys are replaced only while all controllers serve; nothing was touched."]
         yield refusal("Check that all API servers are ready", "\n".join(lines))
         return
     plan = encryption_plan(config, dict(live))

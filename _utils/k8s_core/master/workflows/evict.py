@@ -22,10 +22,11 @@ from k8s_core.master.pki import eviction, rotation
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import cluster
 from k8s_core.master.workflows import deploy, kubelets, leftovers, pending
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.operation import OperationKind
-from k8s_core.model.runs.request import RESTART_LOCK, Request, command, with_overrides
+from k8s_core.model.runs.request import RESTART_LOCK, Request, command
 
 # The checks that the operator's confirmation overrides: other controllers do not know the new keys, and clients of the former
 # keys are cut off.

@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterator
 
 from k8s_core.errors import suppress
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Run, Step, error_of, refusal, warning
@@ -19,6 +18,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.request import command
+from k8s_core.model.util import messages
 
 TITLE = "Check for pending pillar changes"
 MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
@@ -48,9 +48,11 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
         else:
             expected = [*own, *(MEMBER_FLAGS if leaving else ())]
             settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.controllers.items()}
-            yield from _notice([*changes, *survey.grouped(settings)])
+            yield from _notice([*changes, *messages.grouped(settings)])
             yield from refusals.of_rollout(run)
-            if errors := survey.grouped({node: status.get("untrusted", []) for node, status in run.cluster.controllers.items()}):
+            if errors := messages.grouped(
+                {node: status.get("untrusted", []) for node, status in run.cluster.controllers.items()}
+            ):
                 yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
             nodes = [node for node, status in run.cluster.controllers.items() if releases or settings[node] or not status["live"]]
             yield from _preflight(run, nodes, is_rotation)
@@ -72,11 +74,11 @@ def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
             # Finishing an adoption changes the generations, and lifts the checks that the adoption can still be abandoned.
             has_final_files = not material.differences(pki) and not run.request.finish
     responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
-    if errors := survey.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
+    if errors := messages.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
         yield refusal(TITLE, "\n".join([*errors, "Fix that first, or revert the change of the pillar. Nothing was changed."]))
     if failures := {node: [error_of(responses.get(node))] for node in nodes if not isinstance(responses.get(node), list)}:
         lines = ["The pending changes could not be checked now. The rollout at the end may still refuse them:"]
-        yield warning(TITLE, "\n".join([*lines, *survey.grouped(failures)]))
+        yield warning(TITLE, "\n".join([*lines, *messages.grouped(failures)]))
 
 
 def _refusal(run: Run, changes: list[str]) -> str:

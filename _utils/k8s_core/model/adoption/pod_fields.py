@@ -13,7 +13,7 @@ from typing import Any
 from k8s_core.model.adoption import inspection
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.adoption.ledger import Ledger, Offer
-from k8s_core.model.config.schema import listed
+from k8s_core.model.config.schema import FACTORS, listed
 from k8s_core.model.formats import systemd
 from k8s_core.model.util.paths import holds
 
@@ -50,7 +50,6 @@ SYSTEM_FILES = (
 )
 FLEX_VOLUMES = "/kubelet-plugins/volume/exec"  # kubeadm mounts it writable, though the controller manager only reads it
 READ_ONLY_BINDS = ("unit", "Service", "BindReadOnlyPaths")
-FACTORS = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 
 def account(predecessor: Predecessor, texts: Mapping[str, str]) -> Ledger:

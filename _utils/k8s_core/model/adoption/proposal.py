@@ -21,11 +21,14 @@ from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.grammar.values import CLUSTER_NAME
 from k8s_core.model.config.parse import placeholders
+from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.config.parse.merge import nested
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
 from k8s_core.model.config.types import ControllerConfig
 from k8s_core.model.config.validate import predictions
 from k8s_core.model.pki import pem
-from k8s_core.model.util import messages, net
+from k8s_core.model.util import net
+from k8s_core.model.util.messages import grouped
 
 SERVICE_CIDR = "10.0.0.0/24"  # the default of --service-cluster-ip-range
 # Captures the cluster's domain. Many certificates also have kubernetes.default.svc.cluster, but "cluster" is not the domain.
@@ -163,29 +166,6 @@ def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], controlle
     )
 
 
-def grouped(texts: Mapping[str, list[str]], everywhere: bool = True) -> list[str]:
-    """
-    Return each text once, prefixed with the controllers that it applies to.
-
-    If ``everywhere`` is false, a text that applies to all controllers gets no prefix.
-    """
-    return [
-        f"{', '.join(controllers)}: {text}" if everywhere or len(controllers) < len(texts) else text
-        for controllers, text in dict.fromkeys(messages.by_machines(texts))
-    ]
-
-
-def nested(entries: Entries) -> dict[str, Any]:
-    """Turn entries, which are keyed by their paths, into a nested pillar."""
-    pillar: dict[str, Any] = {}
-    for (*parents, key), value in entries.items():
-        section = pillar
-        for parent in parents:
-            section = section.setdefault(parent, {})
-        section[key] = value
-    return pillar
-
-
 def _unfit(files: Files) -> Iterator[str]:
     """Yield the reasons why a controller cannot be adopted."""
     inspection = files.inspection
@@ -291,7 +271,9 @@ def _declare(
     """Return the pillar that one controller alone would have. Raises FormulaError."""
     files, own_address, material = cluster_files[controller], common["controllers",][controller], proposal.material[controller]
     constant, notes = _constant(cluster_files), ledger.notes
-    cluster = {path: value for path, value in _cluster(files, material, not proposal.external) if value != _at(defaults, path)}
+    cluster = {
+        path: value for path, value in _cluster(files, material, not proposal.external) if value != value_at(defaults, *path)
+    }
     entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
     if not proposal.external:
         entries["etcd", "release"] = files.inspection["components"]["etcd"]["release"]
@@ -313,7 +295,7 @@ def _declare(
         notes += [*section.notes, *(f"{name}: {remark}" for remark in (*own.notes, *predecessor["remarks"]))]
         if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):
             notes.append(f"{name} {predecessor['release']} gets the release of {API}.")
-    notes += _expiring(files, material, config)
+    notes += _expiring(material, config)
     entries |= _trust(files, material, defaults) | _certificates(controller, files, material, config)
     # kubeadm runs kube-proxy as a DaemonSet, unless the pod network replaces it.
     if not files.inspection["components"][API]["unit"] or files.inspection.get("servers", {}).get("kube-proxy"):
@@ -343,7 +325,7 @@ def _constant(files: Mapping[str, Files]) -> dict[str, set[str]]:
     }
 
 
-def _expiring(files: Files, material: Material, config: ControllerConfig) -> Iterator[str]:
+def _expiring(material: Material, config: ControllerConfig) -> Iterator[str]:
     """Yield a note for each certificate that stays in use, and that nothing renews."""
     for name, row in config["pki"]["certificates"].items():
         is_used = f"{name}.crt" in certificates.used(config) and f"{name}.crt" in material
@@ -442,7 +424,7 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal, defaults: Ma
             groups["" if value is UNSET else json.dumps(value, sort_keys=True, default=str)].append(controller)
         majority = max(groups.values(), key=len)
         if path[:-1] == ("apiserver", "settings") and path[-1] in RETENTION:
-            default = _at(defaults, path)
+            default = value_at(defaults, *path)
             limits = {minion: retention(path[-1], default if value is UNSET else value) for minion, value in values.items()}
             majority = max(groups.values(), key=lambda controllers: limits[controllers[0]])
         if values[majority[0]] is not UNSET:
@@ -470,7 +452,3 @@ def _shown(value: object, majority: object) -> str:
     return (
         json.dumps(value) if isinstance(value, list) and any(isinstance(part, dict) for part in value) else flags.as_text(value)
     )
-
-
-def _at(defaults: Mapping[str, Any], path: tuple[str, ...]) -> Any:
-    return defaults[path[0]] if len(path) == 1 else _at(defaults[path[0]], path[1:])

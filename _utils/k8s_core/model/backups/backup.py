@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.errors import suppress
 from k8s_core.model.etcd.quorum import quorum
-from k8s_core.model.util import encoding
+from k8s_core.model.util import clock, encoding
 from k8s_core.model.util.units import MIB
 
 SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
@@ -185,7 +185,7 @@ def usable(listed: Sequence[Copy], cluster: str | None, now: float) -> list[Copy
 
     A backup whose note cannot be read is left out too, because it may be one of those.
     """
-    latest = f"{datetime.datetime.fromtimestamp(now + 60, datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    latest = clock.timestamp(now + 60)
     known = [copy for copy in listed if not copy["unreadable_note"] and copy["made"] <= latest]
     return [copy for copy in known if copy["quorum"] is not False and not is_foreign(copy, cluster)]
 
@@ -197,7 +197,7 @@ def epoch(name: str) -> float:
 
 def later(name: str, seconds: int) -> str:
     """Return the name that a backup would have if it were taken ``seconds`` later."""
-    return f"{name.partition('-')[0]}-{datetime.datetime.fromtimestamp(epoch(name) + seconds, datetime.timezone.utc):{STAMP}}"
+    return f"{name.partition('-')[0]}-{clock.compact(epoch(name) + seconds)}"
 
 
 def made(name: str) -> str:

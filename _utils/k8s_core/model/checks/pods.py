@@ -1,12 +1,11 @@
 """This module finds the running pods that may still depend on an old service-account key or cluster CA."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any
 
 from k8s_core.model.controllers.status import DependentPods, PodGroup
+from k8s_core.model.keys.review import Object, name_of
 from k8s_core.model.util import clock
 
-Object = Mapping[str, Any]
 CA, KEY = "kubernetes", "service-account"  # the rotations that concern pods
 ROOT_CA = "kube-root-ca.crt"
 CNI_CONFIG = "/cni/net.d"
@@ -23,10 +22,10 @@ def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: 
     ``pods`` are those that are on a node and have not ended. ``signed`` holds for each rotation the time since which all
     controllers sign with the new CA or key.
     """
-    created = {_name(secret): secret["metadata"]["creationTimestamp"] for secret in token_secrets}
+    created = {name_of(secret): secret["metadata"]["creationTimestamp"] for secret in token_secrets}
     restart, wait, recreate, until = [], [], [], ""
     for pod in pods:
-        name, since = _name(pod), pod["metadata"]["creationTimestamp"]
+        name, since = name_of(pod), pod["metadata"]["creationTimestamp"]
         secrets = [created[secret] for secret in _secrets(pod) if secret in created]
         if CA in signed and since <= signed[CA] and (secrets or ROOT_CA in _config_maps(pod)):
             restart.append(name)
@@ -74,7 +73,3 @@ def _secrets(pod: Object) -> list[str]:
 
 def _group(names: list[str]) -> PodGroup:
     return {"count": len(names), "names": names[:MAX_NAMES]}
-
-
-def _name(item: Object) -> str:
-    return f"{item['metadata']['namespace']}/{item['metadata']['name']}"

@@ -20,8 +20,9 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import suppress
 from k8s_core.model.config.derive import certificates
+from k8s_core.model.util import clock
 
 Mark = dict[str, Any]
 FILE = certificates.MARK
@@ -69,17 +70,15 @@ def restored(mark: Mark, controllers: Mapping[str, str]) -> Mark:
 def moment(seconds: float | None = None) -> dict[str, Any]:
     """Return the fields ``since`` and ``at`` of a cluster mark for a time, by default now."""
     moment = int(datetime.datetime.now(datetime.timezone.utc).timestamp() if seconds is None else seconds)
-    return {"since": datetime.datetime.fromtimestamp(moment, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ"), "at": moment}
+    return {"since": clock.timestamp(moment), "at": moment}
 
 
 def parsed(text: str | None) -> Mark:
     """Parse a cluster mark. Return {} if the text is missing or invalid."""
-    try:
+    with suppress(ValueError, TypeError):
         mark = json.loads(text or "{}")
-    except (ValueError, TypeError) as exc:
-        log_ignored(exc)
-        return {}
-    return mark if isinstance(mark, dict) and mark.get("state") in (FOUNDED, FOUNDING) else {}
+        return mark if isinstance(mark, dict) and mark.get("state") in (FOUNDED, FOUNDING) else {}
+    return {}
 
 
 def text_of(mark: Mark) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.sections import EncryptionRule
 
@@ -128,11 +128,9 @@ def differing(declared: list[Entry], responses: dict[str, Any]) -> list[str]:
 
 
 def _is_options(value: str) -> bool:
-    try:
+    with suppress(ValueError):
         return not value or isinstance(json.loads(value), dict)
-    except ValueError as exc:
-        log_ignored(exc)
-        return False
+    return False
 
 
 def parse(text: str, where: str) -> list[Entry]:

@@ -28,7 +28,7 @@ class ReviewedObject(NamedTuple):
 
 def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[ReviewedObject]:
     """Return the bindings to roles that allow everything in some scope, or allow a privilege escalation."""
-    strong = {_name(role): _changed(role) for role in roles if any(map(_counts, role.get("rules") or []))}
+    strong = {name_of(role): _changed(role) for role in roles if any(map(_counts, role.get("rules") or []))}
     results = []
     for binding in bindings:
         reference, place = binding["roleRef"], binding["metadata"].get("namespace", "")
@@ -74,9 +74,9 @@ def _changed(item: Object) -> str:
 
 
 def _entry(item: Object, message: str) -> ReviewedObject:
-    return ReviewedObject(_changed(item), _name(item), message)
+    return ReviewedObject(_changed(item), name_of(item), message)
 
 
-def _name(item: Object) -> str:
+def name_of(item: Object) -> str:
     place = item["metadata"].get("namespace")
     return f"{place}/{item['metadata']['name']}" if place else item["metadata"]["name"]

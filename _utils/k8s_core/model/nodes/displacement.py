@@ -6,6 +6,7 @@ from typing import Any, TypedDict
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election
+from k8s_core.model.config.schema import FACTORS
 from k8s_core.model.nodes import drain
 from k8s_core.model.util import messages
 
@@ -20,7 +21,6 @@ FLAGS = {
 SIGNALS = {"memory": "memory.available", "ephemeral-storage": "nodefs.available"}
 DEFAULT_EVICTION, DEFAULT_PODS = {"memory.available": "100Mi", "nodefs.available": "10%"}, 110
 QUANTITY = re.compile(r"(\d*\.?\d+(?:[eE][+-]?\d+)?)([a-zA-Z%]*)")
-SUFFIXES = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 
 class Limits(TypedDict, total=False):
@@ -44,7 +44,7 @@ def settings(texts: Mapping[str, str]) -> dict[str, Any]:
 def quantity(value: object, whole: float = 0) -> float:
     """Parse a quantity, or a percentage of ``whole``. An invalid value counts as 0, and is left for the kubelet to reject."""
     match = QUANTITY.fullmatch(str(value))
-    return float(match[1]) * {**SUFFIXES, "%": whole / 100}.get(match[2], 0) if match else 0
+    return float(match[1]) * {**FACTORS, "%": whole / 100}.get(match[2], 0) if match else 0
 
 
 def allocatable(capacity: Mapping[str, str], declared: Mapping[str, Any]) -> dict[str, float]:

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.util import net
 
 BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----(?:(?!-----).)*-----END [A-Z ]+-----", re.S)
@@ -181,14 +181,12 @@ def key_problem(text: str) -> str | None:
 
 def is_pair(certificate: str, key: str) -> bool:
     """Tell whether ``key`` is the private key of the first certificate. Both PEM texts may be forged."""
-    try:
+    with suppress(FormulaError, *UNREADABLE):
         private = serialization.load_pem_private_key(key.encode(), password=None)
         if isinstance(private, ec.EllipticCurvePrivateKey):  # cryptography 42 believes the public key that the file claims
             private = ec.derive_private_key(private.private_numbers().private_value, private.curve)
         return public_bytes(private.public_key()) == public_bytes(certificates(certificate)[0].public_key())
-    except (FormulaError, *UNREADABLE) as exc:
-        log_ignored(exc)
-        return False
+    return False
 
 
 def public_keys(text: str) -> list[str]:
@@ -278,11 +276,9 @@ def _authority(certificate: x509.Certificate) -> str:
 
 
 def _parse_or_empty(text: str) -> list[x509.Certificate]:
-    try:
+    with suppress(FormulaError):
         return certificates(text)
-    except FormulaError as exc:
-        log_ignored(exc)
-        return []
+    return []
 
 
 def public_bytes(key: PublicKeyTypes) -> bytes:
@@ -300,10 +296,7 @@ def _key_problems(leaf: x509.Certificate, key: str) -> list[str]:
 
 
 def _authority_problems(chain: list[x509.Certificate], authority: str, now: datetime.datetime) -> list[str]:
-    try:
-        trusted = certificates(authority)
-    except FormulaError as exc:
-        log_ignored(exc)
+    if not (trusted := _parse_or_empty(authority)):
         return ["its CA file is not a PEM certificate"]
     current, others = chain[0], chain[1:]
     for _ in range(len(chain)):
@@ -323,12 +316,10 @@ def _authority_problems(chain: list[x509.Certificate], authority: str, now: date
 
 def signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     """Tell whether ``issuer`` has directly issued a certificate."""
-    try:
+    with suppress(InvalidSignature, *UNREADABLE):
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, *UNREADABLE) as exc:
-        log_ignored(exc)
-        return False
-    return True
+        return True
+    return False
 
 
 def _usage_problems(leaf: x509.Certificate, usage: str) -> list[str]:

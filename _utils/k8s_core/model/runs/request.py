@@ -258,12 +258,3 @@ def validate_overrides(pillar: Mapping[str, Any]) -> None:
             "`salt-run k8s_rollout.rehearse` tries such values without a rollout."
         )
         raise ConfigError([message])
-
-
-def with_overrides(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge dictionaries recursively. Lists and other values are replaced."""
-    merged = dict(base)
-    for key, value in overrides.items():
-        nested = isinstance(value, Mapping) and isinstance(base.get(key), Mapping)
-        merged[key] = with_overrides(base[key], value) if nested else value
-    return merged

@@ -23,9 +23,10 @@ def nearest(word: str, known: Iterable[str]) -> str:
     return hint(word, known) or f" (known: {', '.join(sorted(map(str, known)))})"
 
 
-def some(names: Collection[str], at_most: int) -> str:
-    """Join the first ``at_most`` names with commas, and add how many more there are."""
-    return ", ".join([*names][:at_most]) + (f" and {len(names) - at_most} more" if len(names) > at_most else "")
+def some(names: Collection[str], at_most: int, total: int = 0) -> str:
+    """Join the first ``at_most`` names with commas, and add how many more there are. ``total`` counts a list that was cut off."""
+    more = max(total, len(names)) - at_most
+    return ", ".join([*names][:at_most]) + (f" and {more} more" if more > 0 else "")
 
 
 def by_machines(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], str]]:
@@ -42,6 +43,18 @@ def by_machines(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...
             if machine == machines[0]:
                 groups.append((machines, text))
     return groups
+
+
+def grouped(texts: Mapping[str, Sequence[str]], everywhere: bool = True) -> list[str]:
+    """
+    Return each text once, prefixed with the names of the machines that report it.
+
+    If ``everywhere`` is false, a text that all machines report gets no prefix.
+    """
+    return [
+        f"{', '.join(machines)}: {text}" if everywhere or len(machines) < len(texts) else text
+        for machines, text in dict.fromkeys(by_machines(texts))
+    ]
 
 
 def edited(paths: Sequence[str]) -> str:

@@ -103,6 +103,11 @@ def _pair_errors(pki: Pki, texts: Texts, reports: Reports) -> Iterator[str]:
             yield f"{paths['key']} is missing, or not the key of {paths['public']}."
 
 
+def keys_in(path: str) -> list[str]:
+    """Return the fingerprints of the public keys in a file; [] if it is missing."""
+    return pem.public_keys(files.text(path))
+
+
 def _keys(texts: Texts, *patterns: str) -> set[str]:
     """Return the public keys in all files that match; ``*`` matches slashes, too."""
     matching = {texts[path] for pattern in patterns for path in fnmatch.filter(texts, pattern)}

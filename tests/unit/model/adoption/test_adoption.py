@@ -15,9 +15,9 @@ from k8s_core.master.adoption import predecessors
 from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
 from k8s_core.model.config import resolve
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.validate import predictions
-from k8s_core.model.runs.request import with_overrides
 from tests.support import ROOT
 from tests.support.nodes import ansible_role
 from tests.support.nodes.foreign import SECRET

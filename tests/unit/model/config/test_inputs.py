@@ -20,9 +20,9 @@ from k8s_core.model.config import resolve
 from k8s_core.model.config.derive import runtime, workers
 from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.parse import normalise
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.validate import consistency
-from k8s_core.model.runs.request import with_overrides
 from tests.support import ROOT
 
 CACHE = tempfile.TemporaryDirectory()

@@ -11,9 +11,9 @@ from k8s_core.machine.kubelet import verification
 from k8s_core.model.config import node_schema, resolve
 from k8s_core.model.config.advice import proxies
 from k8s_core.model.config.derive import runtime, workers
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.validate import predictions
-from k8s_core.model.runs.request import with_overrides
 from tests.support import ROOT
 from tests.support.authority import Authority
 

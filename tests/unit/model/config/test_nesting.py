@@ -4,9 +4,9 @@ import functools
 
 import pytest
 
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.validate import nesting
-from k8s_core.model.runs.request import with_overrides
 
 
 @pytest.fixture

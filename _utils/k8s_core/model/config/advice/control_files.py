@@ -7,14 +7,13 @@ from typing import Any
 
 from k8s_core.model.config.derive import election
 from k8s_core.model.config.grammar import compounds, flags
-from k8s_core.model.config.grammar.kinds import Path
+from k8s_core.model.config.grammar.kinds import Notes
 from k8s_core.model.config.parse import fields, placeholders
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR, ComponentKey, listed
 from k8s_core.model.config.sections import DeclaredFile, Shared
 from k8s_core.model.pki import contents
 from k8s_core.model.util import messages
 
-Notes = Iterator[tuple[Path, str]]
 POLICY, ADMISSION = "audit.k8s.io/Policy", "apiserver.config.k8s.io/AdmissionConfiguration"
 AUTHENTICATION = "apiserver.config.k8s.io/AuthenticationConfiguration"
 FLAGS = {  # the flag of the API server that names a file of each kind

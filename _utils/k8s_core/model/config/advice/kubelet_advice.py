@@ -3,7 +3,7 @@
 import ipaddress
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import yaml
@@ -11,7 +11,7 @@ import yaml
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election, workers
 from k8s_core.model.config.grammar import compounds, flags, values
-from k8s_core.model.config.grammar.kinds import Path
+from k8s_core.model.config.grammar.kinds import Notes, Path
 from k8s_core.model.config.parse import fields, placeholders
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR, listed
@@ -19,7 +19,6 @@ from k8s_core.model.config.sections import NodeSettings, Shared
 from k8s_core.model.config.validate import work
 from k8s_core.model.util import messages, net
 
-Notes = Iterator[tuple[Path, str]]
 KUBELET, PROXY = "kubelet.yaml", "kube-proxy.yaml"
 NAME, ADDRESS = "any-node", "192.0.2.1"  # sample values for a node's placeholders
 HEADERS = {

@@ -3,7 +3,7 @@
 import datetime
 import re
 import urllib.parse
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError, suppress
@@ -11,13 +11,12 @@ from k8s_core.model.config.advice import proxies
 from k8s_core.model.config.derive import runtime
 from k8s_core.model.config.derive.runtime import ALL, DOCKER, DOCKER_HOST
 from k8s_core.model.config.grammar import node_values
-from k8s_core.model.config.grammar.kinds import Path
+from k8s_core.model.config.grammar.kinds import Notes
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.sections import NodeSettings, Registry, Shared
 from k8s_core.model.pki import pem
 from k8s_core.model.util import messages, net
 
-Notes = Iterator[tuple[Path, str]]
 Registries = Mapping[str, Registry]
 # The paths that are right: those that say where /v2 is, and those to which Nexus and Artifactory expect it to be appended.
 API_PATH = re.compile(r"|.*/v2(/.*)?|.*/(repository|artifactory|api/docker)/.+")

@@ -2,20 +2,19 @@
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election, runtime, workers
 from k8s_core.model.config.derive.runtime import CRI, IMAGES, RUNTIME, SANDBOX_IMAGES
-from k8s_core.model.config.grammar.kinds import Path
+from k8s_core.model.config.grammar.kinds import Notes, Path
 from k8s_core.model.config.parse import fields
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import NodeSettings
 from k8s_core.model.util import messages
 
-Notes = Iterator[tuple[Path, str]]
 RUNC = "io.containerd.runc.v2"
 RUNC_OPTIONS = (
     *("BinaryName", "CriuImagePath", "CriuPath", "CriuWorkPath", "IoGid", "IoUid", "NoNewKeyring", "NoPivotRoot", "Root"),

@@ -42,7 +42,7 @@ def _url_fault(path: Path, text: str) -> str:
     """Return why a URL in a text leads nowhere; "" if none does. In the keys that take only a URL, that is an error."""
     if re.search(r"(^|[\s=])https?//", text):
         return "has a URL without the colon in ://"
-    if re.search(r"proxy(=|$)", f"{path[-1]}={text}", re.I) and re.search(r"://\S*\.pac\b", text):
+    if re.search(r"proxy(=|$)", f"{path[-1]}={text}", re.I) and values.AUTO_CONFIGURATION.search(text):
         return "has a proxy auto-configuration file, which only browsers read. Write the proxy that the file names"
     return next(filter(None, map(values.host_fault, URL.findall(text))), "")
 

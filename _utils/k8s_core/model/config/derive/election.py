@@ -5,8 +5,9 @@ from typing import Any
 
 import yaml
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import suppress
 from k8s_core.model.config.grammar.flags import is_on
+from k8s_core.model.config.parse.fields import value_at
 
 # How flags and a kube-scheduler's configuration name the leader's lease.
 ELECTION = {
@@ -45,16 +46,12 @@ def has_default_timing(flags: Mapping[str, Any], config: Any = None) -> bool:
 
 
 def _options(names: Mapping[str, str], flags: Mapping[str, Any], config: Any) -> list[Any]:
-    config = parsed(config)
-    section = config.get("leaderElection") if isinstance(config, Mapping) else None
-    options = section if isinstance(section, Mapping) else {}
-    return [flags.get(flag, options.get(key)) for flag, key in names.items()]
+    options = value_at(parsed(config), "leaderElection")
+    return [flags.get(flag, value_at(options, key)) for flag, key in names.items()]
 
 
 def parsed(config: Any) -> Any:
     """Parse a configuration if it is YAML text. Return None for invalid YAML, which the component itself will report."""
-    try:
+    with suppress(yaml.YAMLError, RecursionError, ValueError):
         return yaml.safe_load(config) if isinstance(config, str) else config
-    except (yaml.YAMLError, RecursionError, ValueError) as exc:
-        log_ignored(exc)
-        return None
+    return None

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from k8s_core.model.util import messages
 
 Path = tuple[str, ...]
+Notes = Iterator[tuple[Path, str]]  # sentences, each with the path of the key that it is about
 Json = dict[str, Any]  # a JSON Schema
 
 LONG = 21  # the longest string that an error shows; a key in base64 is longer

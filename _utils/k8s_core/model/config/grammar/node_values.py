@@ -175,7 +175,7 @@ def _proxy_url(value: Any) -> str:
     if value is False or (isinstance(value, str) and value.strip().lower() in NO_PROXY_WORDS):
         return ""
     url = _url(value, "http")
-    if re.search(r"//.*/.*(\.pac|wpad\.dat)$", url, re.I):
+    if values.AUTO_CONFIGURATION.search(url):
         raise Invalid("is a proxy auto-configuration file, which containerd cannot read. Write the proxy that the file names")
     return url
 

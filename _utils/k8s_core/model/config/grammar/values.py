@@ -34,6 +34,7 @@ EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 TAINT = f"{LABEL_KEY}(=({LABEL_VALUE})?)?:({'|'.join(EFFECTS)})"
 # What is left in place of a host by a variable without a value, by a switch, or by a mistyped scheme.
 NO_HOSTS = {*BOOLEANS, "none", "null", "nil", "undefined", "direct", "disabled", "http", "https"}
+AUTO_CONFIGURATION = re.compile(r"://[^\s/]*/\S*(\.pac|wpad\.dat)(?![\w./~-])", re.I)  # a file that tells browsers their proxy
 STRING: Json = {"type": "string"}
 ABSOLUTE: Json = {"type": "string", "pattern": "^/"}
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from k8s_core.errors import ConfigError
 from k8s_core.model.config import masking
-from k8s_core.model.config.parse import normalise, remotes
+from k8s_core.model.config.parse import merge, normalise, remotes
 from k8s_core.model.config.schema import PILLAR, PREFIX, listed
 
 LOCAL = re.compile(r"https?://(localhost|127\.|\[::1\])")  # such a URL names a different etcd on each machine
@@ -71,7 +71,7 @@ def declared(
     deployed = {other: theirs for other, theirs in named.items() if is_deployed(str(_section(theirs, "pki").get("directory")))}
     if errors := [*_common(name, deployed if name in deployed else named)]:
         raise ConfigError(errors)
-    return _merged(named[name], once or {})
+    return copy.deepcopy(merge.with_overrides(named[name], once or {}))
 
 
 def unchecked(pillar: Mapping[str, Any], name: str | None) -> Any:
@@ -109,8 +109,9 @@ def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     if not isinstance(given, dict):
         raise ConfigError([f"{CLUSTERS}: expected a dictionary of clusters by their names."])
     for name, own in ((str(name), own) for name, own in given.items()):
-        declaration = normalise.form(own.get(PILLAR)) if isinstance(own, dict) else None
-        clusters[name] = _merged(_places(name), declaration) if isinstance(declaration, dict) and NAME.fullmatch(name) else {}
+        declaration = normalise.form(own.get(PILLAR) if isinstance(own, dict) else None)
+        is_valid = isinstance(declaration, dict) and NAME.fullmatch(name)
+        clusters[name] = merge.with_overrides(_places(name), declaration) if is_valid else {}
     return clusters
 
 
@@ -124,15 +125,6 @@ def _own_errors(name: str, pillar: Any) -> list[str]:
         error = f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."
         return [masking.without_private_key(error)]
     return [*map(str, listed(pillar.get("_errors") or []))] if isinstance(pillar, dict) else []
-
-
-def _merged(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge as Salt merges pillars: dictionaries recursively, anything else is replaced. Returns a copy."""
-    merged = copy.deepcopy({**base, **override})
-    for key, value in override.items():
-        if isinstance(value, dict) and isinstance(base.get(key), dict):
-            merged[key] = _merged(base[key], value)
-    return merged
 
 
 def _unknown(name: str, known: list[str]) -> str:

@@ -108,3 +108,23 @@ def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterato
             if key != next(iter(given)):
                 advice += f" {kinds.COMMA}."
             yield f"{place} has no value, and no default to remove{messages.hint(key, known)}. {advice}"
+
+
+def with_overrides(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge as Salt merges pillars: dictionaries are merged recursively, and lists and other values are replaced."""
+    merged = dict(base)
+    for key, value in overrides.items():
+        is_nested = isinstance(value, Mapping) and isinstance(base.get(key), Mapping)
+        merged[key] = with_overrides(base[key], value) if is_nested else value
+    return merged
+
+
+def nested(entries: Mapping[Path, Any]) -> dict[str, Any]:
+    """Turn entries, which are keyed by their paths, into a nested pillar."""
+    pillar: dict[str, Any] = {}
+    for (*parents, key), value in entries.items():
+        section = pillar
+        for parent in parents:
+            section = section.setdefault(parent, {})
+        section[key] = value
+    return pillar
