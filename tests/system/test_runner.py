@@ -58,7 +58,7 @@ def test_a_plan_is_a_diff_with_an_order_and_an_exit_status(cluster, deploy):
         return done.returncode, done.stdout
 
     before = cluster.processes()
-    assert plan() == (0, "Nothing to do: all nodes run what is declared.\n")
+    assert plan() == (0, "Nothing to do: all machines run what is declared.\n")
     cluster.pillar({"scheduler": {"settings": {"v": 4}}})
     status, said = plan()
     assert status == 2, said

@@ -105,10 +105,9 @@ def verify(contents: Contents, pki: Pki, live: fingerprints.Reports | None = Non
     """
     Raise FormulaError if a backup does not have the keys that its cluster used. A bare snapshot passes.
 
-    live
-        The fingerprints of the keys that the controllers use now. They are needed for a backup that recorded only the names of
-        its encryption keys. Its keys are compared with the keys of the same names on the controllers, or else on the master,
-        because the rehearsal reads the data with those.
+    ``live`` has the fingerprints of the keys that the controllers use now. They are needed for a backup that recorded only the
+    names of its encryption keys. Its keys are compared with the keys of the same names on the controllers, or else on the master,
+    because the rehearsal reads the data with those.
     """
     if not contents.pki and "encryption" not in contents.facts:
         return

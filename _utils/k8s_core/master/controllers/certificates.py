@@ -27,7 +27,7 @@ MAX_NAMES = 5  # of files in a message
 
 @dataclass(frozen=True)
 class PkiStep(Step):
-    """Is the base class of the steps that work on the master's PKI directory."""
+    """Serves as the base of the steps that work on the master's PKI directory."""
 
     part = "certificates"
     expected_errors = (ValueError,)  # what cryptography raises for names, dates and addresses
@@ -184,9 +184,11 @@ class AwaitCertificates(PkiStep):
         return Result(f"These files from the master are still missing: {listed}.", Outcome.PLANNED)
 
     @staticmethod
-    def _undelivered(run: Run, shares: Mapping[str, str], missing: Mapping[str, Sequence[str]]) -> str:
+    def _undelivered(run: Run, host_dirs: Mapping[str, str], missing: Mapping[str, Sequence[str]]) -> str:
         pki, key = run.config["pki"], run.config["pki"]["pillar"]
-        lines = [f"{name}: pillar {key} lacks {messages.some(missing[name], MAX_NAMES)} of {shares[name]}." for name in missing]
+        lines = [
+            f"{name}: pillar {key} lacks {messages.some(missing[name], MAX_NAMES)} of {host_dirs[name]}." for name in missing
+        ]
         advice = (
             "The new files did not reach these controllers, so nothing was rolled out. The ext_pillar of their master needs "
             f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (docs/salt.md), and no other source of {key} "
@@ -196,10 +198,10 @@ class AwaitCertificates(PkiStep):
         return "\n".join([*sorted(lines), advice])
 
 
-def _missing(shares: Mapping[str, str], statuses: Mapping[str, ControllerStatus]) -> dict[str, list[str]]:
+def _missing(host_dirs: Mapping[str, str], statuses: Mapping[str, ControllerStatus]) -> dict[str, list[str]]:
     """Return the files of each controller's host directory that its pillar lacks. Additional files in the pillar are ignored."""
     missing: dict[str, list[str]] = {}
-    for minion, directory in shares.items():
+    for minion, directory in host_dirs.items():
         held = statuses[minion]["files"] if minion in statuses else {}
         for name in sorted(os.listdir(directory)) if os.path.isdir(directory) else ():
             if os.path.isfile(path := os.path.join(directory, name)) and not name.startswith("."):

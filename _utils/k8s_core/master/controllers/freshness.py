@@ -57,7 +57,7 @@ def verify(run: Run, statuses: Mapping[str, ControllerStatus]) -> dict[str, list
 
 
 def _has_own(names: list[str], used: UsedPillar) -> bool:
-    """Tell whether one of these parts is the formula's own, and not a value of the site that it refers to."""
+    """Tell whether one of these parts of the pillar belongs to the formula, and is not a site's value that it only refers to."""
     return any(name.partition(":")[0] in (PILLAR, used["share"]) for name in names)
 
 

@@ -92,9 +92,8 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
     """
     Restore a lost CA, key or certificate on the master; see ``k8s_archive.restore``.
 
-    live
-        Tells whether a text is the encryption key that the controllers use under this name, or returns None if no controller
-        reports it. This takes precedence over a host directory, which has only the master's own copy.
+    ``live`` tells whether a text is the encryption key that the controllers use under this name, or returns None if no controller
+    reports it. This takes precedence over a host directory, which has only the master's own copy.
     """
     if not RESTORABLE.fullmatch(name):
         raise SaltInvocationError(f"{name}: expected authorities/NAME or shared/NAME, a path below {directory}.")

@@ -54,13 +54,13 @@ def _order(rows: Iterable[TableRow], took: dict[str, float]) -> Iterable[str]:
 
 def _verdict(record: Record, deploy: str) -> str:
     if record["result"] == "stopped":
-        return "STOPPED before every node reported what would change. Nothing was changed."
+        return "STOPPED before every machine reported what would change. Nothing was changed."
     if status(record) == REFUSED:
         return "REFUSED: a rollout would fail for the reasons above. Nothing was changed."
     if status(record) == NOTHING and record.get("pending"):
         return f"There is nothing to roll out, but a rollout {record['pending']}."
     if status(record) == NOTHING:
-        return "Nothing to do: all nodes run what is declared."
+        return "Nothing to do: all machines run what is declared."
     planned = [row for row in record["rows"] if row["result"] != UNKNOWN]
     unknown = [f"{row['component']} of {row['node']}" for row in record["rows"] if row["result"] == UNKNOWN]
     more = f", {len(unknown)} {UNKNOWN} ({', '.join(unknown)})" if unknown else ""

@@ -19,7 +19,7 @@ class RestoreNote(TypedDict, total=False):
     rollback: bool  # a rollback has begun
     alarms: bool  # False once the restored cluster has had a quorum
     stopped: float  # when its API server stopped serving
-    ready: float | None  # and when it served again
+    ready: float | None  # when that API server served again
     backup: dict[str, str]  # the keys in etcd that record the last backups, and that must survive the restore
 
 

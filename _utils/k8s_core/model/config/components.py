@@ -24,14 +24,7 @@ NEVER_EMPTY = {"Environment": "ETCD_INITIAL_CLUSTER_STATE=existing", "Environmen
 
 
 def of_controller(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
-    """
-    Return the components that ``minion`` runs, by name, and the errors found while building them.
-
-    minion
-        Id of a controller.
-    defaults
-        The content of ``defaults.yaml``.
-    """
+    """Return a controller's components by name, and their errors. ``defaults`` is the content of ``defaults.yaml``."""
     components: Components = {}
     errors: list[str] = []
     words, common = placeholders.values(cfg, minion), _common(cfg, minion)
@@ -119,13 +112,8 @@ def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> 
     """
     Return the flags as strings, sorted by name, and an error for each empty flag or unknown placeholder.
 
-    settings
-        The values by name: lists are joined by commas, dictionaries as k=v. A flag that Kubernetes repeats becomes a list of
-        strings if it has more than one element.
-    words
-        Values of placeholders.
-    here
-        The place of ``settings`` in the pillar.
+    Lists are joined by commas, and dictionaries are written as k=v. A flag that Kubernetes repeats becomes a list of strings if
+    it has more than one element. ``words`` has the values of placeholders, and ``here`` is the pillar key of ``settings``.
     """
     rendered: Settings = {}
     errors = []
@@ -194,10 +182,7 @@ def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) ->
     """
     Return the ``InaccessiblePaths`` of a unit: the directories of the other components, except those that its flags name.
 
-    own
-        The directories that this component needs.
-    declared
-        The unit's declared value of ``InaccessiblePaths``.
+    ``own`` lists the directories that this component needs, and ``declared`` is the value of that option in the pillar.
     """
     arguments = "\n".join(part for value in settings.values() for part in listed(value))
     homes = sections.homes(cfg).values()

@@ -32,21 +32,13 @@ def resolve(
     defaults: dict[str, Any], pillar: Any, facts: dict[str, Any] | None = None, master_id: str | None = None
 ) -> Config | ControllerConfig:
     """
-    Merge ``pillar`` over ``defaults``, validate the result, and return the configuration for the controller with these ``facts``.
+    Merge the pillar key ``kubernetes_controller`` over the content of ``defaults.yaml``, and validate the result.
 
-    defaults
-        The content of ``defaults.yaml`` (dict).
-    pillar
-        The pillar key ``kubernetes_controller`` (dict).
-    facts
-        Facts of a minion: ``id`` (str), ``arch`` (str, as in dl.k8s.io's paths), ``interfaces`` (dict of name to
-        list of addresses). Without it the answer is the cluster's: no components, but the certificates to make.
-    master_id
-        The master's own minion id, for the error about a missing pillar.
-
-    Returns the merged dictionary with ``components``, ``downloads`` and ``notes`` beside it, or for the cluster
-    with the rows that the master makes (``pki:certificates``) and hands to each minion (``pki:deliveries``).
-    Raises ConfigError with every fault found.
+    With a controller's ``facts``, return its configuration, which includes ``components``, ``downloads`` and ``notes``. The facts
+    are its ``id``, its ``arch`` as dl.k8s.io spells it, and the addresses of its ``interfaces`` by name. Without facts, return
+    the cluster's configuration, which lists the certificates that the master issues (``pki:certificates``) and the files that
+    each minion gets (``pki:deliveries``). ``master_id`` names the master in the error about a missing pillar. Raises ConfigError
+    with every error.
     """
     if not pillar:
         master = "the master's own minion id" + (f", {master_id}" if master_id else "")

@@ -37,9 +37,8 @@ def prefix(flags: Mapping[str, Any]) -> str:
     """
     Return what precedes the kind in the keys of an API server's objects in etcd, such as ``/registry``; "" for nothing.
 
-    flags
-        The API server's flags. It adds a leading and a trailing slash to ``--etcd-prefix`` if they are missing (k8s.io/apiserver,
-        pkg/storage/etcd3/store.go).
+    ``flags`` are those of the API server. It adds a leading and a trailing slash to ``--etcd-prefix`` if they are missing
+    (k8s.io/apiserver, pkg/storage/etcd3/store.go).
     """
     return "".join(f"/{part}" for part in str(flags.get("etcd-prefix", PREFIX)).split("/") if part)
 

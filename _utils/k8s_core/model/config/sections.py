@@ -145,6 +145,8 @@ class Snapshots(TypedDict):
     keep: Annotated[int, number(), 3]  #: How many snapshots each controller keeps. 0: take no snapshots.
 
 
+# The manual calls ``found`` ``bootstrap``, and ``turn`` ``lock`` (``kinds.RENAMED``). The fields keep the released names, because
+# ``k8s_config.load`` returns them, and each controller's backup.json stores ``turn``.
 class ComponentRollout(TypedDict):
     """Holds the keys of ``rollout`` that are copied into each component."""
 

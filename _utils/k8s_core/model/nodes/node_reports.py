@@ -68,8 +68,8 @@ class Host(TypedDict):
     disabled: list[str]  # the kernel settings for pod traffic that are off
     overridden: dict[str, str]  # the files that undo a kernel setting of the formula at the next boot, by setting
     unwritable: dict[str, str]  # by directory, why its disk takes no more data
-    edited: list[str]  # the paths of the live generation's files that have other content in their places,
-    deleted: list[str]  # and of those that are gone
+    edited: list[str]  # the paths of the live generation's files that were edited on the machine
+    deleted: list[str]  # the paths of those that were deleted there
 
 
 class Machine(Host):

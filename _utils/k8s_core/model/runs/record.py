@@ -96,8 +96,8 @@ class Record(TypedDict, total=False):
     backups: list[Copy]  # from ``k8s_rollout.backups``, with ``signer`` and ``problems``
     kubeconfig: KubeconfigRecord  # that the run wrote
     extraction: ExtractionRecord  # that the run wrote
-    archive: str  # the path of the support archive that the run wrote,
-    missing: list[str]  # and what it lacks
+    archive: str  # the path of the support archive that the run wrote
+    missing: list[str]  # what that archive lacks
     signer: str
     problems: list[Any]
     status: Overview  # from ``k8s_rollout.status``

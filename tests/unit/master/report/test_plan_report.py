@@ -79,14 +79,14 @@ def test_a_change_stands_once_with_its_reason_its_nodes_and_the_order():
 @pytest.mark.parametrize(
     ("data", "status", "verdict"),
     [
-        (record(), 0, "Nothing to do: all nodes run what is declared."),
+        (record(), 0, "Nothing to do: all machines run what is declared."),
         (record([row("a")]), 2, "1 component would change."),
         (record([row("a", "scheduler", None, UNKNOWN, {})]), 2, "0 components would change, 1 not known yet (scheduler of a)."),
         (record(others=[told("master", "certificates", "2 files would be made.")]), 2, "It would change certificates."),
         (record(pending="would leave a problem on w2"), 0, "There is nothing to roll out, but a rollout would leave a problem"),
         (record(unknown=[told("a", "x", "y")]), 2, "0 components would change."),
         (record([row("a")], retcode=1, failures=[told("a", "preflight", "vv: no such flag")]), 1, "REFUSED"),
-        ({**record([row("a")], retcode=1), "result": "stopped"}, 1, "STOPPED before every node reported what would change."),
+        ({**record([row("a")], retcode=1), "result": "stopped"}, 1, "STOPPED before every machine reported what would change."),
     ],
 )
 def test_the_exit_status_is_fit_for_a_pipeline(data, status, verdict):

@@ -18,12 +18,7 @@ RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|runc-\d[\w.
 
 
 def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
-    """
-    Return a row for each file that a controller downloads: the Kubernetes binaries, and etcd's archive.
-
-    arch, components
-        The controller's architecture and components.
-    """
+    """Return a row for each file that a controller downloads: the Kubernetes binaries, and etcd's archive."""
     downloads = [_binary(cfg, arch, components.get("kube-apiserver"), name) for name in cfg["binaries"]["names"]]
     base = f"{cfg['etcd']['mirror']}/v{cfg['etcd']['release']}"
     source = f"{base}/{etcd_archive(cfg, arch)}"
@@ -68,14 +63,7 @@ def releases(cfg: Shared) -> list[Releases]:
 
 
 def notes(cfg: ControllerConfig, exists: Callable[[str], bool]) -> list[str]:
-    """
-    Return a warning if this controller still has to download files that have no pinned checksum.
-
-    cfg
-        The configuration of a controller.
-    exists
-        Tells whether a path exists on this controller.
-    """
+    """Return a warning if this controller still has to download files without a pinned checksum. ``exists`` tests a path there."""
     lacking = [row for row in cfg["downloads"] if not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")]
     return unverified(lacking, cfg["release"])
 

@@ -27,12 +27,8 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
     """
     Return the leader lease that a component takes, NAME in kube-system or NAMESPACE/NAME; "" if it elects no leader.
 
-    name
-        The component's name, which is also the default name of its lease.
-    flags
-        The component's flags (dict of str). As in kube-scheduler, a flag takes precedence over the configuration.
-    config
-        Its configuration (dict, or a text with YAML), if it has one.
+    The default name of the lease is the component's ``name``. ``config`` is its configuration, as a dictionary or as YAML. As in
+    kube-scheduler, a flag takes precedence over the configuration.
     """
     elects, own, namespace = _options(ELECTION, flags, config)
     if is_on(elects) is False:

@@ -11,12 +11,7 @@ HOMES = {"release": ("apiserver", "controller_manager", "scheduler"), "etcd:rele
 
 
 def unsupported(key: str, release: str) -> str:
-    """
-    Return an error if the formula does not support a release; "" otherwise.
-
-    key
-        Its pillar key: ``release`` or ``etcd:release``.
-    """
+    """Return an error if the formula does not support the value of ``release`` or ``etcd:release``; "" otherwise."""
     least, most = SUPPORTED[key]
     if minor(least) <= minor(release) <= minor(most):
         return ""
@@ -39,12 +34,8 @@ def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> d
     """
     Return the defaults with the releases that are live on this controller, so that a newer formula upgrades nothing by itself.
 
-    defaults
-        All defaults, see ``Section.completed``.
-    pillar
-        The pillar key ``kubernetes_controller``, normalised. A release that it declares overrides the live one.
-    read
-        Returns the content of a file on this controller, or "".
+    ``defaults`` are those of ``Section.completed``. A release that the normalised ``pillar`` declares overrides the live one.
+    ``read`` returns the content of a file on this controller, or "".
     """
     if not isinstance(pillar, dict) or not isinstance(pillar.get("etcd", {}), dict):
         return defaults
@@ -60,12 +51,7 @@ def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> d
 
 
 def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:
-    """
-    Return a sentence for each release that is kept although the formula has a new default.
-
-    cfg
-        The resolved configuration.
-    """
+    """Return a sentence for each release that the configuration keeps, although the formula has a new default."""
     pairs = {
         "release": (cfg["release"], defaults["release"]),
         "etcd:release": (cfg["etcd"]["release"], defaults["etcd"]["release"]),

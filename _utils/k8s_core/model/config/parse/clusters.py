@@ -29,12 +29,7 @@ OWN = (("pki", "directory"), *BACKUPS, ("rollout", "record_dir"), ("admin", "kub
 
 
 def names(pillar: Mapping[str, Any]) -> list[str]:
-    """
-    Return the names of the clusters in the master's pillar, in their order there; [] for a single unnamed cluster.
-
-    pillar
-        The pillar of the master's own id.
-    """
+    """Return the names of the clusters in the master's pillar, in their order there; [] for a single unnamed cluster."""
     return list(_named(pillar))
 
 

@@ -64,8 +64,7 @@ def check_yaml(text: str, path: str, keys: Collection[str] | None = None) -> Non
     """
     Raise ConfigError if YAML is beyond a limit, before anything expands it. Syntax errors are left to whoever loads it.
 
-    keys
-        The top-level keys that the limits are for (default: the whole document).
+    The limits apply to the top-level ``keys``, or by default to the whole document.
     """
     with suppress(yaml.YAMLError, UnicodeError):
         _scan(text, path, keys)

@@ -21,8 +21,7 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     """
     Return the values of the placeholders on a controller, by name. ``components`` adds each component's own placeholders.
 
-    minion
-        Id of the controller; None: the master.
+    If ``minion`` is None, the values are those on the master.
     """
     services = ipaddress.ip_network(cfg["cluster"]["service_cidr"].split(",")[0])
     words = {
@@ -59,14 +58,7 @@ def of_controller(cfg: Shared, minion: str | None) -> dict[str, str]:
 
 
 def fill(value: Any, words: Mapping[str, Any]) -> Any:
-    """
-    Return a value with its placeholders filled in; a list loses entries that become empty.
-
-    value
-        Anything that a pillar can have.
-    words
-        The values by name. A placeholder that is not among them stays as it is.
-    """
+    """Return a value with the placeholders in ``words`` filled in. Others stay, and a list loses entries that become empty."""
     if isinstance(value, str):
         return LITERAL.sub(lambda match: _filled(match, words), value) if "{" in value else value
     if isinstance(value, dict):
@@ -83,14 +75,7 @@ def _filled(match: re.Match[str], words: Mapping[str, Any]) -> str:
 
 
 def unknown(value: Any, words: Mapping[str, Any], here: str) -> list[str]:
-    """
-    Return a list with one error if a value has an unknown placeholder.
-
-    value, words
-        As for ``fill``.
-    here
-        The place of the value in the pillar.
-    """
+    """Return a list with one error if the value of the pillar key ``here`` has a placeholder that ``words`` lacks."""
     text = json.dumps(value)
     names = [word for word in WORD.findall(text) if word not in words] + misspelled(text, words)
     return [f"{here}: {{{word}}} is not a placeholder{messages.nearest(_spelling(word), words)}." for word in names[:1]]

@@ -46,12 +46,7 @@ LEAST_QUOTA = 10 * 1000 * 1000  # bytes; an empty cluster has more than one MB
 
 
 def of_keys(cfg: Declared) -> list[str]:
-    """
-    Compare the keys of the pillar with each other.
-
-    cfg
-        The merged configuration, in which each value has at least the right type.
-    """
+    """Compare the keys of the merged configuration with each other. Each value already has the right type."""
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
     return [fault for check in (*checks, nesting.errors, _destination, _objects, node_errors.errors) for fault in check(cfg)]
 
@@ -264,10 +259,7 @@ def of_controller(cfg: Declared, facts: Mapping[str, Any], is_declared: bool) ->
     """
     Compare the pillar with the controller's ID, network interfaces and architecture.
 
-    facts
-        Facts of the minion, as for ``resolve``.
-    is_declared
-        Whether the pillar names the interface.
+    ``facts`` is as for ``resolve``, and ``is_declared`` tells whether the pillar names the interface.
     """
     minion, name = facts["id"], cfg["interface"]
     if minion not in cfg["controllers"]:
@@ -299,12 +291,7 @@ def of_flags(key: str, settings: Settings, files: Mapping[str, Any], words: Mapp
     """
     Compare the flags of a component with the rest of the configuration.
 
-    key
-        The component in the pillar, for instance ``controller_manager``.
-    settings, files
-        Its flags, and the files of its generation, by name.
-    words
-        Values of its placeholders.
+    ``key`` names the component in the pillar, such as ``controller_manager``. ``words`` has the values of its placeholders.
     """
     has_range = key == "apiserver" and "service-cluster-ip-range" in settings
     return [
@@ -320,8 +307,7 @@ def of_pairs(key: str, declared: Mapping[str, Any], defaults: Mapping[str, Any])
     """
     Return an error for each changed entry of ``pairs`` that names an undeclared file, because its check would be skipped.
 
-    declared, defaults
-        The component's section of the merged configuration, and that of ``defaults.yaml``.
+    ``declared`` is the component's section of the merged configuration, and ``defaults`` is its section of ``defaults.yaml``.
     """
     files_, errors = declared["files"], []
     for name, pair in declared["pairs"].items():
@@ -436,10 +422,8 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
     """
     Find directories of a component that contain, or lie in, a directory which is not its own.
 
-    A component's account owns its directories, and so could replace everything in them.
-
-    places
-        Paths that are no component's, such as that of the releases.
+    A component's account owns its directories, and so could replace everything in them. ``places`` lists the paths that belong to
+    no component, such as that of the releases.
     """
     errors, homes = [], [component["home"] for component in components.values()]
     inner = [f"{home}/{name}" for home in homes for name in ("generations", "live", "good")]
