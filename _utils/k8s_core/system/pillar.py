@@ -38,7 +38,6 @@ OUTDATED = (
     "this {machine} caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
     "now: run this again."
 )
-UNSYNCED = "of the formula's modules; sync them."  # the master recognizes it, also in the errors of earlier releases
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
 
 
@@ -228,7 +227,7 @@ def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], 
             return {"errors": [NOT_SERVED.format(saltenv=salt_minion.saltenv(job))]}
         defaults = job.functions["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
-        return {"errors": [f"this minion has version {VERSION} {UNSYNCED}"]}
+        return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
     node = None if of_cluster or job.opts.get("__role") == "master" else _node(job)
     try:
         with understood():

@@ -10,7 +10,7 @@ from k8s_core.master.diagnosis.status import diagnose
 from k8s_core.master.engine.step import Report
 from k8s_core.master.report import status
 from k8s_core.master.workflows import pending, repair
-from k8s_core.model.config.schema import API
+from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
 from k8s_core.model.runs.request import Request, Workflow
@@ -103,15 +103,16 @@ def test_finding_of_a_node_with_an_older_formula():
 
 
 @pytest.mark.parametrize(
-    ("error", "cause", "command"),
+    ("error", "fields", "cause", "command"),
     [
-        ("this minion has version 1.0.0 of the formula's modules; sync them.", "NotSynced", "deploy"),  # as that release says it
-        ("kubernetes_controller:relaese: unknown key.", "InvalidPillar", "plan"),
+        ("this minion has version 1.0.0 of the formula's modules; sync them.", {}, "NotSynced", "deploy"),  # as that release does
+        ("whatever its wording", {"version": "99.0.0"}, "NotSynced", "deploy"),
+        ("kubernetes_controller:relaese: unknown key.", {"version": VERSION}, "InvalidPillar", "plan"),
     ],
 )
-def test_modules_of_another_version_are_no_invalid_pillar(error, cause, command):
+def test_modules_of_another_version_are_no_invalid_pillar(error, fields, cause, command):
     run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
-    run.transport.call.return_value = {"c1": {"findings": [["InvalidPillar", error, ""]]}}
+    run.transport.call.return_value = {"c1": {"findings": [["InvalidPillar", error, ""]], **fields}}
     (problem,) = diagnose(run, None)[1]
     assert (problem["cause"], problem["next"]) == (cause, f"salt-run k8s_rollout.{command}")
 

@@ -21,7 +21,7 @@ from k8s_core.machine.report import health
 from k8s_core.machine.rollout import decision
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.parse import placeholders
-from k8s_core.model.config.schema import API
+from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, Finding
@@ -43,7 +43,7 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     started, present = time.monotonic(), salt_minion.refresh(job)
     errors = rendering.faults(present, []) if ERRORS in present else pillar.load(job, pillar=present).get("errors")
     if errors:
-        return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors]}
+        return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors], "version": VERSION}
     cfg = pillar.valid(job, pillar=present)
     dead = triage.find_outages(cfg["components"])
     remaining_s = timeout_s and timeout_s - (time.monotonic() - started)

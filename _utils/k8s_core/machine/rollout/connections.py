@@ -66,7 +66,7 @@ def describe(errors: Mapping[str, str]) -> str:
 
 
 def is_loss(message: str) -> bool:
-    """Tell whether the message of a failed gate is one of ``describe``."""
+    """Tell whether a generation's recorded failure is a loss of connections. failed.json stores only the message."""
     return message.startswith(LOST)
 
 

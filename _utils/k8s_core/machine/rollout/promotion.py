@@ -266,7 +266,9 @@ def _promote_and_gate(component: Component, plan: ProcessChange, generation: str
         if check.ok and (errors := connections.lost(component, generation)):
             message = connections.describe(errors)
             seconds = round(check.seconds + time.monotonic() - compared, 1)
-            return check._replace(message=message, finding=Finding(Cause.NOT_READY, message), seconds=seconds)
+            return check._replace(
+                message=message, finding=Finding(Cause.NOT_READY, message), seconds=seconds, has_lost_connections=True
+            )
         return check
     except restart_lock.LockLost:
         raise  # a rollback would restart it, too; the next run completes the promotion
@@ -534,7 +536,7 @@ def _rollback(
         _report(component, plan, total, before, "not serving", message)
         return message
     message = f"{failure}. Rolled back to {target}, which serves: {recovery.message}"
-    is_lost_anyway = connections.is_loss(check.message) and bool(connections.lost(component, generation))
+    is_lost_anyway = check.has_lost_connections and bool(connections.lost(component, generation))
     if is_lost_anyway or not check.blames_generation:
         message += ". It was not the generation's own fault, so the next run tries it again"
     elif lock and lock.holder and not lock.holder.runs():
@@ -547,7 +549,7 @@ def _rollback(
             message += ". Correct the pillar, and run this again"
         except OSError as exc:
             message += f". The next run tries the failed generation again, as its failure could not be recorded: {describe(exc)}"
-    if connections.is_loss(check.message):
+    if check.has_lost_connections:
         message += f". {messages.override({'ignore': [*component['ignore'], connections.OVERRIDE]})}"
     connections.forget(component)
     _settle(component, plan, lock)

@@ -26,7 +26,7 @@ from k8s_core.master.state import task_log
 from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.backups import backup, restore
 from k8s_core.model.backups.backup import Copy
-from k8s_core.model.config.schema import API
+from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes, tasks
 from k8s_core.model.controllers.causes import Cause, Finding, Problem
 from k8s_core.model.controllers.status import Diagnosis
@@ -45,6 +45,7 @@ from k8s_core.system.waiting import Deadline
 
 NO_RENEWAL = "No renewal is scheduled, so certificates expire unless you renew them."
 TOOL, CLONE = "tools/configure-master", "/srv/formulas/kubernetes_controller"
+NO_FUNCTION = "is not available"  # Salt says only in these words that a minion lacks a function
 RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its response to return
 
 
@@ -108,12 +109,12 @@ def _findings(run: Run, controller: str, responses: Mapping[str, Any]) -> list[F
     response = responses.get(controller)
     if isinstance(response, dict):
         findings = [Finding.load(fields) for fields in response["findings"]]
-        return [Finding(Cause.NOT_SYNCED) if finding.detail.endswith(pillar.UNSYNCED) else finding for finding in findings]
+        is_unsynced = response.get("version") != VERSION and any(own.cause is Cause.INVALID_PILLAR for own in findings)
+        return [Finding(Cause.NOT_SYNCED)] if is_unsynced else findings  # modules of another version refuse every pillar
     if controller in responses:
-        missing = "is not available" in str(response)
-        return [
-            Finding(Cause.NOT_SYNCED) if missing else causes.unknown("this controller", last_line(str(response)) or "no result")
-        ]
+        if NO_FUNCTION in str(response):
+            return [Finding(Cause.NOT_SYNCED)]
+        return [causes.unknown("this controller", last_line(str(response)) or "no result")]
     if controller in run.transport.alive:
         return [causes.unknown("this controller")]
     keys = minion_keys.known(run.transport.opts)

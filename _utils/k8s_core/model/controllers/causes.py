@@ -366,6 +366,7 @@ class Check(NamedTuple):
     seconds: float = 0  # how long the gate waited
     downtime_s: float = 0  # for how much of that time the component was seen not to respond
     final: bool = False  # it has failed, and waiting cannot help
+    has_lost_connections: bool = False  # it has failed because an API server no longer reaches what it reached before
 
     @property
     def ok(self) -> bool:

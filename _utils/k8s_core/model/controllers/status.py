@@ -93,9 +93,10 @@ class EtcdStatus(TypedDict):
 
 
 class Diagnosis(TypedDict, total=False):
-    """Holds a controller's part of the status. With an invalid pillar it has only ``findings``, which Salt delivers as lists."""
+    """Holds a controller's part of the status. With an invalid pillar, it has only ``findings`` and ``version``."""
 
-    findings: list[Finding]
+    findings: list[Finding]  # Salt delivers each as a list
+    version: str  # of its modules; only with an invalid pillar, and missing up to release 1.2.1
     components: dict[str, str]  # leader, follower, standby, ready, not adopted, FAILED or unknown
     releases: dict[str, str]
     etcd: EtcdStatus

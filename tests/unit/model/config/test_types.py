@@ -61,9 +61,9 @@ def test_resolved_configurations_match_their_types(resolve):
 def test_typos_fail_mypy(tmp_path):
     pytest.importorskip("mypy")
     header = [
-        "from k8s_core.model.config.types import Component, Config, NodeConfig",
-        "from k8s_core.model.etcd.transition import Change",
-        "def check(cfg: Config, node: NodeConfig, row: Component, change: Change) -> None:",
+        "from k8s_core.model.config.types import Component, Config, ControllerConfig",
+        "from k8s_core.model.etcd.transition import MembershipChange",
+        "def check(cfg: Config, node: ControllerConfig, row: Component, change: MembershipChange) -> None:",
     ]
     source = tmp_path / "typos.py"
     source.write_text("\n".join([*header, *(f"    print({typo})" for typo in TYPOS)]))

@@ -103,7 +103,7 @@ def _problems(cfg: Shared, document: Any, program: str) -> Notes:
     kind = fields.kind_of(document)
     if problems := [*fields.of_kind(document, program)]:
         for path, text in problems:
-            is_selector = kind == POLICY and path[0] == "rules" and "ignores it" in text
+            is_selector = kind == POLICY and path[0] == "rules" and not fields.knows(kind, path)
             yield path, f"{text} Its rule may then match every request." if is_selector else text
     elif kind == POLICY:
         if not any(cfg["apiserver"]["settings"].get(flag) for flag in ("audit-log-path", "audit-webhook-config-file")):

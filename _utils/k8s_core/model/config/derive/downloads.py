@@ -63,7 +63,7 @@ def releases(cfg: Shared) -> list[Releases]:
 
 
 def notes(cfg: ControllerConfig, exists: Callable[[str], bool]) -> list[str]:
-    """Return a warning if this controller still has to download files without a pinned checksum. ``exists`` tests a path there."""
+    """Return a warning if this controller still has to download files with no pinned checksum. ``exists`` tests a path there."""
     lacking = [row for row in cfg["downloads"] if not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")]
     return unverified(lacking, cfg["release"])
 

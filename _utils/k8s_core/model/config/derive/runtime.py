@@ -304,8 +304,8 @@ def _lost_handlers(document: Any) -> Iterator[tuple[Path, str]]:
 
 def _registry_errors(registries: Mapping[str, Registry], host: str) -> Iterator[tuple[Path, str]]:
     registry, path = registries[host], ("registries", host)
-    if fault := values.url_fault(f"https://{host}"):
-        yield path, f"{fault.partition(', expected')[0]}."
+    if fault := values.url_fault(f"https://{host}", hint=""):
+        yield path, f"{fault}."
     if host.endswith(f".{DOCKER}") or host == "hub.docker.com":
         yield path, f"images name Docker Hub as {DOCKER}. Write that."
     if host == ALL and (keys := sorted(registry.keys() - {"mirrors", "fallback"})):

@@ -222,17 +222,16 @@ def host_fault(host: str) -> str:
     return "has a host with a stray dot or hyphen" if re.search(r"^[.-]|\.[.-]|-\.|-$", name) else ""
 
 
-def url_fault(url: str) -> str | None:
+def url_fault(url: str, hint: str = ", expected something like https://10.8.0.101:2379") -> str | None:
     """Return why a URL is unusable for connecting or listening, or None. Placeholders must already be filled in."""
-    example = "expected something like https://10.8.0.101:2379"
     try:
         where = urllib.parse.urlsplit(url)
         port = where.port
     except ValueError as exc:
         reason = f" ({exc})" if "@" not in url and len(str(exc)) < 80 else ""
-        return f"{outline(url)} is not a URL{reason}, {example}"
+        return f"{outline(url)} is not a URL{reason}{hint}"
     if port == 0 or where.scheme in ("http", "https") and not where.hostname:
-        return f"{outline(url)} is not a usable URL ({'port 0' if port == 0 else 'no host'}), {example}"
+        return f"{outline(url)} is not a usable URL ({'port 0' if port == 0 else 'no host'}){hint}"
     if where.scheme in ("http", "https") and (fault := host_fault(where.hostname or "")):
         return f"{outline(url)} {fault}"
     return None

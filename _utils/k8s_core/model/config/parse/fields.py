@@ -86,6 +86,11 @@ def of_kind(document: Any, program: str) -> Iterator[tuple[Path, str]]:
         yield from _problems(reader, document, reader.fields, ())
 
 
+def knows(kind: str, path: Path) -> bool:
+    """Tell whether files of a kind have a field at this path."""
+    return any(_matches(pattern, path) for pattern in _paths(_kinds()[kind], ()))
+
+
 def converted(value: Any, expected: Any) -> Any:
     """Return a document in which each value has its field's type, where that leaves no doubt: "200" is 200, and 1 is "1"."""
     if value is None or expected in (None, "any"):

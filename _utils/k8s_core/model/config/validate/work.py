@@ -25,8 +25,7 @@ def faults(component: Component, controllers: int) -> list[str]:
     """
     Return an error for each setting with which a component would be healthy, but not do its work.
 
-    controllers
-        How many controllers run it.
+    ``controllers`` is the number of controllers that run it.
     """
     check = {API: _authorizers, MANAGER: _controllers}.get(component["name"])
     return [*(check(component) if check else []), *(_leaderless(component) if controllers > 1 else [])]
