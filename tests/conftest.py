@@ -28,9 +28,23 @@ import salt.config
 import salt.state
 import yaml
 
+import k8s_core
 from tests.support import ROOT, needs
+
+# Before anything is imported from the core. Salt's loader calls this, too, and would replace modules that tests already hold.
+k8s_core.renew(ROOT / "_modules/k8s_config.py")
+
+from k8s_core.machine.probe import host
+from k8s_core.master.controllers import certificates, survey
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.formula import Formula
+from k8s_core.master.minions.transport import Transport
+from k8s_core.model.config.resolve import resolve as resolve_config
+from k8s_core.model.config.sections import TABLE
+from k8s_core.system import files as system_files
+from k8s_core.system import synced
 from tests.support.authority import Authority
-from tests.support.minion import Core, Minion, end_core_fakes
+from tests.support.minion import Minion, end_core_fakes
 
 pytest.register_assert_rewrite("tests.support.nodes")  # so that a failed assertion there shows its values
 salt._logging.shutdown_temp_handler()  # it would tell all that was logged once more at the end
@@ -38,7 +52,6 @@ salt._logging.shutdown_temp_handler()  # it would tell all that was logged once 
 # Salt puts an import hook of Python 2's kind there, and pytest's importlib mode asks every hook for find_spec.
 sys.meta_path[:] = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
 
-importlib.import_module("k8s_core").renew(ROOT / "_modules/k8s_config.py")  # before tests import from it, and put fakes there
 for module in pkgutil.walk_packages([str(ROOT / "_utils/k8s_core")], "k8s_core."):
     importlib.import_module(module.name)  # one that a test imports first could bind that test's fake for good
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
@@ -125,7 +138,7 @@ def tmp_path_factory(tmp_path_factory, pytestconfig):
 @pytest.fixture(scope="session", autouse=True)
 def _no_flushes():
     """No test here cuts the power, and each flush of this process would wait for the disk."""
-    with mock.patch("os.fsync", lambda handle: None), mock.patch("k8s_core.system.files.flush", lambda paths: None):
+    with mock.patch("os.fsync", lambda handle: None), mock.patch.object(system_files, "flush", lambda paths: None):
         yield
 
 
@@ -170,12 +183,6 @@ def _fakes_end():
     end_core_fakes()
 
 
-@pytest.fixture(scope="session")
-def core(_node):
-    """The functions of the core, for those that need no pillar."""
-    return _node.core
-
-
 @pytest.fixture(params=[False, True], ids=["real", "testmode"])
 def testmode(request):
     return request.param
@@ -207,12 +214,6 @@ class Minions:
 @pytest.fixture
 def minions(monkeypatch, defaults):
     """Replace the master's jobs, its list of keys and its file server. By default, minions take the formula's code by a sync."""
-    from k8s_core.master.controllers import certificates, survey
-    from k8s_core.master.minions import minion_keys
-    from k8s_core.master.minions.formula import Formula
-    from k8s_core.master.minions.transport import Transport
-    from k8s_core.system import synced
-
     minions, formula = Minions(), Formula("base", defaults, {"modules/k8s_controller.py": b"code"})
     minions.code = {path: synced.digest(data) for path, data in formula.code.items()}
     minions.functions["config.get"] = lambda node, key: ""
@@ -237,7 +238,7 @@ def defaults_yaml():
 @pytest.fixture(scope="session")
 def defaults(defaults_yaml):
     """Those of defaults.yaml, and those that the keys declare."""
-    return importlib.import_module("k8s_core.model.config.sections").TABLE.completed(defaults_yaml)
+    return TABLE.completed(defaults_yaml)
 
 
 @pytest.fixture(scope="session")
@@ -247,7 +248,7 @@ def declared():
 
 
 @pytest.fixture(scope="session")
-def resolve(core, defaults_yaml, declared):
+def resolve(defaults_yaml, declared):
     """Return a function: the configuration of ``node`` (None: the cluster) for these layers over the declared pillar."""
 
     def resolved(*layers, node="controller-1", interfaces=None):
@@ -256,7 +257,7 @@ def resolve(core, defaults_yaml, declared):
         if node:
             addresses = [a for a in [pillar["controllers"].get(node)] if a]
             facts = {"id": node, "arch": "amd64", "interfaces": interfaces or {"lo": ["127.0.0.1"], "tap0": addresses}}
-        return core["model.config.resolve.resolve"](defaults_yaml, pillar, facts)
+        return resolve_config(defaults_yaml, pillar, facts)
 
     return resolved
 
@@ -312,7 +313,7 @@ for flag in $known; do echo "      $flag string   What it does."; done
 @pytest.fixture
 def disk(tmp_path, monkeypatch):
     """The part of a pillar that puts everything of a node below tmp_path, owned by a group that every Debian has."""
-    monkeypatch.setitem(Core.names("machine.probe.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
+    monkeypatch.setattr(host, "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
     owner = {"user": "daemon", "group": "daemon"}
     return {
         "conf_dir": str(tmp_path / "lib/kubernetes"),

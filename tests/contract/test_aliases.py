@@ -13,7 +13,9 @@ import yaml
 from cryptography.hazmat.primitives import hashes
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.machine.generation import disk
+from k8s_core.machine.generation import build, disk
+from k8s_core.machine.rehearsal import sandbox, scratch
+from k8s_core.system import pillar
 
 BINARY, SHA256 = "/opt/kubernetes/1.37.2/bin/kube-scheduler", "ab" * 32
 START = f"#!/bin/sh\n# kube-scheduler 1.37.2 sha256:{SHA256}\nexec {BINARY} \\\n  --v={{}}\n"
@@ -140,7 +142,7 @@ def test_generation(call, tmp_path):
 
 
 def test_sweep_drafts(call, tmp_path, monkeypatch):
-    monkeypatch.setattr("k8s_core.machine.generation.build.DRAFT", str(tmp_path / "draft"))
+    monkeypatch.setattr(build, "DRAFT", str(tmp_path / "draft"))
     with subprocess.Popen(["true"]) as ended:
         pass
     orphan, in_use = (tmp_path / f"draft-{pid}-abc" for pid in (ended.pid, os.getpid()))
@@ -171,7 +173,7 @@ def test_resolve(call, defaults, declared):
     ],
 )
 def test_config_load_takes_both_forms(node, call, args, kwargs, expected):
-    node.fake("system.pillar.load", lambda job, defaults=None, fresh=False: (defaults, fresh))
+    node.fake(pillar.load, lambda job, defaults=None, fresh=False: (defaults, fresh))
     assert call("k8s_config.load", *args, **kwargs) == expected
 
 
@@ -190,7 +192,7 @@ def test_encryption_plan_takes_both_forms(call, resolve):
 
 
 def test_snapshot_of_unknown_component(node, call, tmp_path):
-    node.fake("system.pillar.valid", return_value={"components": {"kube-apiserver": {}}})
+    node.fake(pillar.valid, return_value={"components": {"kube-apiserver": {}}})
     with pytest.raises(CommandExecutionError, match="kube-apisever.*kube-apiserver"):
         call("k8s_snapshot.save", "kube-apisever", str(tmp_path / "etcd.db"))
 
@@ -201,8 +203,8 @@ def test_failed_stage_restore_keeps_the_snapshot(node, call, tmp_path, monkeypat
         raise CommandExecutionError("no space left")
 
     (tmp_path / "sandbox").mkdir()
-    monkeypatch.setattr("k8s_core.machine.rehearsal.scratch.WHERE", str(tmp_path / "sandbox"))
-    node.fake("machine.rehearsal.sandbox.restore", consume)
+    monkeypatch.setattr(scratch, "WHERE", str(tmp_path / "sandbox"))
+    node.fake(sandbox.restore, consume)
     backup = tmp_path / "backup.db"
     backup.write_bytes(b"data")
     with pytest.raises(CommandExecutionError):

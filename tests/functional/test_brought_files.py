@@ -11,7 +11,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from k8s_core.master.pki import eviction
+from k8s_core.machine.generation import build
+from k8s_core.master.pki import eviction, rotation
 from k8s_core.model.pki import contents, pem
 from k8s_core.system.pki import expiry, issue, kubeconfig
 
@@ -92,12 +93,12 @@ def test_ca_key_stays_on_master(master, node, authorities, form):
     assert master.apply().changes == {}
 
 
-def test_rotation_bundle_has_no_key(master, node, authorities):
+def test_rotation_bundle_has_no_key(master, authorities):
     ca = authorities["kubernetes"]
     master.put({"authorities/kubernetes-ca.crt": ca.crt + ca.key, "authorities/kubernetes-ca.key": ca.key})
     master.apply()
     for step in ("trust", "sign"):
-        node.core["master.pki.rotation.advance"](master.config()["pki"], ["kubernetes"], step)
+        rotation.advance(master.config()["pki"], ["kubernetes"], step)
         assert master.apply().result
         assert len(pem.certificates(master.share("kubernetes-ca.crt"))) == 2
         assert master.leaks() == []
@@ -170,12 +171,12 @@ def test_files_are_read_however_they_were_saved(master, proxy, material, authori
     assert eviction.by_hand(master.config(), "controller-1")[0].startswith("encryption-key1: ")
 
 
-def test_ca_rotates_however_it_was_saved(master, node, authorities, saved):
+def test_ca_rotates_however_it_was_saved(master, authorities, saved):
     ca = authorities["kubernetes"]
     master.put({"authorities/kubernetes-ca.crt": saved(ca.crt), "authorities/kubernetes-ca.key": saved(ca.key)})
     master.apply()
     for step, count in (("trust", 2), ("sign", 2), ("drop", 1)):
-        node.core["master.pki.rotation.advance"](master.config()["pki"], ["kubernetes"], step)
+        rotation.advance(master.config()["pki"], ["kubernetes"], step)
         assert master.apply().result
         assert len(pem.certificates(master.share("kubernetes-ca.crt"))) == count
 
@@ -326,13 +327,13 @@ def test_kubeconfig_has_no_ca_key(master, proxy):
 @pytest.mark.parametrize("row", [{}, {"ca.crt": {"pki": None, "pillar": "kubernetes_controller_pki:kubernetes-ca.crt"}}])
 def test_generation_drops_key_of_an_old_share(node, rows, authorities, row):
     manager = rows({"controller_manager": {"files": row}})["kube-controller-manager"]
-    clean = node.core["machine.generation.build.digest"](manager)
+    clean = node.run(build.digest, manager)
     node.opts["pillar"]["kubernetes_controller_pki"]["kubernetes-ca.crt"] += authorities["kubernetes"].key
-    assert node.core["machine.generation.build.digest"](manager) == clean
+    assert node.run(build.digest, manager) == clean
 
 
 def test_file_of_the_pillar_is_read_however_it_was_saved(node, rows, authorities, saved):
     row = rows({"apiserver": {"files": {"own": {"pillar": "own"}}}})["kube-apiserver"]
     node.opts["pillar"]["own"] = saved(authorities["etcd"].crt + "# für alle\n")
-    text = node.core["machine.generation.build.contents"](row)["own"].text
+    text = node.run(build.contents, row)["own"].text
     assert text.replace("\r\n", "\n").startswith(authorities["etcd"].crt)

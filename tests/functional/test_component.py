@@ -11,13 +11,25 @@ import pytest
 import salt.payload
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.machine.generation import build, store
+from k8s_core.machine.clients import apiserver as clients_apiserver
+from k8s_core.machine.clients import etcdctl, progress, readiness
+from k8s_core.machine.cluster import identity
+from k8s_core.machine.etcd import datadir, leader, members, survey
+from k8s_core.machine.generation import build, owners, service, store
+from k8s_core.machine.operations import housekeeping
+from k8s_core.machine.probe import gate as probe_gate
+from k8s_core.machine.probe import redundancy
+from k8s_core.machine.rehearsal import sandbox, stamps, steps
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
+from k8s_core.machine.report import inspection
+from k8s_core.machine.rollout import connections, decision, promotion
 from k8s_core.model.controllers.causes import Check, failed
 from k8s_core.model.controllers.change import ProcessChange
+from k8s_core.model.etcd import first_start
 from k8s_core.model.etcd.types import FirstStart
+from k8s_core.model.pki import pem
 from k8s_core.model.util import clock
-from k8s_core.system import https
+from k8s_core.system import https, pillar, processes, salt_minion
 from tests.support.component import STATE, Component, Systemd, issue_for_scheduler
 
 
@@ -25,7 +37,7 @@ from tests.support.component import STATE, Component, Systemd, issue_for_schedul
 def scheduler(node, rows, apply):
     """With an API server beside it, without which a scheduler is not rehearsed."""
     api = rows()["kube-apiserver"]
-    node.core["machine.generation.store.promote"](api["home"], node.core["machine.generation.store.prepare"](api))
+    store.promote(api["home"], node.run(store.prepare, api))
     return Component(node, rows, apply, "scheduler")
 
 
@@ -114,10 +126,10 @@ def test_what_cannot_be_reloaded_is_a_restart(apiserver, material, testmode):
 
 
 def test_a_component_is_left_out_of_a_rollout_only_if_nothing_is_to_do(scheduler):
-    due, rows = scheduler.minion.core["machine.rollout.decision.due"], {scheduler.name: scheduler.row}
-    assert due(rows) == [scheduler.name]
+    rows = {scheduler.name: scheduler.row}
+    assert scheduler.minion.run(decision.due, rows) == [scheduler.name]
     scheduler.run()
-    assert due(rows) == []
+    assert scheduler.minion.run(decision.due, rows) == []
 
 
 def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in_the_rollout(scheduler, material, resolve):
@@ -127,10 +139,10 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
 
     scheduler.run()
     scheduler.minion.fake("service.status", return_value=True)
-    scheduler.minion.fake("system.pillar.load", return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
-    scheduler.minion.fake("system.salt_minion.refresh", hear)
+    scheduler.minion.fake(pillar.load, return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
+    scheduler.minion.fake(salt_minion.refresh, hear)
     scheduler.minion.fake("k8s_salt.errors", return_value=[])
-    assert scheduler.minion.core["machine.report.inspection.survey"](None, (), None, test=True)["due"] == [scheduler.name]
+    assert scheduler.minion.run(inspection.survey, None, (), None, test=True)["due"] == [scheduler.name]
 
 
 def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(scheduler, testmode):
@@ -148,10 +160,10 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
     orphan.mkdir()
     apiserver.systemd.sick = None if serves else "down"
     apiserver.systemd.published.reset_mock()
-    apiserver.minion.fake("machine.clients.readiness.serves", return_value=serves)
-    apiserver.minion.fake("machine.cluster.identity.served", return_value={"kube_system": "uid"})
-    apiserver.minion.fake("machine.rehearsal.sandbox.sweep", side_effect=RuntimeError)
-    apiserver.minion.core["machine.operations.housekeeping.run"]({apiserver.name: apiserver.row})
+    apiserver.minion.fake(readiness.serves, return_value=serves)
+    apiserver.minion.fake(identity.served, return_value={"kube_system": "uid"})
+    apiserver.minion.fake(sandbox.sweep, side_effect=RuntimeError)
+    apiserver.minion.run(housekeeping.run, {apiserver.name: apiserver.row})
     assert not orphan.exists()
     assert (apiserver.home / "identity.json").exists() is serves
     assert apiserver.systemd.published.called is serves
@@ -160,7 +172,7 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
 def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz returned 500 [-]informer-sync"
-    scheduler.minion.fake("machine.clients.apiserver.request", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake(clients_apiserver.request, return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz returned 500 [-]informer-sync")
@@ -170,10 +182,8 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
 def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
     scheduler.run()
     stall_s = 2 * https.TIMEOUT_S
-    scheduler.minion.fake(
-        "machine.probe.gate.wait", lambda row, timeout_s, **_: (Check if timeout_s > stall_s else failed)("stalled")
-    )
-    scheduler.minion.fake("machine.clients.apiserver.request", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake(probe_gate.wait, lambda row, timeout_s, **_: (Check if timeout_s > stall_s else failed)("stalled"))
+    scheduler.minion.fake(clients_apiserver.request, return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
 
@@ -181,7 +191,7 @@ def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz returned 500 [-]informer-sync"
-    scheduler.minion.fake("machine.clients.apiserver.request", side_effect=ConnectionRefusedError("refused"))
+    scheduler.minion.fake(clients_apiserver.request, side_effect=ConnectionRefusedError("refused"))
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz returned 500 [-]informer-sync")
@@ -194,22 +204,20 @@ FIRST = {"refusal": None, "before": [], "transient": False}
 def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows, sick, tmp_path, monkeypatch):
     """A failed gate left the permission behind: until the next boot, whatever emptied the directory founded a cluster."""
     row = rows({"controllers": {"controller-2": None, "controller-3": None}})["etcd"]
-    for name, answer in (
-        *(
-            ("machine.etcd.datadir.unclaimed", None),
-            ("machine.cluster.identity.differs", None),
-            ("machine.cluster.identity.remember", {}),
-        ),
-        *(("machine.rehearsal.stamps.needed", False), ("machine.generation.owners.fix_ownership", {})),
-        ("model.etcd.first_start.decide", FirstStart(state="new", initial_cluster="ALL")),
+    for function, answer in (
+        (datadir.unclaimed, None),
+        (identity.differs, None),
+        (identity.remember, {}),
+        (stamps.needed, False),
+        (owners.fix_ownership, {}),
+        (first_start.decide, FirstStart(state="new", initial_cluster="ALL")),
     ):
-        node.fake(name, return_value=answer)
-    module = node.core.names("machine.etcd.members")
+        node.fake(function, return_value=answer)
     file = tmp_path / "first-start.env"
-    monkeypatch.setitem(module, "FIRST_START", str(file))
-    node.fake("machine.etcd.survey.survey", return_value={"members": None, "asked": {}})
+    monkeypatch.setattr(members, "FIRST_START", str(file))
+    node.fake(survey.survey, return_value={"members": None, "asked": {}})
     systemd, seen = Systemd(node, row), []
-    node.fake("system.processes.restart", side_effect=lambda name: seen.append(file.read_text()) or systemd.restart(name))
+    node.fake(processes.restart, side_effect=lambda name: seen.append(file.read_text()) or systemd.restart(name))
     systemd.sick = sick
     ret = node.state(STATE, "etcd", component=row)
     assert ret.result is (sick is None), ret.comment
@@ -219,8 +227,8 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
 
 @pytest.mark.parametrize("stopped", [[], ["https://10.8.0.103:2379"]], ids=["others serve", "another one is stopped"])
 def test_a_member_of_etcd_waits_only_for_one_that_does_not_run(node, rows, stopped):
-    node.fake("machine.clients.etcdctl.closed", side_effect=stopped.__contains__)
-    assert node.core["machine.rollout.promotion._dependency_is_down"](rows()["etcd"]) is bool(stopped)
+    node.fake(etcdctl.closed, side_effect=stopped.__contains__)
+    assert promotion._dependency_is_down(rows()["etcd"]) is bool(stopped)
 
 
 def test_a_component_that_stopped_is_started(scheduler, testmode):
@@ -300,7 +308,7 @@ def test_a_run_killed_during_its_gate_is_finished_without_another_restart(schedu
 
 def test_what_changes_on_all_controllers_together_stands_still_until_all_do_and_is_gated_then(scheduler, testmode):
     scheduler.run()
-    told = scheduler.minion.fake("system.processes.systemctl")
+    told = scheduler.minion.fake(processes.systemctl)
     changed, good = scheduler.declare({"settings": {"v": 4}}), scheduler.links()["good"]
     ret = scheduler.apply(testmode, scheduler.minion, "k8s_component.switched", "kube-scheduler", component=changed)
     assert (ret.result, ret.changes["flags"]) == (expected(testmode), {"v": {"old": None, "new": "4"}})
@@ -371,7 +379,7 @@ def test_a_run_killed_between_link_and_rename_leaves_nothing_that_hurts(schedule
 
 
 def test_a_prepared_generation_is_promoted_as_it_is(scheduler, testmode):
-    scheduler.minion.core["machine.generation.store.prepare"](scheduler.row)
+    scheduler.minion.run(store.prepare, scheduler.row)
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes["process"]) == (expected(testmode), "start")
     if not testmode:
@@ -394,7 +402,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
     apiserver.run()
     assert apiserver.systemd.steps == ["prepare", "promote", "take_up", "gate", "remember", "done"]
     apiserver.systemd.steps.clear()
-    apiserver.minion.fake("machine.clients.readiness.serves", return_value=True)
+    apiserver.minion.fake(readiness.serves, return_value=True)
     take = apiserver.gets_turn()
     changed = apiserver.rows({"release": "1.37.3", "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     assert apiserver.run(changed).result is True
@@ -439,8 +447,8 @@ def test_what_does_not_pass_its_rehearsal_is_not_promoted(scheduler):
 def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
     """Else an API server that is only busy is restarted without the restart lock and whatever its neighbours are."""
     scheduler.run()
-    hangs_s = scheduler.minion.core.names("system.https")["TIMEOUT_S"]
-    asked = scheduler.minion.fake("machine.clients.readiness.serves", return_value=False)
+    hangs_s = https.TIMEOUT_S
+    asked = scheduler.minion.fake(readiness.serves, return_value=False)
     scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert asked.call_args.kwargs["timeout_s"] > 2 * hangs_s
 
@@ -448,27 +456,26 @@ def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
 def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
     """As one that goes forward: what a leader that stops was to pass on is lost."""
     done = []
-    for name in (
-        "machine.generation.store.promote",
-        "machine.generation.service.install_unit",
-        "machine.generation.owners.fix_ownership",
-        "machine.etcd.leader.hand_over",
+    for function in (
+        store.promote,
+        service.install_unit,
+        owners.fix_ownership,
+        leader.hand_over,
     ):
-        node.fake(name, lambda *args, _name=name, **kw: done.append(_name))
-    node.fake("system.processes.restart", lambda name: done.append("restart"))
-    node.fake("machine.probe.gate.wait")
-    put_back = node.core["machine.rollout.promotion._restore_good"]
-    put_back(rows()["etcd"], "0123", ProcessChange("restart"))
-    assert done[-2:] == ["machine.etcd.leader.hand_over", "restart"]
+        node.fake(function, lambda *args, _name=function.__name__, **kw: done.append(_name))
+    node.fake(processes.restart, lambda name: done.append("restart"))
+    node.fake(probe_gate.wait)
+    node.run(promotion._restore_good, rows()["etcd"], "0123", ProcessChange("restart"))
+    assert done[-2:] == ["hand_over", "restart"]
     done.clear()
-    put_back(rows()["kube-apiserver"], "0123", ProcessChange("restart"))
-    assert "machine.etcd.leader.hand_over" not in done
+    node.run(promotion._restore_good, rows()["kube-apiserver"], "0123", ProcessChange("restart"))
+    assert "hand_over" not in done
 
 
 def test_a_turn_that_was_lost_is_not_used(scheduler):
     scheduler.run()
     good = scheduler.digest()
-    scheduler.minion.fake("machine.clients.readiness.serves", return_value=True)
+    scheduler.minion.fake(readiness.serves, return_value=True)
     take = scheduler.gets_turn(confirmations=0)
     ret = scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes) == (False, {})
@@ -480,7 +487,7 @@ def test_a_turn_that_was_lost_is_not_used(scheduler):
 def test_lock_lost_after_the_promotion_prevents_the_restart(scheduler):
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
-    scheduler.minion.fake("machine.clients.readiness.serves", return_value=True)
+    scheduler.minion.fake(readiness.serves, return_value=True)
     scheduler.gets_turn(confirmations=1)
     scheduler.systemd.log.clear()
     ret = scheduler.run(changed)
@@ -620,36 +627,35 @@ def test_a_first_start_that_misses_its_gate_tells_the_others_what_it_accepts(sch
     scheduler.systemd.published.assert_called_once()
 
 
-@pytest.mark.parametrize("step", ["promote", "record_failure"])
+@pytest.mark.parametrize("step", [store.promote, store.record_failure])
 def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     """As with no space left. What was tried, why it failed and what runs is said all the same, and a later run mends it."""
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
-    real = getattr(store, step)
 
     def full(home, name, *rest, **named):
-        if step == "record_failure" or name == good:
+        if step.__name__ == "record_failure" or name == good:
             raise OSError(28, "No space left on device", home)
-        return real(home, name, *rest, **named)
+        return step(home, name, *rest, **named)
 
     answer = Check("fine", seconds=1.0)
     scheduler.minion.fake(
-        "machine.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+        probe_gate.wait, side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
     )
-    fake = scheduler.minion.fake(f"machine.generation.store.{step}", side_effect=full)
+    fake = scheduler.minion.fake(step, side_effect=full)
     ret = scheduler.run(changed)
     assert (ret.result, "did not pass its gate in 1.0 s: no answer." in ret.comment) == (False, True), ret.comment
     assert f"{scheduler.home}: No space left on device" in ret.comment
-    if step == "promote":
+    if step.__name__ == "promote":
         assert f"Cannot roll back to generation {good}: " in ret.comment
         assert scheduler.links() == {"live": scheduler.digest(changed), "good": good}
     else:
         assert (
             f"Rolled back to generation {good}, which serves: fine. The next run tries the failed generation again" in ret.comment
         )
-    fake.side_effect = real
+    fake.side_effect = step
     scheduler.minion.fake(
-        "machine.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+        probe_gate.wait, side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
     )
     assert f"Rolled back to generation {good}, which serves: fine" in scheduler.run(changed).comment
     assert scheduler.links() == {"live": good, "good": good}
@@ -659,28 +665,28 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
 def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, held):
     scheduler.run()
     changed = scheduler.declare({"settings": {"v": 4}})
-    scheduler.minion.fake("machine.clients.readiness.serves", return_value=True)
+    scheduler.minion.fake(readiness.serves, return_value=True)
     scheduler.gets_turn().return_value.runs.return_value = held
     answer = Check("fine", seconds=1.0, downtime_s=0.5)
     scheduler.minion.fake(
-        "machine.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+        probe_gate.wait, side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
     )
     ret = scheduler.run(changed)
     assert ret.result is False
     assert "which serves: fine" in ret.comment
     assert [scheduler.systemd.tell.call_args.kwargs[name] for name in ("seconds", "away_s")] == [2.0, 1.0], "with the way back"
     assert ("The restart lock was lost meanwhile" in ret.comment) is not held
-    known = scheduler.minion.core["machine.generation.store.failures"](str(scheduler.home))
+    known = store.failures(str(scheduler.home))
     assert known == ({scheduler.digest(changed): "no answer"} if held else {})
 
 
 def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again(apiserver):
     apiserver.run()
-    apiserver.minion.fake("machine.clients.readiness.serves", return_value=True)
+    apiserver.minion.fake(readiness.serves, return_value=True)
     apiserver.gets_turn().return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
     answer = Check("fine", seconds=1.0)
     apiserver.minion.fake(
-        "machine.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+        probe_gate.wait, side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
     )
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
@@ -691,8 +697,8 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
 def test_what_failed_before_is_not_tried_again_but_the_good_generation_is_started_where_nothing_runs(scheduler, testmode):
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
-    name = scheduler.minion.core["machine.generation.store.prepare"](changed)
-    scheduler.minion.core["machine.generation.store.record_failure"](str(scheduler.home), name, "it crashed")
+    name = scheduler.minion.run(store.prepare, changed)
+    store.record_failure(str(scheduler.home), name, "it crashed")
     ret = scheduler.try_(testmode, changed, again=False)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.endswith("The good generation keeps running.")
@@ -720,7 +726,7 @@ def test_a_gate_that_breaks_is_no_pass_and_no_reason_to_stay(apiserver):
     apiserver.run()
     good, changed = apiserver.links()["good"], apiserver.rows({"apiserver": {"settings": {"v": 4}}})["kube-apiserver"]
     answer = Check("fine", seconds=1.0)
-    apiserver.minion.fake("machine.probe.gate.wait", side_effect=[TypeError("no number"), answer])
+    apiserver.minion.fake(probe_gate.wait, side_effect=[TypeError("no number"), answer])
     ret = apiserver.run(changed)
     assert ret.result is False
     assert "no number" in ret.comment
@@ -743,11 +749,9 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
     scheduler.systemd.restart("kube-scheduler")  # whatever it is, it was not the formula
     adopted = scheduler.rows({"rollout": {"adopt": True}})["kube-scheduler"]
     staged = f"{scheduler.home}/generations/{scheduler.digest(adopted)}"
-    asked = scheduler.minion.fake("machine.clients.readiness.foreign_serves", return_value=serves)
+    asked = scheduler.minion.fake(readiness.foreign_serves, return_value=serves)
     take = scheduler.gets_turn()
-    neighbours = scheduler.minion.fake(
-        "machine.probe.redundancy.wait", side_effect=CommandExecutionError("controller-2 is not ready")
-    )
+    neighbours = scheduler.minion.fake(redundancy.wait, side_effect=CommandExecutionError("controller-2 is not ready"))
     ret = scheduler.run(adopted)
     asked.assert_called_once_with(adopted, staged)
     if not serves:
@@ -870,7 +874,7 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
     if why == "manual":
         row = {**row, "mode": "manual"}
     if why == "failed before":
-        apiserver.minion.core["machine.generation.store.record_failure"](str(apiserver.home), apiserver.digest(row), "it crashed")
+        store.record_failure(str(apiserver.home), apiserver.digest(row), "it crashed")
     if why == "not rehearsed":
         apiserver.systemd.rehearsal.side_effect = CommandExecutionError("it did not start")
     shutil.chown(log, "games", "games")
@@ -887,9 +891,7 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
 def test_what_cannot_be_mended_is_a_failure_and_nothing_is_promoted(logging):
     apiserver, log = logging
     links = apiserver.links()
-    apiserver.minion.fake(
-        "machine.generation.owners.fix_ownership", side_effect=CommandExecutionError(f"{log}: Operation not permitted")
-    )
+    apiserver.minion.fake(owners.fix_ownership, side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
     shutil.chown(log, "games", "games")
     ret = apiserver.run(apiserver.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes, ret.comment) == (False, {}, f"kube-apiserver: {log}: Operation not permitted")
@@ -920,7 +922,7 @@ def test_they_go_back_with_a_failed_gate(logging):
         given.append(log.owner())
         return (Check if len(given) > 1 else failed)("no answer")._replace(seconds=1.0)
 
-    apiserver.minion.fake("machine.probe.gate.wait", gate)
+    apiserver.minion.fake(probe_gate.wait, gate)
     ret = apiserver.run(apiserver.declare(BIN))
     assert f"Rolled back to generation {good}, which serves" in ret.comment
     assert given == ["bin", "daemon"]
@@ -931,9 +933,7 @@ def test_they_go_back_with_a_failed_gate(logging):
 def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generation(logging):
     apiserver, log = logging
     good = apiserver.links()["good"]
-    apiserver.minion.fake(
-        "machine.generation.owners.fix_ownership", side_effect=CommandExecutionError(f"{log}: Operation not permitted")
-    )
+    apiserver.minion.fake(owners.fix_ownership, side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
     ret = apiserver.run(apiserver.declare(BIN))
     assert f"Cannot roll back to generation {good}: {log}: Operation not permitted" in ret.comment
     assert apiserver.links() == {"live": good, "good": good}
@@ -987,7 +987,7 @@ def test_a_test_run_names_the_names_of_a_certificate_that_is_yet_to_be_made(apis
     }
     comes(apiserver, "DNS:kubernetes", "IP:10.8.0.101")
     assert apiserver.try_(True).changes["files"]["tls.crt"] == "a new one, for the same names"
-    comes(apiserver, "DNS:kubernetes", "IP:10.8.0.101", key=apiserver.minion.core["model.pki.pem.public_keys"](pair.crt)[0])
+    comes(apiserver, "DNS:kubernetes", "IP:10.8.0.101", key=pem.public_keys(pair.crt)[0])
     assert apiserver.try_(True).changes == {}, "the master takes back what is live"
     assert "kubernetes" not in apiserver.run().changes["files"]["tls.crt"]["new"], "a real run takes what is there"
 
@@ -1023,7 +1023,7 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
     for name, pid in {"20261124205419274371": os.getpid() + os.getppid(), **dict.fromkeys(jobs, process())}.items():
         (noted / name).write_bytes(salt.payload.dumps({"jid": name, "pid": pid}))
     (noted / "20261124205419274374").touch()
-    one.core["machine.clients.progress.tell"]("etcd", "gate", "waits")
+    one.run(progress.tell, "etcd", "gate", "waits")
     assert sent.call_args.args[1]["job"] == told
 
 
@@ -1033,9 +1033,9 @@ def connected(node, rows, apply):
     api = Component(node, rows, apply, "apiserver")
     api.run()
     api.changed = api.declare({"settings": {"v": 4}})
-    node.fake("machine.clients.apiserver.is_ready", return_value=True)
-    node.fake("machine.rollout.connections._ask", lambda api_server, names=None: {"kubelet w1": api.error()})
-    with mock.patch.dict(node.core.names("machine.rollout.connections"), RECONNECT_S=0.5):
+    node.fake(clients_apiserver.is_ready, return_value=True)
+    node.fake(connections._ask, lambda api_server, names=None: {"kubelet w1": api.error()})
+    with mock.patch.object(connections, "RECONNECT_S", 0.5):
         yield api
 
 
@@ -1069,7 +1069,7 @@ def test_renewal_after_a_refusal_keeps_the_live_settings(scheduler, authorities,
     issue_for_scheduler(scheduler, authorities, days)
     scheduler.run()
     issue_for_scheduler(scheduler, authorities, 365, sans)
-    rehearsal = scheduler.minion.fake("machine.rehearsal.steps.beside_live")
+    rehearsal = scheduler.minion.fake(steps.beside_live)
     refused = scheduler.declare(
         {"settings": {"v": 4}, "files": {"kubeconfig": {"kubeconfig": {"server": "https://127.0.0.1:7443"}}}}
     )
@@ -1088,10 +1088,10 @@ def test_renewal_completes_an_interrupted_promotion_and_changes_no_member(schedu
     changed = scheduler.declare({"settings": {"v": 4}})
     scheduler.promote(changed)
     scheduler.gets_turn()
-    node.fake("machine.clients.readiness.serves", return_value=True)
+    node.fake(readiness.serves, return_value=True)
     issue_for_scheduler(scheduler, authorities, 365)
-    node.fake("machine.rehearsal.steps.beside_live")
-    membership, neighbours = node.fake("machine.etcd.members.pending_change"), node.fake("machine.probe.redundancy.wait")
+    node.fake(steps.beside_live)
+    membership, neighbours = node.fake(members.pending_change), node.fake(redundancy.wait)
     assert scheduler.apply(False, node, "k8s_component.renewed", "renewal", components={scheduler.name: changed}).result
     assert scheduler.links() == dict.fromkeys(("live", "good"), scheduler.digest(changed))
     assert not membership.called
@@ -1100,10 +1100,9 @@ def test_renewal_completes_an_interrupted_promotion_and_changes_no_member(schedu
 
 @pytest.mark.parametrize(("has_data", "error"), [(True, "data of another member"), (False, "only a rollout lets it join")])
 def test_renewal_starts_etcd_only_on_its_own_data(node, rows, has_data, error):
-    node.fake("machine.etcd.datadir.has_data", return_value=has_data)
-    node.fake("machine.etcd.members.allow_first_start", side_effect=CommandExecutionError("data of another member"))
-    node.fake("machine.etcd.members.forbid_first_start")
-    names = node.core.names("machine.rollout.promotion")
-    plan = names["ProcessChange"]("restart", only_renews=True)
-    with pytest.raises(CommandExecutionError, match=error), names["_join"](rows()["etcd"], plan, "generation"):
+    node.fake(datadir.has_data, return_value=has_data)
+    node.fake(members.allow_first_start, side_effect=CommandExecutionError("data of another member"))
+    node.fake(members.forbid_first_start)
+    plan = promotion.ProcessChange("restart", only_renews=True)
+    with pytest.raises(CommandExecutionError, match=error), promotion._join(rows()["etcd"], plan, "generation"):
         pass

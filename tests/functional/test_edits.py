@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.generation import edits, service, store
+from k8s_core.machine.rehearsal import steps
 from k8s_core.model.runs.request import KEEP_EDITS
 from tests.support.component import Component, issue_for_scheduler
 
@@ -14,19 +16,19 @@ FLAG = "  --v=9 \\\n"
 def scheduler(node, rows, apply, authorities, tmp_path, monkeypatch):
     """A scheduler that runs as declared, with certificates for 100 days, and with its unit in a directory of the test."""
     api = rows()["kube-apiserver"]
-    node.core["machine.generation.store.promote"](api["home"], node.core["machine.generation.store.prepare"](api))
+    store.promote(api["home"], node.run(store.prepare, api))
     component = Component(node, rows, apply, "scheduler")
-    node.fake("machine.rehearsal.steps.beside_live")
+    node.fake(steps.beside_live)
     component.unit = tmp_path / "units/kube-scheduler.service"
     component.unit.parent.mkdir()
-    monkeypatch.setitem(node.core.names("machine.generation.service"), "UNITS", str(component.unit.parent))
+    monkeypatch.setattr(service, "UNITS", str(component.unit.parent))
 
     def install_unit(row):
         component.unit.write_text(component.systemd.live_unit)
         component.systemd.enabled = True
 
-    node.fake("machine.generation.service.install_unit", install_unit)
-    node.fake("machine.generation.service.unit_differs", lambda row: read(component.unit) != component.systemd.live_unit)
+    node.fake(service.install_unit, install_unit)
+    node.fake(service.unit_differs, lambda row: read(component.unit) != component.systemd.live_unit)
     issue_for_scheduler(component, authorities, 100)
     assert component.run().result is True
     component.systemd.log.clear()
@@ -51,7 +53,7 @@ def renewal(scheduler, is_renewal=True):
 
 
 def edited(scheduler):
-    return [*map(Path, scheduler.minion.core["machine.generation.edits.of_component"](scheduler.row))]
+    return [*map(Path, scheduler.minion.run(edits.of_component, scheduler.row))]
 
 
 def certificate(scheduler):

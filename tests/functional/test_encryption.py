@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.generation import store as generation_store
+
 STATE = "k8s_encryption.rewritten"
 NOW, FORMER = "k8s:enc:secretbox:v1:encryption-key1:", "k8s:enc:secretbox:v1:encryption-key0:"
 ETCDCTL = """\
@@ -49,7 +52,7 @@ class Store:
 @pytest.fixture
 def store(node, tmp_path):
     store = Store(tmp_path / "store.json")
-    node.fake("machine.clients.apiserver.request", store.api)
+    node.fake(apiserver.request, store.api)
     return store
 
 
@@ -63,7 +66,7 @@ def live(node, rows, tmp_path):
 
     def made(*layers):
         row = rows(*layers)["kube-apiserver"] | {"etcdctl": str(etcdctl)}
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        generation_store.promote(row["home"], node.run(generation_store.prepare, row))
         return row
 
     return made
@@ -136,7 +139,7 @@ def test_what_etcd_still_holds_under_another_key_afterwards_is_a_failure(node, r
 
 def test_an_object_that_cannot_be_written_is_named(node, row, store):
     store.objects = {"/registry/secrets/default/old": f"{FORMER}x"}
-    node.fake("machine.clients.apiserver.request", return_value={"status": 403, "body": "forbidden"})
+    node.fake(apiserver.request, return_value={"status": 403, "body": "forbidden"})
     ret = node.state(STATE, "under the present key", api=row)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "secrets default/old cannot be rewritten: 403 forbidden"

@@ -15,8 +15,13 @@ import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.generation import keys, store
+from k8s_core.master.backup import transfer
+from k8s_core.master.minions import orders
 from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.pki import rotation
 from k8s_core.master.state import restoring
+from k8s_core.system import pillar
 
 PKI = "kubernetes_controller_pki"
 KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
@@ -58,18 +63,18 @@ def cluster(node, minions, resolve, rows, tmp_path):
         node.opts["pillar"][PKI] = {path.name: path.read_text() for path in (root / f"hosts/controller-1/{PKI}").iterdir()}
         components = rows(*this.layers)
         for row in components.values():
-            node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-        this.keys = node.core["machine.generation.keys.in_use"](components)
+            store.promote(row["home"], node.run(store.prepare, row))
+        this.keys = keys.in_use(components)
 
     def go_back(copy):
         shutil.rmtree(root)
         shutil.copytree(copy, root)
 
     minions.functions |= {"k8s_controller.survey": survey, "k8s_controller.holds": survey}
-    node.fake("master.minions.orders.ask", side_effect=step)
-    node.fake("master.minions.orders.ask_any", side_effect=lambda *arguments: (step(*arguments), []))
-    node.fake("master.backup.transfer.fetch", side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(SNAPSHOT))
-    node.fake("master.backup.transfer.deliver", side_effect=lambda *arguments: bool(Path(arguments[-1]).read_bytes()))
+    node.fake(orders.ask, side_effect=step)
+    node.fake(orders.ask_any, side_effect=lambda *arguments: (step(*arguments), []))
+    node.fake(transfer.fetch, side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(SNAPSHOT))
+    node.fake(transfer.deliver, side_effect=lambda *arguments: bool(Path(arguments[-1]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
     this.backup = lambda test=False: node.state("k8s_backup.made", str(directory), test=test, cfg=this.config())
@@ -98,7 +103,7 @@ def rewrite(path, changes, earlier_release=False):
 
 def rotate(node, cluster, name, steps=("trust", "sign", "drop", "end")):
     for step in steps:
-        node.core["master.pki.rotation.advance"](cluster.config()["pki"], [name], step)
+        rotation.advance(cluster.config()["pki"], [name], step)
         cluster.deploy()
 
 
@@ -123,7 +128,7 @@ def test_pair_lost_without_trace_is_not_generated(cluster, name):
 
 
 def test_masterless_controller_generates_no_live_key(cluster, node, rows):
-    node.fake("system.pillar.components", return_value=rows())
+    node.fake(pillar.components, return_value=rows())
     node.compiler.state_con.clear()
     for path in cluster.root.rglob("encryption-key1"):
         path.unlink()
@@ -131,12 +136,12 @@ def test_masterless_controller_generates_no_live_key(cluster, node, rows):
     assert (ret.result, "encryption-key1" in ret.comment) == (False, True)
 
 
-def test_new_signer_is_generated(cluster, node, rows):
+def test_new_signer_is_generated(cluster, rows):
     cluster.deploy({"pki": {"authorities": {"signer": {"enabled": False}}}})
     for path in cluster.root.rglob("signer-ca.*"):
         path.unlink()
     cluster.layers.clear()
-    cluster.keys = node.core["machine.generation.keys.in_use"](rows())
+    cluster.keys = keys.in_use(rows())
     assert cluster.backup().result
     assert str(cluster.root / "authorities/signer-ca.key") in cluster.manage().changes
 
@@ -174,9 +179,9 @@ def test_wrong_key_makes_no_backup(cluster, authorities, name, lost):
     assert (ret.result, name in ret.comment, cluster.sets()) == (False, True, [])
 
 
-def test_backup_works_at_each_step_of_a_rotation(cluster, node):
+def test_backup_works_at_each_step_of_a_rotation(cluster):
     for step in ("trust", "sign", "drop", "end"):
-        node.core["master.pki.rotation.advance"](cluster.config()["pki"], ["kubernetes"], step)
+        rotation.advance(cluster.config()["pki"], ["kubernetes"], step)
         assert cluster.backup(test=True).result is None, f"{step} on the master"
         cluster.deploy()
         assert cluster.backup(test=True).result is None, f"{step} on the nodes"

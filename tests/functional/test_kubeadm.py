@@ -100,7 +100,7 @@ def test_a_cluster_of_kubeadm_passes_the_preflight(node, resolve, rows, helpers,
     node.opts["pillar"][PKI] = {path.name: path.read_text() for path in share.iterdir()}
     components = {name: {**row, "joined": []} for name, row in rows(*layers).items()}  # what takes lists, only real binaries tell
     assert list(components) == ["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-    assert {name: node.core.problems(row) for name, row in components.items()} == {
+    assert {name: node.problems(row) for name, row in components.items()} == {
         name: {"errors": [], "warnings": []} for name in components
     }
     assert Path(components["kube-apiserver"]["home"]).is_relative_to(tmp_path)

@@ -6,6 +6,7 @@ import pytest
 
 from k8s_core.master.commands import pins
 from k8s_core.master.minions.declaration import Declaration
+from k8s_core.system import rendering
 
 
 @pytest.fixture
@@ -33,7 +34,7 @@ def run(node, helpers):
     ],
 )
 def test_wrong_argument(node, run, command, positional, keywords, name):
-    compile_pillar = node.fake("system.rendering.compile_pillar")
+    compile_pillar = node.fake(rendering.compile_pillar)
     result = run(command, *positional, **keywords)
     assert (result["retcode"], result["error"].partition(":")[0]) == (1, name)
     compile_pillar.assert_not_called()
@@ -44,8 +45,6 @@ def test_verify_decides_on_cosign(node, run, minions, declared, monkeypatch, key
     monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
     monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": declared})
     minions.functions["grains.get"] = lambda node, grain: "x86_64"
-    found = node.fake(
-        "master.commands.pins.collect", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")]
-    )
+    found = node.fake(pins.collect, return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
     assert "amd64: sha256:00" in run("k8s_release.pin", "1.37.2", **keywords)
     assert found.call_args.args[2:] == ({"amd64"}, cosign)

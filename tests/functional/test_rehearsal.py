@@ -7,7 +7,12 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import neighbours, progress, readiness
+from k8s_core.machine.etcd import snapshot as etcd_snapshot
+from k8s_core.machine.generation import build, disk, store
+from k8s_core.machine.rehearsal import exercises, sandbox
 from k8s_core.model.controllers.causes import Check, failed
+from k8s_core.system import processes
 from k8s_core.system.processes import Process
 
 STATE, NAME = "k8s_rehearsal.passed", "generations passed"
@@ -19,15 +24,22 @@ class Stage:
     def __init__(self, minion, place):
         self.place, self.started, self.sick, self.up, self.left_out = place, [], {}, False, []
         self.without_memory, self.memory_max_mib = [], None
-        for name in ("build", "bound", "out_of_memory", "leave", "restore", "leave_out", "adapt", "start", "inside"):
-            minion.fake(f"machine.rehearsal.sandbox.{name}", getattr(self, name))
-        for name in ("apiserver", "controllers", "tokens"):
-            minion.fake(f"machine.rehearsal.exercises.{name}", return_value=None)
-        minion.fake("system.processes.of_unit", return_value=Process(pid=1))
-        minion.fake("system.processes.complaint", return_value="its last words")
-        minion.fake("machine.clients.readiness.serves", return_value=False)
-        minion.fake("machine.clients.neighbours.read", return_value={})
-        minion.fake("machine.clients.progress.tell", return_value=None)
+        minion.fake(sandbox.build, self.build)
+        minion.fake(sandbox.bound, self.bound)
+        minion.fake(sandbox.out_of_memory, self.out_of_memory)
+        minion.fake(sandbox.leave, self.leave)
+        minion.fake(sandbox.restore, self.restore)
+        minion.fake(sandbox.leave_out, self.leave_out)
+        minion.fake(sandbox.adapt, self.adapt)
+        minion.fake(sandbox.start, self.start)
+        minion.fake(sandbox.inside, self.inside)
+        for function in (exercises.apiserver, exercises.controllers, exercises.tokens):
+            minion.fake(function, return_value=None)
+        minion.fake(processes.of_unit, return_value=Process(pid=1))
+        minion.fake(processes.complaint, return_value="its last words")
+        minion.fake(readiness.serves, return_value=False)
+        minion.fake(neighbours.read, return_value={})
+        minion.fake(progress.tell, return_value=None)
 
     def build(self, addresses, timeout_s, directory):
         self.up, self.addresses = True, addresses
@@ -84,9 +96,9 @@ def live(node, declare):
     """All components are live as they are declared."""
     components = declare()
     for row in components.values():
-        name = node.core["machine.generation.store.prepare"](row)
+        name = node.run(store.prepare, row)
         for link in ("live", "good"):
-            node.core["machine.generation.store.promote"](row["home"], name, link=link)
+            store.promote(row["home"], name, link=link)
     return components
 
 
@@ -108,11 +120,11 @@ def stamps(row):
 def test_what_differs_is_rehearsed_once_with_the_others_as_they_are_live(node, apply, testmode, stage, live, declare):
     components = declare(CHANGED)
     row = components["kube-scheduler"]
-    digest = node.core["machine.generation.build.digest"](row)
+    digest = node.run(build.digest, row)
     ret = apply(testmode, node, STATE, NAME, components=components)
     assert ret.result is (None if testmode else True)
     assert ret.changes == {}
-    assert node.core["machine.generation.disk.links"](row["home"])["live"] != digest
+    assert disk.links(row["home"])["live"] != digest
     assert not stage.up
     if testmode:
         assert ret.comment == "kube-scheduler would be rehearsed."
@@ -167,7 +179,7 @@ def snapshot(tmp_path):
 
 
 def test_a_pass_on_a_copy_of_the_data_is_remembered_as_one(node, stage, live, declare, snapshot):
-    node.fake("machine.etcd.snapshot.save", return_value=snapshot)
+    node.fake(etcd_snapshot.save, return_value=snapshot)
     components = declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}})
     ret = node.state(STATE, NAME, components=components)
     assert ret.comment.startswith("kube-scheduler passed on a copy of the data")
@@ -181,22 +193,22 @@ def test_a_member_gives_the_copy_where_the_api_servers_identity_does_not(node, s
             raise CommandExecutionError("certificate has expired")
         return snapshot
 
-    node.fake("machine.etcd.snapshot.save", save)
+    node.fake(etcd_snapshot.save, save)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     assert ret.comment.startswith("kube-scheduler passed on a copy of the data")
 
 
 def test_data_that_are_too_large_are_told_with_the_way_without_a_copy(node, stage, live, declare):
     complaint = "etcd holds 4711 MiB"
-    node.fake("machine.etcd.snapshot.save", side_effect=CommandExecutionError(complaint))
-    node.fake("machine.clients.readiness.serves", return_value=True)
+    node.fake(etcd_snapshot.save, side_effect=CommandExecutionError(complaint))
+    node.fake(readiness.serves, return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     empty = ONCE + '{"rehearsal": {"data": "empty"}}}}\''
     assert (ret.result, ret.comment) == (False, f"The rehearsal failed: {complaint}. {empty}. Nothing was touched.")
 
 
 def test_an_etcd_that_gives_no_copy_has_to_answer_first(node, stage, live, declare):
-    node.fake("machine.clients.readiness.serves", return_value=True)
+    node.fake(readiness.serves, return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     assert ret.result is False
     assert ret.comment.startswith("The rehearsal failed: Cannot take a snapshot of etcd: ")
@@ -206,7 +218,7 @@ def test_an_etcd_that_gives_no_copy_has_to_answer_first(node, stage, live, decla
 
 @pytest.mark.parametrize(("layer", "mib"), [({}, 2048 + 4 * 3), ({"memory_max_mib": 777}, 777)], ids=["by the data", "declared"])
 def test_the_memory_of_all_that_is_rehearsed_is_bounded(node, stage, live, declare, snapshot, layer, mib):
-    node.fake("machine.etcd.snapshot.save", return_value=snapshot)
+    node.fake(etcd_snapshot.save, return_value=snapshot)
     components = declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot", **layer}}})
     assert node.state(STATE, NAME, components=components).result is True
     assert stage.memory_max_mib == mib
@@ -223,13 +235,13 @@ def test_a_lack_of_memory_is_no_fault_of_a_generation(node, stage, live, declare
 
 
 @pytest.mark.parametrize("error", ["Cannot take a snapshot", "no place"])
-def test_an_upgrade_without_a_snapshot_is_refused_with_the_way(node, live, tmp_path, error):
+def test_an_upgrade_without_a_snapshot_is_refused_with_the_way(live, tmp_path, error):
     row = {**live["kube-apiserver"], "snapshots": {"directory": str(tmp_path / "kept"), "keep": 3}}
     row["etcdctl"] = str(tmp_path / "etcdctl")
     if error == "no place":
         (tmp_path / "kept").touch()
     with pytest.raises(CommandExecutionError) as told:
-        node.core["machine.etcd.snapshot.keep"](row, "kube-apiserver-1.37.3")
+        etcd_snapshot.keep(row, "kube-apiserver-1.37.3")
     assert error in str(told.value) or "rollout:snapshots:directory)" in str(told.value)
     if error == "no place":
         assert str(told.value).endswith(ONCE + '{"snapshots": {"keep": 0}}}}\'.')
@@ -265,7 +277,7 @@ def test_who_does_not_pass_is_named_and_not_stamped(node, stage, live, declare):
 
 
 def test_a_stage_that_cannot_be_built_is_a_sentence(node, stage, live, declare):
-    node.fake("machine.rehearsal.sandbox.build", side_effect=CommandExecutionError("ip: no such command"))
+    node.fake(sandbox.build, side_effect=CommandExecutionError("ip: no such command"))
     ret = node.state(STATE, NAME, components=declare(CHANGED))
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == f"The rehearsal failed: ip: no such command. Nothing was touched. {OFF}"
@@ -274,7 +286,7 @@ def test_a_stage_that_cannot_be_built_is_a_sentence(node, stage, live, declare):
 def test_a_copy_that_finds_no_room_says_so(node, stage, live, declare):
     """Python's error of a whole directory has the reason of each file, and none of its own."""
     reason = "[Errno 28] No space left on device"
-    node.fake("machine.rehearsal.sandbox.adapt", side_effect=shutil.Error([("a/start", "b/start", reason)]))
+    node.fake(sandbox.adapt, side_effect=shutil.Error([("a/start", "b/start", reason)]))
     assert reason in node.state(STATE, NAME, components=declare(CHANGED)).comment
 
 

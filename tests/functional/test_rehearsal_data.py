@@ -7,7 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.machine.etcd import hold
+from k8s_core.machine.generation import store
 from k8s_core.machine.rehearsal import baseline
+from k8s_core.system import processes
 from tests.support.simulated.simulated_sandbox import Simulation, agents, stored
 
 CHANGE = {"apiserver": {"settings": {"v": 4}}}
@@ -24,7 +27,7 @@ def rehearse(node, rows, simulation, tmp_path):
     """Return a function that rehearses a change beside live components, and returns the state's result."""
     snapshots = {"rollout": {"snapshots": {"directory": str(tmp_path / "snapshots")}}}
     for row in rows(snapshots).values():
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
     return lambda change=CHANGE: node.state("k8s_rehearsal.passed", "passed", components=rows(snapshots, change))
 
 
@@ -35,7 +38,7 @@ def set_free_space(monkeypatch, gib):
 @pytest.fixture
 def large_data(node, monkeypatch):
     """No snapshot fits into memory, and the disk has room."""
-    node.fake("system.processes.available_mib", return_value=0)
+    node.fake(processes.available_mib, return_value=0)
     set_free_space(monkeypatch, 50)
 
 
@@ -207,9 +210,9 @@ def test_data_of_another_etcd_that_the_pillar_names_are_not_blamed_on_the_cluste
     assert "Correct the pillar" in comment
 
 
-def test_pass_on_the_data_from_before_a_restore_does_not_count(node, rows, simulation, rehearse):
+def test_pass_on_the_data_from_before_a_restore_does_not_count(rows, simulation, rehearse):
     assert rehearse().result and rehearse().comment == "No rehearsal is needed."
-    node.core["machine.etcd.hold.note"](rows()["etcd"], "20270103T120000Z", step="in")
+    hold.note(rows()["etcd"], "20270103T120000Z", step="in")
     simulation.admit = rejects_if_declared
     assert is_refused_for(rehearse(), "violates PodSecurity")
     simulation.admit = lambda plane, pod: ""

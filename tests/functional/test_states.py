@@ -16,8 +16,16 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import apiserver, neighbours
 from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.machine.generation import build, store
+from k8s_core.machine.preflight import accepted, capacity, continuity, etcd_safety, published, suite, units
+from k8s_core.machine.probe import consensus, foreign, gate, host, ports
+from k8s_core.machine.rehearsal import stamps
+from k8s_core.master.pki import archive, material, rotation
 from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
+from k8s_core.system import pillar, processes
+from k8s_core.system.pki import issue
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -378,12 +386,12 @@ def test_a_place_that_cannot_be_written_is_a_sentence(node, kubeconfig):
 @pytest.fixture(autouse=True)
 def nothing_foreign(node):
     """This machine need not run systemd, has not the addresses of controller-1, no neighbours and no etcd."""
-    node.fake("machine.probe.foreign.process", return_value=None)
-    for name in ("probe.ports.conflicts", "probe.host.masked", "preflight.units.refusals"):
-        node.fake(f"node.{name}", return_value=[])
-    node.fake("machine.clients.neighbours.neighbours", return_value={})
-    node.fake("machine.preflight.etcd_safety.access", return_value=[])
-    node.fake("machine.preflight.etcd_safety.refusals", return_value=[])
+    node.fake(foreign.process, return_value=None)
+    for function in (ports.conflicts, host.masked, units.refusals):
+        node.fake(function, return_value=[])
+    node.fake(neighbours.neighbours, return_value={})
+    node.fake(etcd_safety.access, return_value=[])
+    node.fake(etcd_safety.refusals, return_value=[])
 
 
 def test_a_node_whose_declaration_fits_passes(node, apply, testmode, rows):
@@ -454,18 +462,18 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
 def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, rows):
     row = rows()["kube-apiserver"]
     for part in (
-        "machine.preflight.etcd_safety.access",
-        "machine.preflight.continuity.refusals",
-        "machine.preflight.published.not_accepted",
+        etcd_safety.access,
+        continuity.refusals,
+        published.not_accepted,
     ):
-        node.fake(part, side_effect=CommandExecutionError(f"{part} cannot go on"))
-    node.fake("machine.preflight.capacity.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
+        node.fake(part, side_effect=CommandExecutionError(f"{part.__name__} cannot go on"))
+    node.fake(capacity.free_space, side_effect=OSError(5, "Input/output error", "/var/lib"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is False
     said = (
-        "machine.preflight.etcd_safety.access cannot",
-        "machine.preflight.continuity.refusals cannot",
-        "machine.preflight.published.not_accepted cannot",
+        "access cannot",
+        "refusals cannot",
+        "not_accepted cannot",
         "/var/lib: Input/output error",
     )
     assert [part for part in said if part not in ret.comment] == []
@@ -489,7 +497,7 @@ def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, 
 
 def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, testmode, rows):
     found = "port 10259 is held by process 7 (/usr/bin/kube-scheduler)"
-    node.fake("machine.probe.foreign.process", return_value=found)
+    node.fake(foreign.process, return_value=found)
     components = {"kube-scheduler": rows()["kube-scheduler"]}
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -499,15 +507,15 @@ def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, tes
 @pytest.mark.parametrize("edited", [False, True], ids=["as prepared", "prepared again after a hand edit"])
 def test_a_good_component_is_not_asked_again(node, rows, edited):
     row = rows()["kube-scheduler"]
-    name = node.core["machine.generation.store.prepare"](row)
+    name = node.run(store.prepare, row)
     if edited:
         with (Path(row["home"]) / "generations" / name / "start").open("a") as start:
             start.write("# by hand\n")
-        name = node.core["machine.generation.store.prepare"](row)
+        name = node.run(store.prepare, row)
         assert name.endswith(".2")
     for link in ("live", "good"):
-        node.core["machine.generation.store.promote"](row["home"], name, link=link)
-    check = node.fake("machine.preflight.suite.check")
+        store.promote(row["home"], name, link=link)
+    check = node.fake(suite.check)
     assert node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": row}).result is True
     check.assert_not_called()
 
@@ -517,7 +525,7 @@ def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_no
 ):
     """Keys are in it. What belongs to a process that lives stays."""
     # In /run, a test of another process would sweep it.
-    monkeypatch.setattr("k8s_core.machine.generation.build.DRAFT", f"{tmp_path}/draft")
+    monkeypatch.setattr(build, "DRAFT", f"{tmp_path}/draft")
     gone, alive = (tmp_path / f"draft-{pid}-x" for pid in (999999999, 1))
     for draft in (gone, alive):
         draft.mkdir()
@@ -533,10 +541,10 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
     rows()
     components = {name: {**row, "release": "1.37.2"} for name, row in components.items()}
     far = Neighbour("1.35.4", clock=time.time() - 3600, here=time.time(), serves=True)
-    node.fake("machine.clients.neighbours.neighbours", return_value={"controller-2": far})
-    node.fake("machine.probe.ports.conflicts", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
-    node.fake("machine.preflight.capacity.free_space", return_value=["no room"])
-    node.fake("machine.preflight.published.not_accepted", return_value=["a key"])
+    node.fake(neighbours.neighbours, return_value={"controller-2": far})
+    node.fake(ports.conflicts, lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
+    node.fake(capacity.free_space, return_value=["no room"])
+    node.fake(published.not_accepted, return_value=["a key"])
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
     assert (ret.result, ret.changes) == (False, {})
     *found, last = ret.comment.splitlines()
@@ -554,7 +562,7 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
 
 
 def test_a_machine_without_systemd_is_a_sentence(node, rows):
-    node.fake("system.processes.systemctl", side_effect=CommandExecutionError("System has not been booted with systemd"))
+    node.fake(processes.systemctl, side_effect=CommandExecutionError("System has not been booted with systemd"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": rows()["kube-scheduler"]})
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "System has not been booted with systemd\nNothing was touched."
@@ -562,9 +570,9 @@ def test_a_machine_without_systemd_is_a_sentence(node, rows):
 
 def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, rows):
     row = rows()["kube-apiserver"]
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    node.fake("machine.clients.neighbours.neighbours", return_value={"controller-2": Neighbour(message="timed out")})
-    node.fake("machine.preflight.accepted.problems", return_value=[Finding(Cause.RISKY, "an old flag")])
+    store.promote(row["home"], node.run(store.prepare, row))
+    node.fake(neighbours.neighbours, return_value={"controller-2": Neighbour(message="timed out")})
+    node.fake(accepted.problems, return_value=[Finding(Cause.RISKY, "an old flag")])
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is True
     assert ret.comment.splitlines()[1:] == ["an old flag", "controller-2 was not asked: timed out"]
@@ -588,7 +596,7 @@ def test_readiness_is_a_table_and_changes_nothing(node, testmode, rows, sick, me
         assert (timeout_s == 0) is testmode
         return (failed if row["name"] in sick else Check)(f"{row['name']} said so")
 
-    node.fake("machine.probe.gate.wait", answer)
+    node.fake(gate.wait, answer)
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=mended_before)
     assert ret.changes == {}
@@ -597,8 +605,8 @@ def test_readiness_is_a_table_and_changes_nothing(node, testmode, rows, sick, me
 
 
 def test_what_was_never_installed_is_not_ready(node, rows):
-    node.fake("system.processes.of_unit", return_value=Process("inactive"))
-    node.fake("system.processes.complaint", return_value="")
+    node.fake(processes.of_unit, return_value=Process("inactive"))
+    node.fake(processes.complaint, return_value="")
     components = {"kube-scheduler": rows()["kube-scheduler"]}
     ret = node.state("k8s_health.ready", "serves", test=True, components=components, mended_before=True)
     assert ret.result is None
@@ -607,9 +615,9 @@ def test_what_was_never_installed_is_not_ready(node, rows):
 
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
-    node.fake("machine.probe.gate.wait", return_value=Check("fine", seconds=0.1))
+    node.fake(gate.wait, return_value=Check("fine", seconds=0.1))
     node.fake(
-        "machine.probe.consensus.findings",
+        consensus.findings,
         return_value=[Finding(Cause.MEMBERS_DIFFER if kind == "persistent" else Cause.MEMBERS, "a member is a learner")],
     )
     components = rows(binaries=False)
@@ -620,12 +628,12 @@ def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one
 
 def test_what_a_node_remembers_and_cannot_be_read_is_nothing(node, rows):
     row = rows()["kube-apiserver"]
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     for text in ("null", "[]", '{"a": 1'):
         for name in ("failed.json", "rehearsed.json"):
             (Path(row["home"]) / name).write_text(text)
-        assert node.core["machine.generation.store.failures"](row["home"]) == {}
-        assert node.core["machine.rehearsal.stamps.needed"](row, "x") is True
+        assert store.failures(row["home"]) == {}
+        assert node.run(stamps.needed, row, "x") is True
 
 
 # -- k8s_object.applied -----------------------------------------------------------------------------------------------
@@ -668,7 +676,7 @@ def api(node):
 
     api = Api()
     api.objects, api.asked = {}, []
-    node.fake("machine.clients.apiserver.request", api)
+    node.fake(apiserver.request, api)
     return api
 
 
@@ -739,7 +747,7 @@ def test_what_the_api_server_refuses_is_told_in_test_mode_too(node, testmode, ap
 
 def test_while_the_api_server_is_to_change_a_test_run_does_not_know_what_it_will_refuse(node, testmode, api, rows):
     api.refuse = {"status": 404, "body": "no such group"}
-    node.fake("system.pillar.load", return_value={"components": rows()})
+    node.fake(pillar.load, return_value={"components": rows()})
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=ROLE)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
 
@@ -777,7 +785,7 @@ def pki(resolve, tmp_path):
 
 def test_all_certificates_are_made_once_and_fit(node, apply, testmode, pki, resolve):
     node.state("k8s_pki.managed", test=True, **pki())
-    before = node.core["master.pki.material.differences"](pki()["pki"])
+    before = material.differences(pki()["pki"])
     ret = apply(testmode, node, "k8s_pki.managed", **pki())
     assert ret.changes == {path: {"old": change.why, "new": "as declared"} for path, change in before.items()}
     assert ret.result is expected(testmode)
@@ -1075,7 +1083,7 @@ def test_workers_that_are_no_minions_are_named_once_while_both_cas_are_trusted(n
     assert (ret.result, ret.changes) == (True, {})
     assert "This master cannot update worker-2" in ret.warnings[0]
     assert bool(ret.pending) is not testmode
-    assert node.core["master.pki.rotation.plan"](pki()["pki"], "kubernetes")["waited"] is not testmode
+    assert rotation.plan(pki()["pki"], "kubernetes")["waited"] is not testmode
 
 
 def test_workers_that_an_exchange_cuts_off_are_named_with_the_commands(node, apply, resolve, testmode, pki):
@@ -1188,7 +1196,7 @@ def test_what_is_declared_no_more_is_kept_and_leaves_the_shares(node, apply, tes
     assert {str(path) for path in files} <= removed
     for path, text in files.items():
         assert path.exists() is testmode
-        kept = node.core["master.pki.archive.listed"](str(tmp_path / "pki"), str(path.relative_to(tmp_path / "pki")))
+        kept = archive.listed(str(tmp_path / "pki"), str(path.relative_to(tmp_path / "pki")))
         assert [Path(one).read_text() for one in kept] == ([] if testmode else [text])
     assert declared_no_more(tmp_path, "kubernetes-ca.crt")
 
@@ -1238,7 +1246,7 @@ def test_what_a_clock_ahead_has_made_is_made_anew(node, pki, monkeypatch):
     """The master's clock was days ahead during a renewal. Each rollout was refused afterwards."""
     node.state("k8s_pki.managed", **pki())
     with monkeypatch.context() as ahead:
-        ahead.setitem(node.core.names("system.pki.issue"), "CLOCK_SKEW", datetime.timedelta(days=-3))
+        ahead.setattr(issue, "CLOCK_SKEW", datetime.timedelta(days=-3))
         node.state("k8s_pki.managed", force=True, **pki())
     assert {change["old"] for change in node.state("k8s_pki.managed", **pki()).changes.values()} == {"not valid yet"}
     assert node.state("k8s_pki.managed", **pki()).changes == {}
@@ -1277,7 +1285,7 @@ def test_what_is_no_text_is_kept_byte_by_byte(node, pki, tmp_path):
     blob, odd = tmp_path / f"pki/hosts/controller-2/{PKI}/blob", b"\xff\xfe\x00\r\n"
     blob.write_bytes(odd)
     assert node.state("k8s_pki.managed", **pki(TWO, {"controllers": {"controller-2": None}})).result is True
-    (kept,) = node.core["master.pki.archive.listed"](str(tmp_path / "pki"), f"hosts/controller-2/{PKI}/blob")
+    (kept,) = archive.listed(str(tmp_path / "pki"), f"hosts/controller-2/{PKI}/blob")
     assert (Path(kept).read_bytes(), blob.exists()) == (odd, False)
 
 

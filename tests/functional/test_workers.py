@@ -10,6 +10,8 @@ import yaml
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from k8s_core.master.pki import workers
+
 WORKER = {"name": "worker-1", "address": "10.8.0.201"}
 FILES = [
     *("bootstrap.kubeconfig", "ca.crt", "client-ca.crt", "kube-proxy.service", "kube-proxy.yaml"),
@@ -66,8 +68,8 @@ def test_a_share_has_all_that_a_kubelet_needs_for_root_alone(master, config, mad
     assert (quiet.result, quiet.changes) == (True, {})
 
 
-def test_a_worker_with_an_ipv6_address_gets_commands_that_a_shell_takes(core):
-    said = core["master.pki.workers.guide"]({"directory": "/pki"}, "worker-1", "fd00::9")
+def test_a_worker_with_an_ipv6_address_gets_commands_that_a_shell_takes():
+    said = workers.guide({"directory": "/pki"}, "worker-1", "fd00::9")
     assert "  scp /pki/hosts/worker-1/kubernetes_worker/* 'root@[fd00::9]:/etc/kubernetes/'\n" in said
     assert "  ssh root@fd00::9 install " in said
 

@@ -12,15 +12,23 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError
-from k8s_core.machine.backup import records, scheduled
-from k8s_core.machine.etcd import hold
-from k8s_core.machine.operations import preview
-from k8s_core.machine.report import controller_metrics
+from k8s_core.machine.backup import records, scheduled, transfer
+from k8s_core.machine.clients import etcdctl, progress, readiness
+from k8s_core.machine.cluster import identity
+from k8s_core.machine.etcd import exchange, hold, leader, snapshot
+from k8s_core.machine.generation import store
+from k8s_core.machine.operations import preview, restoration
+from k8s_core.machine.preflight import published
+from k8s_core.machine.probe import gate
+from k8s_core.machine.rehearsal import sandbox, steps
+from k8s_core.machine.report import controller_metrics, health
 from k8s_core.master.state import restoring
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.controllers.causes import Cause, Check
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.util.job import Job
+from k8s_core.system import pillar, processes, run, salt_minion, waiting
+from k8s_core.system.pki import expiry
 from tests.support import TIMEOUT_S
 
 NAME, HOUR = "20261217T201500Z", 3600
@@ -113,7 +121,7 @@ def controller(node, resolve, disk, tmp_path, monkeypatch):
     def causes(**settings):
         return {name: check.finding and check.finding.cause for name, check in scheduled.checks(configure(**settings)).items()}
 
-    fake = node.fake("machine.backup.records._ask", side_effect=ask)
+    fake = node.fake(records._ask, side_effect=ask)
     return SimpleNamespace(config=configure, values=values, ask=fake, record=record, causes=causes)
 
 
@@ -209,11 +217,11 @@ def test_older_proof_does_not_replace_newer(controller, tmp_path):
 def test_backup_metrics(node, controller, recipients, proven, expected):
     controller.values |= {records.TAKEN: '{"at": 2000}', records.PROVEN: json.dumps({"at": proven}) if proven else ""}
     controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
-    node.fake("system.salt_minion.refresh")
-    node.fake("system.pillar.valid", return_value=controller.config(recipients=recipients))
-    node.fake("machine.report.health.run", return_value={})
-    node.fake("machine.report.controller_metrics._of_generations", return_value=[])
-    node.fake("system.pki.expiry.expiry", return_value={})
+    node.fake(salt_minion.refresh)
+    node.fake(pillar.valid, return_value=controller.config(recipients=recipients))
+    node.fake(health.run, return_value={})
+    node.fake(controller_metrics._of_generations, return_value=[])
+    node.fake(expiry.expiry, return_value={})
     values = {(metric.name, *metric.labels.values()): metric.value for metric in controller_metrics._collected(None)}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
     names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")
@@ -287,16 +295,16 @@ def member(node, rows, tmp_path):
         (made / "db").write_text(flags["initial-cluster-token"])
         return True
 
-    node.fake("machine.etcd.snapshot.restore", side_effect=restore)
+    node.fake(snapshot.restore, side_effect=restore)
     return row
 
 
 @pytest.mark.parametrize("killed_at", [None, 1, 2, 3, 4])
-def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(node, member, monkeypatch, killed_at):
-    core, data = node.core, Path(member["settings"]["data-dir"])
-    core["machine.etcd.exchange.prepare"](member, "/snapshot.db", NAME, 5, "new")
+def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(member, monkeypatch, killed_at):
+    data = Path(member["settings"]["data-dir"])
+    exchange.prepare(member, "/snapshot.db", NAME, 5, "new")
     assert (data / "member/snap/db").read_text() == "present", "touched before anything was stopped"
-    names, calls = core.names("machine.etcd.exchange"), []
+    calls = []
 
     def dying(real):
         def step(*args, **kw):
@@ -308,46 +316,46 @@ def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(
         return step
 
     with monkeypatch.context() as patch:
-        patch.setitem(names, "_move", dying(names["_move"]))
+        patch.setattr(exchange, "_move", dying(exchange._move))
         patch.setattr(hold, "note", dying(hold.note))
         if killed_at:
             with pytest.raises(KeyboardInterrupt):
-                core["machine.etcd.exchange.exchange"](member, NAME)
-    core["machine.etcd.exchange.exchange"](member, NAME)
+                exchange.exchange(member, NAME)
+    exchange.exchange(member, NAME)
     assert (data / "member/snap/db").read_text() == "new"
-    assert (Path(core["machine.etcd.exchange.former"](member, NAME)) / "snap/db").read_text() == "present"
-    assert not core["machine.etcd.exchange.exchange"](member, NAME), "what has ended does nothing"
+    assert (Path(exchange.former(member, NAME)) / "snap/db").read_text() == "present"
+    assert not exchange.exchange(member, NAME), "what has ended does nothing"
     assert not list(data.parent.glob("*restored-*"))
 
 
 @pytest.mark.parametrize("step", ["ready", "aside"])
-def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, member, step):
-    core, data = node.core, Path(member["settings"]["data-dir"])
-    core["machine.etcd.exchange.prepare"](member, "/snapshot.db", NAME, 5, "new")
-    kept = Path(core["machine.etcd.exchange.kept"](member, NAME))
+def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(member, step):
+    data = Path(member["settings"]["data-dir"])
+    exchange.prepare(member, "/snapshot.db", NAME, 5, "new")
+    kept = Path(exchange.kept(member, NAME))
     kept.mkdir()
     (data / "member").rename(kept / "member")
-    core["machine.etcd.hold.note"](member, NAME, step=step)
+    hold.note(member, NAME, step=step)
     (data / "member/snap").mkdir(parents=True)
     (data / "member/snap/db").write_text("of an etcd that found no data, and ended")
-    core["machine.etcd.exchange.exchange"](member, NAME)
+    exchange.exchange(member, NAME)
     assert (data / "member/snap/db").read_text() == "new"
     assert (kept / "member/snap/db").read_text() == "present"
 
 
 @pytest.mark.parametrize("step", ["ready", "aside", "in"])
-def test_rollback_puts_the_previous_data_back(node, member, step):
-    core, data = node.core, Path(member["settings"]["data-dir"])
-    core["machine.etcd.exchange.prepare"](member, "/snapshot.db", NAME, 5, "new")
+def test_rollback_puts_the_previous_data_back(member, step):
+    data = Path(member["settings"]["data-dir"])
+    exchange.prepare(member, "/snapshot.db", NAME, 5, "new")
     if step == "in":
-        core["machine.etcd.exchange.exchange"](member, NAME)
+        exchange.exchange(member, NAME)
     else:
-        core["machine.etcd.exchange.move_aside"](member, NAME)
-        core["machine.etcd.hold.note"](member, NAME, step=step)
-    assert core["machine.etcd.exchange.is_touched"](member, NAME)
+        exchange.move_aside(member, NAME)
+        hold.note(member, NAME, step=step)
+    assert exchange.is_touched(member, NAME)
     for _ in range(2):
-        core["machine.etcd.exchange.roll_back"](member, NAME)
-        assert ((data / "member/snap/db").read_text(), core["machine.etcd.exchange.is_touched"](member, NAME)) == (
+        exchange.roll_back(member, NAME)
+        assert ((data / "member/snap/db").read_text(), exchange.is_touched(member, NAME)) == (
             "present",
             False,
         )
@@ -355,7 +363,7 @@ def test_rollback_puts_the_previous_data_back(node, member, step):
 
 def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
     components = rows()
-    node.core["machine.etcd.hold.note"](components["etcd"], NAME, step="ready", held=True)
+    hold.note(components["etcd"], NAME, step="ready", held=True)
     results = [
         node.state("k8s_preflight.passed", "preflight", components=components, test=testmode),
         node.state("k8s_component.running", "etcd", component=components["etcd"], test=testmode),
@@ -366,27 +374,27 @@ def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
 @pytest.mark.parametrize("serves", [True, False])
 def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, rows, serves):
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
-    node.fake("machine.clients.readiness.serves", return_value=serves)
-    node.fake("machine.etcd.leader.leads", return_value=False)
-    told, components, order = node.fake("system.processes.systemctl"), rows(), {"name": NAME}
-    node.core["machine.etcd.hold.note"](components["etcd"], NAME, step="ready")
-    node.core["machine.operations.restoration.stop"](components, order)
+    node.fake(readiness.serves, return_value=serves)
+    node.fake(leader.leads, return_value=False)
+    told, components, order = node.fake(processes.systemctl), rows(), {"name": NAME}
+    hold.note(components["etcd"], NAME, step="ready")
+    node.run(restoration.stop, components, order)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
 
 
 def test_leader_stops_after_the_other_members(node, rows, monkeypatch):
     """Otherwise it would wait 7 s for a successor that is stopping, too."""
-    monkeypatch.setitem(node.core.names("machine.etcd.leader"), "FOLLOWERS_S", TIMEOUT_S)
-    node.fake("machine.clients.readiness.serves", return_value=True)
-    node.fake("machine.etcd.leader.leads", return_value=True)
+    monkeypatch.setattr(leader, "FOLLOWERS_S", TIMEOUT_S)
+    node.fake(readiness.serves, return_value=True)
+    node.fake(leader.leads, return_value=True)
     with socket.create_server(("127.0.0.1", 0)) as follower:
         components, stops = rows({"etcd": {"peer_port": follower.getsockname()[1]}}), {}
         components["etcd"]["neighbours"] = {"controller-2": "127.0.0.1"}
-        node.fake("system.waiting.pause", lambda seconds: follower.close())
-        node.fake("machine.operations.restoration._stop_units", lambda _, names: stops.update({names[-1]: follower.fileno() < 0}))
-        node.core["machine.etcd.hold.note"](components["etcd"], NAME, step="ready")
-        node.core["machine.operations.restoration.stop"](components, {"name": NAME})
+        node.fake(waiting.pause, lambda seconds: follower.close())
+        node.fake(restoration._stop_units, lambda _, names: stops.update({names[-1]: follower.fileno() < 0}))
+        hold.note(components["etcd"], NAME, step="ready")
+        node.run(restoration.stop, components, {"name": NAME})
     assert stops == {"kube-apiserver": False, "etcd": True}
 
 
@@ -394,7 +402,7 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
     """With an alarm of corruption in the snapshot, the restored etcd refused all requests."""
     steps, components = [], rows()
     for row in components.values():
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
 
     def ask(row, arguments, *_, **__):
         steps.append(" ".join(arguments))
@@ -404,47 +412,47 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
         steps.append(f"{row['name']}{row['probe']['path']}")
         return Check("")
 
-    node.fake("machine.clients.etcdctl.ask", side_effect=ask)
-    node.fake("machine.probe.gate.wait", side_effect=wait)
-    node.fake("machine.clients.etcdctl.put", side_effect=CommandExecutionError("database space exceeded"))
+    node.fake(etcdctl.ask, side_effect=ask)
+    node.fake(gate.wait, side_effect=wait)
+    node.fake(etcdctl.put, side_effect=CommandExecutionError("database space exceeded"))
     for quiet in (
-        "system.processes.systemctl",
-        "machine.cluster.identity.remember",
-        "machine.clients.progress.tell",
-        "machine.preflight.published.publish",
+        processes.systemctl,
+        identity.remember,
+        progress.tell,
+        published.publish,
     ):
         node.fake(quiet)
-    node.core["machine.etcd.hold.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.core["machine.operations.restoration.start"](components, {"name": NAME})["ready"]
+    hold.note(components["etcd"], NAME, step="in", backup={"last": "yesterday"})
+    assert node.run(restoration.start, components, {"name": NAME})["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
-def test_without_prepared_data_the_present_ones_stay(node, member):
+def test_without_prepared_data_the_present_ones_stay(member):
     with pytest.raises(CommandExecutionError, match="no data of the restore"):
-        node.core["machine.etcd.exchange.exchange"](member, NAME)
+        exchange.exchange(member, NAME)
     assert (Path(member["settings"]["data-dir"]) / "member/snap/db").read_text() == "present"
 
 
 def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
-    node.fake("machine.backup.transfer.received", return_value="/snapshot.db")
-    facts = node.fake("machine.etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
+    node.fake(transfer.received, return_value="/snapshot.db")
+    facts = node.fake(snapshot.facts, return_value={"revision": 0, "totalKey": 0})
     components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="the data to restore is empty"):
-        node.core["machine.operations.restoration.check"](components, {"name": NAME})
+        restoration.check(components, {"name": NAME})
     facts.return_value = {"revision": 9, "totalKey": 1}
-    assert node.core["machine.operations.restoration.check"](components, {"name": NAME})["revision"] == 9
+    assert restoration.check(components, {"name": NAME})["revision"] == 9
 
 
 def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, rows, monkeypatch):
     """All controllers had moved: the rehearsal could not bind the former address, and so nothing was ever restored."""
-    monkeypatch.setitem(node.core.names("machine.operations.restoration"), "_revision", lambda row: 7)
+    monkeypatch.setattr(restoration, "_revision", lambda row: 7)
     components = rows()
     for row in components.values():
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    assert node.core["machine.operations.restoration.known"](components, {"name": NAME})["whole"] is True
+        store.promote(row["home"], node.run(store.prepare, row))
+    assert restoration.known(components, {"name": NAME})["whole"] is True
     etcd = components["etcd"]
     moved = {**etcd["settings"], "listen-peer-urls": "https://10.9.0.1:2380"}
-    found = node.core["machine.operations.restoration.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
+    found = restoration.known({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
     assert (found["whole"], "etcd" in found["live"]) == (False, True)
 
 
@@ -473,36 +481,36 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
 
     values = {"/registry/secrets/a/b": b"k8s:enc:secretbox:v1:key1:x", "/registry/secrets/a/c": b"k8s:enc:secretbox:v1:key2:x"}
     kvs = [{"key": base64.b64encode(one.encode()).decode(), "value": base64.b64encode(values[one]).decode()} for one in values]
-    for name, told in {
-        "machine.rehearsal.sandbox.inside": lambda function, *words: function(*words),
-        "machine.rehearsal.steps._rehearse": hold,
-        "machine.operations.preview.listed": lambda row, access: {"/registry/secrets/a/b": 1},
-        "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
-        "machine.backup.transfer.received": lambda components, order: "/snapshot.db",
-        "machine.operations.restoration._revision": lambda row: 7,
+    for function, told in {
+        sandbox.inside: lambda function, *words: function(*words),
+        steps._rehearse: hold,
+        preview.listed: lambda row, access: {"/registry/secrets/a/b": 1},
+        run.program: lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
+        transfer.received: lambda components, order: "/snapshot.db",
+        restoration._revision: lambda row: 7,
     }.items():
-        node.fake(name, side_effect=told)
+        node.fake(function, side_effect=told)
     material = node.opts["pillar"]["kubernetes_controller_pki"]
     material |= {f"key{number}": material["encryption-key2"] for number in (1, 2, 3)}
     before, components = rows(keys("key2")), rows(layer, {"rollout": {"snapshots": {"directory": str(tmp_path)}}})
-    live = {name: node.core["machine.generation.store.prepare"](row) for name, row in before.items()}
+    live = {name: node.run(store.prepare, row) for name, row in before.items()}
     for name, row in before.items():
-        node.core["machine.generation.store.promote"](row["home"], live[name])
-    said = node.core["machine.operations.restoration.known"](components, {"name": NAME})
+        store.promote(row["home"], live[name])
+    said = restoration.known(components, {"name": NAME})
     assert (said["whole"], said["joins"]) == (True, joins)
     if lacking:
         with pytest.raises(
             CommandExecutionError, match=f"^the data are encrypted with {lacking}, which the API servers would not"
         ):
-            node.core["machine.operations.restoration.rehearse"](components, {"name": NAME})
+            node.run(restoration.rehearse, components, {"name": NAME})
     else:
-        assert node.core["machine.operations.restoration.rehearse"](components, {"name": NAME})["seconds"] == 1
+        assert node.run(restoration.rehearse, components, {"name": NAME})["seconds"] == 1
     assert [name for name in live if tried[0][name] != live[name]] == ["kube-apiserver"] * joins
 
 
-def test_a_snapshot_of_files_is_one_as_etcd_makes_it(node, member, tmp_path):
+def test_a_snapshot_of_files_is_one_as_etcd_makes_it(member, tmp_path):
     target = tmp_path / "copy.db"
-    node.core["machine.etcd.snapshot.of_files"](f"{member['settings']['data-dir']}/member", str(target))
+    snapshot.of_files(f"{member['settings']['data-dir']}/member", str(target))
     assert target.read_bytes()[:7] == b"present"
     assert len(target.read_bytes()) == 7 + 32
     assert target.stat().st_mode & 0o777 == 0o600

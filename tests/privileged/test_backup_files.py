@@ -29,14 +29,15 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import part as node_part
-from k8s_core.machine.backup import records, timer
+from k8s_core.machine.backup import records, source, timer
+from k8s_core.machine.generation import keys as generation_keys
 from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
 from k8s_core.master.engine.step import Run
 from k8s_core.model.backups import backup
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import Request, Workflow
-from k8s_core.system import archives, backups, waiting
+from k8s_core.system import archives, backups, processes, run, waiting
 from k8s_core.system.pki import fingerprints
 
 PAGE, PAGES = 4096, 20
@@ -435,8 +436,8 @@ def test_name_means_this_clusters_backup(resolve, identity, tmp_path):
 def test_snapshot_gives_no_keys(read, empty_pki):
     snapshot = read(SNAPSHOT)
     assert (snapshot.pki, snapshot.pillar) == ({}, b"")
-    for contents, source in ((None, ""), (snapshot, snapshot.label)):
-        with pytest.raises(FormulaError, match=f"{source}.*\n  salt-run k8s_rollout.deploy$"):
+    for contents, label in ((None, ""), (snapshot, snapshot.label)):
+        with pytest.raises(FormulaError, match=f"{label}.*\n  salt-run k8s_rollout.deploy$"):
             keys.require_either(contents, empty_pki)
     assert not os.listdir(empty_pki["directory"])
 
@@ -513,10 +514,10 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
         Path(path).write_bytes(SNAPSHOT)
         return {"revision": 7, "totalKey": 5, **facts}
 
-    node.fake("machine.backup.source.members", return_value=[backup.SnapshotSource("url", True, 7, "aa", "e1")])
-    node.fake("machine.backup.records.read", side_effect=lambda _: {records.TAKEN: {}, **etcd})
-    node.fake("machine.backup.records.write", side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
-    node.fake("machine.generation.keys.in_use", return_value=in_use)
+    node.fake(source.members, return_value=[backup.SnapshotSource("url", True, 7, "aa", "e1")])
+    node.fake(records.read, side_effect=lambda _: {records.TAKEN: {}, **etcd})
+    node.fake(records.write, side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
+    node.fake(generation_keys.in_use, return_value=in_use)
     monkeypatch.setattr(schedule, "DELAY_S", 4)
     monkeypatch.setattr(waiting, "pause", lambda _: None)
     monkeypatch.setattr(tempfile, "tempdir", None)
@@ -527,7 +528,7 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
         path.write_text(cfg["scheduled"][str(path)])
         return timer.main(str(run.conf_dir), masterless)
 
-    run.save = node.fake("machine.backup.source.save", side_effect=save)
+    run.save = node.fake(source.save, side_effect=save)
     run.etcd, run.in_use, run.facts = etcd, in_use, facts
     run.kept, run.conf_dir, run.destination = tmp_path / "backups", tmp_path / "lib/kubernetes", tmp_path / "destination"
     run.conf_dir.mkdir(parents=True)
@@ -639,10 +640,10 @@ def test_scheduled_upload_goes_through_the_minions_proxy(take, node, master, ide
     (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
     (tmp_path / "proxy.env").write_text("HTTPS_PROXY=http://me:hunter2@127.0.0.1:3128\nTOKEN=other\n")
     shown = {"salt-minion.service": f"Environment=NO_PROXY=.example\nEnvironmentFiles={tmp_path}/proxy.env (ignore_errors=no)\n"}
-    node.fake("system.processes.systemctl", side_effect=lambda verb, unit, *_, **__: shown[unit])
+    node.fake(processes.systemctl, side_effect=lambda verb, unit, *_, **__: shown[unit])
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
-    program = node.fake("system.run.program", side_effect=timer.calendar.run.program)
+    program = node.fake(run.program, side_effect=timer.calendar.run.program)
     assert take(recipients=[identity.recipient], destination=str(take.destination)) == 0
     calls = [call.args for call in program.call_args_list if "rclone" in call.args[0]]
     assert {(env.get("HTTPS_PROXY"), env.get("NO_PROXY"), env.get("TOKEN")) for _, env, _ in calls} == {
@@ -665,7 +666,7 @@ def test_program_is_installed_once_and_systemd_is_reloaded(node, declared, apply
         reloads.extend(argument for argument in arguments if argument == "daemon-reload")
         return "no\n" if reloads else "yes\n"
 
-    node.fake("system.processes.systemctl", side_effect=systemctl)
+    node.fake(processes.systemctl, side_effect=systemctl)
     result = apply(testmode, node, "k8s_etcd.backup_program", str(tmp_path), recipients=[identity.recipient])
     assert [os.path.basename(name) for name in result.changes] == [schedule.PROGRAM, schedule.LAUNCHER]
     result = apply(testmode, node, "k8s_etcd.backup_unit_loaded", "kubernetes-backup.service")
@@ -674,7 +675,7 @@ def test_program_is_installed_once_and_systemd_is_reloaded(node, declared, apply
 
 def test_recipient_without_its_plugin_fails_the_rollout(node, declared, tmp_path):
     node.reset({"kubernetes_controller": declared})
-    node.fake("system.processes.systemctl", return_value="no")
+    node.fake(processes.systemctl, return_value="no")
     recipient = "age1yubikey1qwqhctldvfg2jnmr2h7cqfhxvd9mxq7v5zxvlwfjz8a7rvnqjwszq3kdqp7"
     result = node.state("k8s_etcd.backup_program", str(tmp_path), recipients=[recipient])
     assert (result.result, "backups:recipients" in result.comment, [*tmp_path.glob("backup*")]) == (False, True, [])

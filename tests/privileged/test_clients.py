@@ -10,10 +10,19 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.clients import apiserver, etcdctl, neighbours
 from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.machine.generation import build, cluster_mark, store
+from k8s_core.machine.preflight import address as preflight_address
+from k8s_core.machine.preflight import capacity, etcd_safety, published, suite, trust, units
+from k8s_core.machine.preflight import clients as preflight_clients
+from k8s_core.machine.probe import clocks, foreign, host, ports, vip
+from k8s_core.machine.rollout import balancer
+from k8s_core.model.checks import skew
 from k8s_core.model.pki import pem
-from k8s_core.system import https
+from k8s_core.system import https, link, processes
 from k8s_core.system.processes import Process
+from tests.support.minion import by_severity
 
 A, C = "kube-apiserver", "kube-controller-manager"
 PKI = "kubernetes_controller_pki"
@@ -34,7 +43,7 @@ class Clients:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.stored = minion, rows, {}
-        minion.fake("machine.clients.apiserver.request", self.get)
+        minion.fake(apiserver.request, self.get)
 
     def get(self, row, path, **_):
         found = self.stored.get("nodes" if "nodes" in path else path.rpartition("/")[0].rpartition("/")[2])
@@ -43,15 +52,15 @@ class Clients:
 
     def good(self, *layers, link="good"):
         for row in self.rows(*layers).values():
-            name = self.minion.core["machine.generation.store.prepare"](row)
+            name = self.minion.run(store.prepare, row)
             for one in {"live", link}:
-                self.minion.core["machine.generation.store.promote"](row["home"], name, one)
+                store.promote(row["home"], name, one)
 
     def refused(self, *layers, name=A):
         row = self.rows(*layers)[name]
-        directory = self.minion.core["machine.generation.build.draft"](row)
+        directory = self.minion.run(build.draft, row)
         try:
-            return self.minion.core["machine.preflight.clients.refusals"](row, directory)
+            return preflight_clients.refusals(row, directory)
         finally:
             shutil.rmtree(directory)
 
@@ -323,7 +332,7 @@ def test_a_port_that_clients_ask_at_is_not_left(clients):
 @pytest.mark.parametrize("everywhere", ["0.0.0.0", "::", None])
 def test_addresses_that_nobody_would_hear_at_any_more_are_a_warning(clients, node, everywhere):
     def said(*layers, name=A):
-        found = node.core.problems(clients.rows(*layers)[name])
+        found = node.problems(clients.rows(*layers)[name])
         assert found["errors"] == []
         return found["warnings"]
 
@@ -459,7 +468,7 @@ def test_what_is_adopted_is_protected_by_the_flags_of_its_process(clients, node,
     with subprocess.Popen([binary, *code], stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
         process.stdout.readline()
         running = Process("active", process.pid, binary=str(binary))
-        unit = node.fake("system.processes.of_unit", return_value=running)
+        unit = node.fake(processes.of_unit, return_value=running)
         try:
             adopt = {"rollout": {"adopt": True}}
             assert clients.refused() == [], "it is not touched"
@@ -476,28 +485,28 @@ def test_what_is_adopted_is_protected_by_the_flags_of_its_process(clients, node,
 def records(clients, node):
     """What the others published: a dictionary in the place of etcd."""
     etcd = {}
-    node.fake("machine.clients.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
-    node.fake("machine.clients.neighbours.neighbours", return_value=OTHERS)
+    node.fake(etcdctl.get, side_effect=lambda row, prefix, directory=None: etcd)
+    node.fake(neighbours.neighbours, return_value=OTHERS)
     of_others = (
-        "machine.preflight.etcd_safety.access",
-        "machine.preflight.published.not_accepted",
-        "machine.preflight.etcd_safety.refusals",
+        etcd_safety.access,
+        published.not_accepted,
+        etcd_safety.refusals,
     )
-    for name in (
-        "machine.probe.ports.conflicts",
-        "machine.preflight.capacity.free_space",
-        "machine.probe.host.masked",
-        "machine.preflight.units.refusals",
+    for function in (
+        ports.conflicts,
+        capacity.free_space,
+        host.masked,
+        units.refusals,
         *of_others,
     ):
-        node.fake(name, return_value=[])
-    node.fake("machine.probe.clocks.skewed", return_value=[])
-    node.fake("model.checks.skew.version_refusals", return_value=[])
+        node.fake(function, return_value=[])
+    node.fake(clocks.skewed, return_value=[])
+    node.fake(skew.version_refusals, return_value=[])
 
     def publish(*layers, minions=OTHERS):
         components = clients.rows(*layers)
-        drafts = {name: node.core["machine.generation.build.draft"](row) for name, row in components.items()}
-        text = json.dumps(node.core["machine.preflight.trust.accepts"](components, drafts))
+        drafts = {name: node.run(build.draft, row) for name, row in components.items()}
+        text = json.dumps(trust.accepts(components, drafts))
         for directory in drafts.values():
             shutil.rmtree(directory)
         etcd.update({f"/kubernetes_controller/accepts/{minion}": text for minion in minions})
@@ -507,9 +516,7 @@ def records(clients, node):
 
 def checked(clients, *layers, changing=(A, C)):
     components = clients.rows(*layers)
-    return clients.minion.core.by_severity(
-        clients.minion.core["machine.preflight.suite.check"]({name: components[name] for name in changing}, components)
-    )["errors"]
+    return by_severity(clients.minion.run(suite.check, {name: components[name] for name in changing}, components))["errors"]
 
 
 def test_a_node_that_joins_has_what_clients_of_the_others_hold_on_to(clients, records):
@@ -554,13 +561,13 @@ def test_a_root_vouches_for_what_an_intermediate_signed_that_is_served_with_it(n
 
 
 def test_a_record_of_an_older_formula_refuses_nothing(clients, records, node):
-    node.fake("machine.clients.etcdctl.get", side_effect=lambda *_: {"/kubernetes_controller/accepts/controller-2": "{}"})
+    node.fake(etcdctl.get, side_effect=lambda *_: {"/kubernetes_controller/accepts/controller-2": "{}"})
     assert checked(clients) == []
 
 
 def test_the_preflight_tells_what_would_be_cut_off_also_in_test_mode(clients, node, records, testmode):
     clients.good()
-    node.fake("machine.probe.foreign.process", return_value=None)
+    node.fake(foreign.process, return_value=None)
     components = clients.rows({"cluster": {"domain": "k8s.local", "service_cidr": "10.96.0.0/16", "pod_cidr": "10.201.0.0/16"}})
     ret = node.state("k8s_preflight.passed", "fits together", test=testmode, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -576,7 +583,7 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
     certified("kubernetes", "controller-1", "10.8.0.101", "10.32.0.1", days=(-9, -1))
     clients.good()
     certified("what a refused rollout left")
-    node.fake("machine.probe.foreign.process", return_value=None)
+    node.fake(foreign.process, return_value=None)
     same = [] if lost else ["DNS:controller-1", "IP:10.8.0.101", "IP:10.32.0.1"]
     told = dict.fromkeys(["apiserver.crt", "apiserver.key"], {"sans": [*sans, *same], "key": ""})
     node.opts["pillar"]["kubernetes_controller_coming"] = {"controller-1": told}
@@ -587,8 +594,8 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
 
 def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clients, node, records, certified):
     certified("what a refused rollout left")
-    node.fake("machine.probe.foreign.process", return_value=None)
-    node.fake("machine.clients.neighbours.neighbours", return_value={})
+    node.fake(foreign.process, return_value=None)
+    node.fake(neighbours.neighbours, return_value={})
     sans = [f"{'IP' if name[0] == '1' else 'DNS'}:{name}" for name in NAMES]
     for told, said in (({}, "not valid for {address}, 10.32.0.1"), (dict.fromkeys(["apiserver.crt", "apiserver.key"], sans), "")):
         coming = {name: {"sans": names, "key": ""} for name, names in told.items()}
@@ -604,10 +611,10 @@ def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clie
 @pytest.fixture
 def shared(node):
     """Return a function: what is said of a port (and other arguments) where the load balancer listens at 6443."""
-    node.fake("machine.probe.vip.is_here", return_value=True)
+    node.fake(vip.is_here, return_value=True)
 
     def asked(port, live=6443, **more):
-        return node.core["machine.preflight.address.refusals"]("10.8.0.100", "tap0", [], port, live, **more)
+        return preflight_address.refusals("10.8.0.100", "tap0", [], port, live, **more)
 
     return asked
 
@@ -625,11 +632,9 @@ def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_cer
     place.parent.mkdir(parents=True)
 
     def written(*left):
-        peers = node.core["machine.probe.vip.peers"](api, left)
+        peers = node.run(vip.peers, api, left)
         words = {"id": "controller-1", "controllers": {"controller-1": "10.8.0.101"}, "peers": peers, "interface": "tap0"}
-        made = node.core["machine.rollout.balancer.contents"](
-            api, {**words, "address": "10.8.0.100", "port": 6443, "api_port": 6443}
-        )
+        made = node.run(balancer.contents, api, {**words, "address": "10.8.0.100", "port": 6443, "api_port": 6443})
         assert all(f"        {peer}\n" in made["keepalived.conf"].text for peer in peers)
         place.write_text(made[place.name].text)
         return peers
@@ -644,32 +649,31 @@ def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_cer
 def test_a_former_controller_may_have_the_address_still_and_of_a_stranger_the_operator_reads_what_to_do(node, owner, free):
     known = ("10.8.0.102", "10.8.0.103", "10.8.0.77")
     macs = {address: {f"02:{address[-2:]}"} for address in known}
-    node.fake("machine.probe.vip.is_here", return_value=False)
-    node.fake("system.link.route", return_value={"dev": "tap0", "prefsrc": "10.8.0.101"})
-    node.fake("system.link.claimants", return_value={**macs, "10.8.0.100": macs[owner]})
-    said = node.core["machine.preflight.address.refusals"]("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, None)
+    node.fake(vip.is_here, return_value=False)
+    node.fake(link.route, return_value={"dev": "tap0", "prefsrc": "10.8.0.101"})
+    node.fake(link.claimants, return_value={**macs, "10.8.0.100": macs[owner]})
+    said = preflight_address.refusals("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, None)
     assert said == [] if free else "`salt MINION state.apply kubernetes_controller.clean`" in said[0]
 
 
 def test_a_new_controller_is_not_unwell_while_it_waits_to_share_the_address(node, rows):
-    node.fake("system.processes.of_unit", return_value=Process("inactive", pid=0, started=0.0))
+    node.fake(processes.of_unit, return_value=Process("inactive", pid=0, started=0.0))
     api = rows(binaries=False)["kube-apiserver"]
-    asked = node.core["machine.probe.vip.probe"], {"address": "10.8.0.100", "port": 6443}, api
     for place, ok in (("10.8.0.101", False), ("10.8.0.109", True)):
-        node.fake("machine.generation.cluster_mark.mark", return_value={"state": "founded", "nodes": {"controller-1": place}})
-        assert asked[0](*asked[1:]).ok is ok
+        node.fake(cluster_mark.mark, return_value={"state": "founded", "nodes": {"controller-1": place}})
+        assert node.run(vip.probe, {"address": "10.8.0.100", "port": 6443}, api).ok is ok
 
 
 @pytest.mark.parametrize(("ignore", "here", "ok"), [([], False, False), (["api-port"], False, True), (["api-port"], True, False)])
 def test_while_the_port_moves_only_the_node_that_has_the_address_is_asked_there(node, rows, ignore, here, ok):
-    node.fake("system.processes.of_unit", return_value=Process("active", pid=1, started=1.0))
-    node.fake("machine.probe.vip.is_here", return_value=here)
+    node.fake(processes.of_unit, return_value=Process("active", pid=1, started=1.0))
+    node.fake(vip.is_here, return_value=here)
 
     def request(address, *_, **__):
         if address != "127.0.0.1":
             raise https.NoAnswer("Connection refused")
         return {"status": 200}
 
-    node.fake("system.https.request", side_effect=request)
+    node.fake(https.request, side_effect=request)
     api = rows({"rollout": {"ignore": ignore}}, binaries=False)["kube-apiserver"]
-    assert node.core["machine.probe.vip.probe"]({"address": "10.8.0.100", "port": 8443}, api).ok is ok
+    assert node.run(vip.probe, {"address": "10.8.0.100", "port": 8443}, api).ok is ok

@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.generation import adoption, service, store
+from k8s_core.machine.probe import foreign, gate
+from k8s_core.system import checksums, processes
 from k8s_core.system.processes import Process
 
 S = "kube-scheduler"
@@ -23,7 +26,7 @@ def started(node, rows):
         row = rows()[S]
         binary = Path(row["binary"])
         put(binary)
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
         put(binary, strange)
         processes.append(subprocess.Popen([binary, "60"]))
         return row, processes[-1].pid
@@ -46,24 +49,24 @@ def put(binary, strange=b""):
 def test_a_process_that_was_started_from_another_binary_is_found_once_the_right_one_is_back(node, started):
     row, pid = started(b"strange")
     put(Path(row["binary"]))
-    assert node.core["machine.generation.service.replaced"](row, pid) is True
-    node.fake("system.processes.of_unit", return_value=Process("active", pid, 1.0, binary=f"{row['binary']} (deleted)"))
-    answer = node.core["machine.probe.gate.probe"](row)
+    assert service.replaced(row, pid) is True
+    node.fake(processes.of_unit, return_value=Process("active", pid, 1.0, binary=f"{row['binary']} (deleted)"))
+    answer = node.run(gate.probe, row)
     said = f"process {pid} was not started from release 1.37.2's binary; the next run restarts it"
     assert (answer.ok, answer.message) == (False, said)
 
 
-def test_a_binary_that_was_fetched_again_as_it_was_is_nothing_to_a_process(node, started):
+def test_a_binary_that_was_fetched_again_as_it_was_is_nothing_to_a_process(started):
     row, pid = started()
     put(Path(row["binary"]))
-    assert node.core["machine.generation.service.replaced"](row, pid) is False
+    assert service.replaced(row, pid) is False
 
 
 def test_a_binary_that_lies_where_its_process_was_started_from_is_not_read(node, started):
     row, pid = started()
-    read = node.fake("system.checksums.checksum")
-    assert node.core["machine.generation.service.replaced"](row, pid) is False
-    assert node.core["machine.generation.service.replaced"](row, 0) is False
+    read = node.fake(checksums.checksum)
+    assert service.replaced(row, pid) is False
+    assert service.replaced(row, 0) is False
     read.assert_not_called()
 
 
@@ -97,9 +100,9 @@ def listening():
         ("::1", "127.0.0.1", False),
     ],
 )
-def test_who_listens_on_another_address_does_not_hold_the_port(core, listening, held, asked, counts):
+def test_who_listens_on_another_address_does_not_hold_the_port(listening, held, asked, counts):
     port = listening(held)
-    holder = core["system.processes.listener"](port, asked)
+    holder = processes.listener(port, asked)
     assert (holder.pid == os.getpid()) if counts else holder is None
 
 
@@ -108,11 +111,10 @@ def test_a_load_balancer_on_the_port_of_another_address_is_nobody_in_the_place_o
     node, rows, monkeypatch, listening, component
 ):
     row = {**rows()[component], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
-    foreign = node.core["machine.probe.foreign.process"]
-    node.fake("system.processes.of_unit", return_value=Process("inactive"))
+    node.fake(processes.of_unit, return_value=Process("inactive"))
     for address, found in (("127.0.0.1", False), ("127.0.0.2", True)):
         row |= {"address": address, "settings": {"bind-address": address}}
-        said = foreign(row)
+        said = foreign.process(row)
         assert bool(said) is found
         assert not found or f"port {row['port']} is held by process {os.getpid()}" in said
 
@@ -124,11 +126,10 @@ def test_a_static_pod_is_adopted_with_its_flags(node, rows, tmp_path):
     words = [binary, "-c", code, "--service-cluster-ip-range=10.96.0.0/12"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
         row = {**rows()["kube-apiserver"], "adopt": True, "port": int(process.stdout.readline())}
-        node.fake("system.processes.of_unit", return_value=Process("inactive"))  # a kubelet started it
-        adopted = node.core["machine.generation.adoption.adopted"]
+        node.fake(processes.of_unit, return_value=Process("inactive"))  # a kubelet started it
         try:
-            assert adopted(row)["service-cluster-ip-range"] == "10.96.0.0/12"
-            assert adopted({**row, "adopt": False}) == {}
+            assert adoption.adopted(row)["service-cluster-ip-range"] == "10.96.0.0/12"
+            assert adoption.adopted({**row, "adopt": False}) == {}
         finally:
             process.kill()
-    assert adopted(row) == {}
+    assert adoption.adopted(row) == {}

@@ -12,6 +12,7 @@ import salt.config
 import yaml
 
 from k8s_core.master.state import task_log, timers
+from k8s_core.system import processes
 from tests.support import ROOT
 
 PKI = {"file_tree": {"root_dir": "/srv/kubernetes_controller/pki", "follow_dir_links": False, "keep_newline": True}}
@@ -159,7 +160,7 @@ def units(node, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
     is_directory = os.path.isdir
     monkeypatch.setattr(os.path, "isdir", lambda path: path == "/run/systemd/system" or is_directory(path))
-    node.fake("system.processes.systemctl")
+    node.fake(processes.systemctl)
     return tmp_path / "units"
 
 

@@ -11,6 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.etcd import datadir, members, survey
+from k8s_core.machine.generation import store
+from k8s_core.machine.preflight import etcd_safety
+from k8s_core.machine.probe import foreign
+from k8s_core.system import processes as system_processes
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -44,9 +49,9 @@ def varint(value):
 def etcd(node, rows, monkeypatch):
     """Return a function: etcd's row on a node to which the master said this; nobody answers, and nothing runs."""
     monkeypatch.setitem(node.opts, "file_client", "remote")
-    node.fake("machine.etcd.survey.survey", return_value={"members": None, "asked": {}})
-    node.fake("system.processes.of_unit", return_value=IDLE)
-    node.fake("system.processes.listener", return_value=None)
+    node.fake(survey.survey, return_value={"members": None, "asked": {}})
+    node.fake(system_processes.of_unit, return_value=IDLE)
+    node.fake(system_processes.listener, return_value=None)
 
     def lay(state="founding", **rollout):
         told = {"state": state, "at": time.time(), "since": "now", "controllers": ["controller-1"]}
@@ -61,14 +66,14 @@ def etcd(node, rows, monkeypatch):
 @pytest.fixture
 def refused(node, monkeypatch, tmp_path):
     """Return a function: what the preflight and the start itself say, which is the same."""
-    module, file = node.core.names("machine.etcd.members"), tmp_path / "first-start.env"
-    monkeypatch.setitem(module, "FIRST_START", str(file))
+    file = tmp_path / "first-start.env"
+    monkeypatch.setattr(members, "FIRST_START", str(file))
 
     def of(row):
-        said = node.core["machine.preflight.etcd_safety.refusals"](row)
+        said = node.run(etcd_safety.refusals, row)
         started = None
         try:
-            node.core["machine.etcd.members.allow_first_start"](row, "/none")
+            node.run(members.allow_first_start, row, "/none")
         except Exception as exc:
             started = str(exc)
             assert not file.exists()
@@ -109,7 +114,7 @@ def test_a_founding_that_was_cut_off_and_a_restored_snapshot_go_on(etcd, refused
     log(Path(restored["settings"]["data-dir"]) / "member/wal")
     assert refused(restored) == []
     cut_off = etcd()
-    node.core["machine.generation.store.promote"](cut_off["home"], node.core["machine.generation.store.prepare"](cut_off))
+    store.promote(cut_off["home"], node.run(store.prepare, cut_off))
     assert refused(cut_off) == []
 
 
@@ -137,7 +142,7 @@ def running(node, tmp_path):
         processes.append(process)
         process.stdout.readline()
         known = Process("active", process.pid, binary=str(binary), unit="/lib/etcd.service")
-        node.fake("system.processes.of_unit", side_effect=lambda name: known)
+        node.fake(system_processes.of_unit, side_effect=lambda name: known)
 
     yield start
     for process in processes:
@@ -183,20 +188,17 @@ def test_an_etcd_that_is_stopped_is_known_by_its_unit(etcd, refused, node, tmp_p
         f'#Environment=ETCD_DATA_DIR=/other\nEnvironment="ETCD_DATA_DIR={place}"\nExecStart=etcd --data-dir ${{ETCD_DATA_DIR}}\n',
     ):
         (tmp_path / "etcd.service").write_text(f"[Service]\n{text}")
-        node.fake("system.processes.of_unit", side_effect=lambda name: IDLE._replace(unit=f"{tmp_path}/etcd.service"))
+        node.fake(system_processes.of_unit, side_effect=lambda name: IDLE._replace(unit=f"{tmp_path}/etcd.service"))
         assert f"did not create are in {place}." in refused(etcd())[0]
 
 
 @pytest.mark.parametrize("same", [False, True], ids=["another directory", "declared"])
-def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_alone(
-    etcd, node, running, tmp_path, monkeypatch, same
-):
+def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_alone(etcd, running, tmp_path, monkeypatch, same):
     by_flag(running, tmp_path / "srv/etcd")
-    foreign = node.core["machine.probe.foreign.process"]
     row = etcd()
     if same:
         row = {**row, "settings": {**row["settings"], "data-dir": f"{tmp_path}/srv/etcd"}}
-    said = foreign(row)
+    said = foreign.process(row)
     assert ("stop it yourself" in said) is same
     assert (f"Declare kubernetes_controller:etcd:data_dir: {tmp_path}/srv/etcd first" in said) is not same
 
@@ -219,24 +221,24 @@ def test_members_that_all_moved_at_once_are_told_the_way_back(node, rows, monkey
     row = rows()["etcd"]
     log(Path(row["settings"]["data-dir"]) / "member/wal", data)
     asked = {"https://10.9.0.1:2379": {"state": "answers", "healthy": healthy}}
-    node.fake("machine.etcd.survey.survey", return_value={"members": None, "asked": asked})
-    said = node.core["machine.preflight.etcd_safety.refusals"](row)
+    node.fake(survey.survey, return_value={"members": None, "asked": asked})
+    said = node.run(etcd_safety.refusals, row)
     assert ["`salt-run k8s_rollout.restore from=controller-1`" in one for one in said] == [True] * parted
 
 
 # -- whose data they are ----------------------------------------------------------------------------------------------
 
 
-def test_the_log_says_which_member_wrote_it(etcd, node):
+def test_the_log_says_which_member_wrote_it(etcd):
     row = etcd()
-    assert node.core["machine.etcd.datadir.member"](row) is None
+    assert datadir.member(row) is None
     directory = log(Path(row["settings"]["data-dir"]) / "member/wal")
-    assert node.core["machine.etcd.datadir.member"](row) == "cc4ac920d46ff089"
+    assert datadir.member(row) == "cc4ac920d46ff089"
     # The metadata is a number; the id is a text; the metadata is cut off.
     records = (b"\x08\x01\x18\x00", b"\x08\x01\x1a\x03\x0a\x01x", b"\x08\x01\x1a\x09\x08\x01")
     for text in (b"", b"\x04", b"\xff" * 64, bytes(64), *(struct.pack("<Q", len(record)) + record for record in records)):
         (directory / "0000000000000001-0000000000000009.wal").write_bytes(text)
-        assert node.core["machine.etcd.datadir.member"](row) is None
+        assert datadir.member(row) is None
 
 
 @pytest.mark.parametrize("ours", [True, False], ids=["its own", "another's"])
@@ -247,6 +249,6 @@ def test_a_member_does_not_start_with_the_data_of_another(etcd, refused, node, m
     url = f"https://{row['address']}:2380"
     one = {"id": "1f2e", "name": "", "peer_urls": [url], "client_urls": [], "learner": False, "started": False}
     found = {"members": [one], "asked": {}}
-    node.fake("machine.etcd.survey.survey", return_value=found)
+    node.fake(survey.survey, return_value=found)
     said = refused(row)
     assert said == [] if ours else "belong to member abcd, not to this controller's member (1f2e, which etcd lists" in said[0]

@@ -7,8 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.machine.etcd import members
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.etcd import datadir, members, restart_lock, survey
+from k8s_core.machine.generation import service, store
 from k8s_core.model.etcd.transition import MembershipChange
+from k8s_core.system import processes, run
 from k8s_core.system.processes import Process
 
 CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}}
@@ -17,15 +20,15 @@ CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}"
 @pytest.fixture
 def installed(node, rows, tmp_path, monkeypatch):
     """Return a function: a component with a live generation, a unit and (of etcd) data; its row."""
-    monkeypatch.setitem(node.core.names("machine.generation.service"), "UNITS", str(tmp_path / "units"))
+    monkeypatch.setattr(service, "UNITS", str(tmp_path / "units"))
     (tmp_path / "units").mkdir()
-    node.fake("system.run.program", return_value=SimpleNamespace(returncode=0, stdout="", stderr=""))
-    node.fake("system.processes.systemctl")
-    node.fake("system.processes.of_unit", return_value=Process("inactive", 0, None))
+    node.fake(run.program, return_value=SimpleNamespace(returncode=0, stdout="", stderr=""))
+    node.fake(processes.systemctl)
+    node.fake(processes.of_unit, return_value=Process("inactive", 0, None))
 
     def made(name, *layers):
         row = rows(*layers)[name]
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
         (tmp_path / f"units/{name}.service").write_text(Path(row["home"], "live/unit").read_text())
         if name == "etcd":
             data = Path(row["settings"]["data-dir"], "member/wal")
@@ -53,7 +56,7 @@ def test_a_component_is_taken_away_and_its_data_and_keys_are_moved_aside(node, a
         home = Path(row["home"]).name
         assert kept(tmp_path, f"{home}.removed-*/generations/*/start")
         assert bool(kept(tmp_path, "etcd-data.removed-*/etcd-member/wal/0.wal")) is (name == "etcd")
-        assert node.core["machine.etcd.datadir.beside"](row) == [] or name != "etcd", "what was removed hinders no new cluster"
+        assert datadir.beside(row) == [] or name != "etcd", "what was removed hinders no new cluster"
 
 
 def test_the_operator_may_have_all_deleted(node, apply, installed, tmp_path):
@@ -65,7 +68,7 @@ def test_the_operator_may_have_all_deleted(node, apply, installed, tmp_path):
 
 
 def test_what_the_formula_did_not_start_is_left_alone(node, apply, rows):
-    node.fake("system.processes.of_unit", return_value=Process("active", 77, 1.0))
+    node.fake(processes.of_unit, return_value=Process("active", 77, 1.0))
     ret = apply(False, node, "k8s_component.removed", "kube-scheduler", component=rows()["kube-scheduler"])
     assert (ret.result, ret.changes) == (True, {})
 
@@ -82,7 +85,7 @@ def test_the_data_of_an_etcd_that_is_not_adopted_yet_stay(node, apply, rows):
 def test_a_unit_that_somebody_put_in_the_place_of_the_formulas_stays(node, apply, installed, tmp_path, testmode):
     row, unit = installed("kube-scheduler"), tmp_path / "units/kube-scheduler.service"
     unit.write_text("[Service]\nExecStart=/usr/bin/kube-scheduler\n")
-    node.fake("system.processes.of_unit", return_value=Process("active", 77, 1.0))
+    node.fake(processes.of_unit, return_value=Process("active", 77, 1.0))
     ret = apply(testmode, node, "k8s_component.removed", "kube-scheduler", component=row)
     assert (unit.exists(), "unit" in ret.changes, bool(ret.changes)) == (True, False, True)
 
@@ -123,8 +126,8 @@ def heard(*silent, members=(1, 2, 3)):
 )
 def test_a_member_whose_loss_would_cost_the_quorum_stays(node, installed, found, ignore, change, words):
     row = installed("etcd", {"rollout": {"ignore": ignore}})
-    node.fake("machine.etcd.datadir.member", return_value="1111")
-    node.fake("machine.etcd.survey.survey", return_value=found)
+    node.fake(datadir.member, return_value="1111")
+    node.fake(survey.survey, return_value=found)
     ret = node.state("k8s_etcd.left", "left", test=True, component=row)
     if words:
         assert ret.result is False and words in ret.comment
@@ -138,14 +141,14 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(CLUSTER)
     row = rows({"controllers": {"controller-3": None}})["etcd"]
     etcd, made = {"found": heard(3)}, []
-    node.fake("machine.etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
-    released = node.fake("machine.etcd.restart_lock.acquire").return_value.end
+    node.fake(survey.survey, side_effect=lambda *args, **kw: etcd["found"])
+    released = node.fake(restart_lock.acquire).return_value.end
 
     def make(row, change, found, directory=None):
         made.append(change.how)
         etcd["found"] = heard(members=[1, 2])
 
-    node.fake("machine.etcd.members.make", side_effect=make)
+    node.fake(members.make, side_effect=make)
     arguments = {"component": row, "release": False}
     assert node.state("k8s_etcd.settled", "settled", test=True, **arguments).result is None
     ret = node.state("k8s_etcd.settled", "settled", **arguments)
@@ -159,7 +162,7 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
 
 @pytest.mark.parametrize("how", ["remove", "relaese"])
 def test_only_a_known_change_removes_a_member(node, installed, how):
-    row, ask = installed("etcd"), node.fake("machine.clients.etcdctl.ask")
+    row, ask = installed("etcd"), node.fake(etcdctl.ask)
     with contextlib.nullcontext() if how == "remove" else pytest.raises(KeyError):
         node.modules.run(members.make, row, MembershipChange(how, "controller-2", "b2", "gone"), {"members": [], "asked": {}})
     assert [call.args[1] for call in ask.call_args_list] == ([["member", "remove", "b2"]] if how == "remove" else [])

@@ -15,7 +15,7 @@ import pytest
 from k8s_core.errors import FormulaError
 from k8s_core.model.backups import backup
 from k8s_core.model.formats import rclone
-from k8s_core.system import destination, mounts
+from k8s_core.system import destination, mounts, processes
 from k8s_core.system.destination import Destination
 
 OURS, THEIRS = "aaaa", "bbbb"
@@ -213,7 +213,7 @@ def test_s3_does_not_create_the_bucket():
 def test_command_without_a_proxy_of_its_own_takes_that_of_the_salt_master(place, wrap_rclone, monkeypatch, own, used):
     """A scheduled drill has no more variables than systemd gives each service."""
     shown = {"salt-master.service": "Environment=HTTPS_PROXY=http://me:hunter2@127.0.0.1:3128\n"}
-    monkeypatch.setattr("k8s_core.system.processes.systemctl", lambda verb, unit, *_: shown[unit])
+    monkeypatch.setattr(processes, "systemctl", lambda verb, unit, *_: shown[unit])
     wrap_rclone('echo "Failed to use ${HTTPS_PROXY:-none}" >&2; exit 1')
     monkeypatch.setattr(os, "environ", {"PATH": os.environ["PATH"], **own})
     with pytest.raises(FormulaError, match=f"Failed to use {used}\\.$"):

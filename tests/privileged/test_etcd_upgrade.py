@@ -2,6 +2,9 @@
 
 import pytest
 
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.generation import store
+from k8s_core.machine.preflight import versions
 from k8s_core.model.checks.skew import etcd_upgrade_refusals
 
 
@@ -16,7 +19,7 @@ from k8s_core.model.checks.skew import etcd_upgrade_refusals
         ("3.6.16", {"a": "3.6.4", "b": "3.5.32"}, None),
     ],
 )
-def test_patch_release(core, release, members, outdated):
+def test_patch_release(release, members, outdated):
     errors = etcd_upgrade_refusals(release, members)
     assert [error.partition(", but ")[2].partition(". ")[0] for error in errors] == ([outdated] if outdated else [])
 
@@ -30,8 +33,8 @@ def test_override():
 )
 def test_preflight_counts_all_members(node, rows, live, other, refused):
     row = rows({"etcd": {"release": live}})["etcd"]
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    node.fake("machine.clients.etcdctl.closed", return_value=None)
-    node.fake("machine.clients.etcdctl.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
-    errors = node.core["machine.preflight.versions.refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
+    store.promote(row["home"], node.run(store.prepare, row))
+    node.fake(etcdctl.closed, return_value=None)
+    node.fake(etcdctl.statuses, side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
+    errors = node.run(versions.refusals, rows({"etcd": {"release": "3.7.3"}}), {})
     assert ["3.6.11" in error for error in errors] == [True] * refused

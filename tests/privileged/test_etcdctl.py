@@ -10,6 +10,10 @@ from unittest import mock
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.etcd import leader as etcd_leader
+from k8s_core.machine.etcd import survey
+from k8s_core.machine.generation import store
 from k8s_core.model.etcd.types import State
 from k8s_core.system import observations, waiting
 from tests.support import TIMEOUT_S
@@ -20,7 +24,7 @@ SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuse
 @pytest.mark.parametrize(("leader", "leads"), [(7, True), (8, False), (None, False)])
 def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     said = (
         json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": {"header": {"member_id": 7}, "leader": leader}}])
         if leader
@@ -28,36 +32,36 @@ def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     )
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{said}'\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["machine.etcd.leader.leads"](row) is leads
+    assert etcd_leader.leads(row) is leads
 
 
-def test_an_etcdctl_that_is_not_there_is_named_without_what_it_was_to_do(core):
+def test_an_etcdctl_that_is_not_there_is_named_without_what_it_was_to_do():
     with pytest.raises(CommandExecutionError, match="^/none/etcdctl: No such file or directory$"):
-        core["machine.clients.etcdctl.ask"]({"etcdctl": "/none/etcdctl"}, ["get", "a"], SERVERS)
+        etcdctl.ask({"etcdctl": "/none/etcdctl"}, ["get", "a"], SERVERS)
 
 
 @pytest.mark.parametrize(
     ("owner", "runs_as"), [((0, 1), (65533, 1)), ((2, 2), (2, 2)), ((0, 0), (0, 0)), (None, (65533, 65533))],
     ids=["a component's group reads it", "a user's own", "of a component that is root", "without a key"],
 )  # fmt: skip
-def test_etcdctl_has_the_rights_that_its_key_needs_and_no_others(core, tmp_path, owner, runs_as):
+def test_etcdctl_has_the_rights_that_its_key_needs_and_no_others(tmp_path, owner, runs_as):
     (tmp_path / "etcdctl").write_text("#!/bin/sh\necho $(id -u) $(id -g) $(id -G)\n")
     (tmp_path / "etcdctl").chmod(0o755)
     (tmp_path / "key").touch()
     os.chown(tmp_path / "key", *(owner or (0, 0)))
-    said = core["machine.clients.etcdctl.ask"](
+    said = etcdctl.ask(
         {"etcdctl": str(tmp_path / "etcdctl")}, [], SERVERS | ({"ETCDCTL_KEY": str(tmp_path / "key")} if owner else {})
     )
     assert said.split() == [str(number) for number in (*runs_as, runs_as[1])]
 
 
-def test_until_the_declared_release_is_fetched_another_one_asks(core, tmp_path):
+def test_until_the_declared_release_is_fetched_another_one_asks(tmp_path):
     """Else the plan of an upgrade of etcd would say that no member answers."""
     declared, present = (tmp_path / release / "bin/etcdctl" for release in ("3.7.3", "3.6.9"))
     present.parent.mkdir(parents=True)
     present.write_text("#!/bin/sh\necho 3.6.9\n")
     present.chmod(0o755)
-    assert core["machine.clients.etcdctl.ask"]({"etcdctl": str(declared)}, [], SERVERS).strip() == "3.6.9"
+    assert etcdctl.ask({"etcdctl": str(declared)}, [], SERVERS).strip() == "3.6.9"
 
 
 def test_a_member_that_has_just_become_ready_is_asked_again(node, tmp_path):
@@ -67,19 +71,19 @@ def test_a_member_that_has_just_become_ready_is_asked_again(node, tmp_path):
     script = f"test -e {tmp_path}/asked || {{ : > {tmp_path}/asked; exit 1; }}\necho '{output}'"
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\n{script}\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    node.fake("machine.clients.etcdctl.greeting", return_value=("taken", ""))
+    node.fake(etcdctl.greeting, return_value=("taken", ""))
     responses = {url: {"state": State.ANSWERS}}
     with observations.once():
-        node.core["machine.etcd.survey._update_status"]({"etcdctl": str(tmp_path / "etcdctl")}, SERVERS, responses, [url])
+        survey._update_status({"etcdctl": str(tmp_path / "etcdctl")}, SERVERS, responses, [url])
     assert responses[url]["state"] == State.ANSWERS
 
 
-def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch):
+def test_members_that_do_not_run_are_waited_for_once(tmp_path, monkeypatch):
     """etcdctl would take 3 s for each of them, each time: a cluster that was down had to wait a minute for its repair."""
     (tmp_path / "etcdctl").write_text("#!/bin/sh\necho asked\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    monkeypatch.setitem(core.names("machine.clients.etcdctl"), "WAITED", {})
-    monkeypatch.setitem(core.names("machine.clients.etcdctl"), "AGAIN_S", TIMEOUT_S)
+    monkeypatch.setattr(etcdctl, "WAITED", {})
+    monkeypatch.setattr(etcdctl, "AGAIN_S", TIMEOUT_S)
     monkeypatch.setattr(waiting, "pause", pause := mock.Mock(wraps=waiting.pause))
     ports, has_waited = [], []
     for _ in range(3):
@@ -90,14 +94,12 @@ def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch
     for asked in (urls, urls[:1], urls[1:]):
         pause.reset_mock()
         with pytest.raises(CommandExecutionError, match=f"^{', '.join(asked)}: Connection refused$"):
-            core["machine.clients.etcdctl.ask"](
-                {"etcdctl": str(tmp_path / "etcdctl")}, [], {"ETCDCTL_ENDPOINTS": ",".join(asked)}
-            )
+            etcdctl.ask({"etcdctl": str(tmp_path / "etcdctl")}, [], {"ETCDCTL_ENDPOINTS": ",".join(asked)})
         has_waited.append(pause.called)
     assert has_waited == [True, False, False]
     with socket.create_server(("127.0.0.1", ports[1])):
         access = {"ETCDCTL_ENDPOINTS": ",".join(urls)}
-        assert core["machine.clients.etcdctl.ask"]({"etcdctl": str(tmp_path / "etcdctl")}, [], access) == "asked\n"
+        assert etcdctl.ask({"etcdctl": str(tmp_path / "etcdctl")}, [], access) == "asked\n"
 
 
 MEMBERS = """#!/bin/sh
@@ -130,12 +132,12 @@ echo ]
 )
 def test_a_leader_hands_over_to_the_member_that_lags_least(node, rows, tmp_path, leader, b_refuses, asked):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=leader, b_refuses=b_refuses))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["machine.etcd.leader.hand_over"](row) == (asked[-1] if asked else None)
+    assert etcd_leader.hand_over(row) == (asked[-1] if asked else None)
     said = (tmp_path / "log").read_text().splitlines()
-    own = node.core["machine.clients.etcdctl.environment"](row)["ETCDCTL_ENDPOINTS"]
+    own = etcdctl.environment(row)["ETCDCTL_ENDPOINTS"]
     moved = [line.split() for line in said if "move-leader" in line]
     assert [(line[0], line[-1]) for line in moved] == [(own, member) for member in asked]
 
@@ -143,10 +145,10 @@ def test_a_leader_hands_over_to_the_member_that_lags_least(node, rows, tmp_path,
 def test_a_leader_that_listens_at_several_urls_hands_over_to_another_member_all_the_same(node, rows, tmp_path):
     urls = ["https://10.8.0.101:2379", "https://127.0.0.1:2379"]
     row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=1))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["machine.etcd.leader.hand_over"](row) == "c"
+    assert etcd_leader.hand_over(row) == "c"
     said = (tmp_path / "log").read_text()
     assert "move-leader a" not in said, said
 
@@ -156,21 +158,21 @@ def test_a_member_is_asked_where_it_listens_already(node, rows, tmp_path, does):
     """A port is moved with both URLs listed: the new flags are live, and the member that runs has the former ones."""
     urls = ["https://10.8.0.101:12379", "https://10.8.0.101:2379"]
     row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=0))
     (tmp_path / "etcdctl").chmod(0o755)
     if does == "leads":
-        assert node.core["machine.etcd.leader.leads"](row) is True
+        assert etcd_leader.leads(row) is True
     else:
-        assert node.core["machine.etcd.leader.hand_over"](row) == "b"
+        assert etcd_leader.hand_over(row) == "b"
         said = (tmp_path / "log").read_text().splitlines()
         assert [line.split()[0] for line in said if "move-leader" in line] == [urls[1]]
 
 
 def test_a_member_that_does_not_answer_hands_nothing_over(node, rows, tmp_path):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "none")}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    assert node.core["machine.etcd.leader.hand_over"](row) is None
+    store.promote(row["home"], node.run(store.prepare, row))
+    assert etcd_leader.hand_over(row) is None
 
 
 # -- who listens at a URL ---------------------------------------------------------------------------------------------
@@ -238,8 +240,6 @@ def listener(tmp_path, authorities, new_authority):
 def test_who_refuses_an_identity_is_told_from_who_is_not_ready(node, rows, monkeypatch, listener, who, how):
     """Members that wait for the others to found a cluster listen and say nothing, not even a handshake."""
     url, access = listener(**who)
-    assert node.core["machine.clients.etcdctl.greeting"](url, access, 0.5)[0] == how
-    module = node.core.names("machine.etcd.survey")
-    monkeypatch.setitem(module, "TIMEOUT_S", 0.5)
+    assert etcdctl.greeting(url, access, 0.5)[0] == how
     state = {"taken": "does not answer", "refused": "does not know this node", "none": "waits for the others"}[how]
-    assert node.modules.run(module["_ask"], {**rows()["etcd"], "etcdctl": "/none"}, access, [url])[url]["state"] == state
+    assert node.modules.run(survey._ask, {**rows()["etcd"], "etcdctl": "/none"}, access, [url])[url]["state"] == state

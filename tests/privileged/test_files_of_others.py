@@ -10,12 +10,15 @@ import pytest
 from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import transfer
 from k8s_core.machine.etcd import exchange, snapshot
-from k8s_core.machine.generation import adoption, binaries, service, store
+from k8s_core.machine.generation import adoption, binaries, owners, service, store
 from k8s_core.machine.kubelet import layout, lifecycle
-from k8s_core.machine.probe import installer
-from k8s_core.machine.rollout import predecessor
+from k8s_core.machine.operations import departure, takeover
+from k8s_core.machine.preflight import directories, early, suite, way_back
+from k8s_core.machine.probe import host, installer, triage
+from k8s_core.machine.rehearsal import sandbox
+from k8s_core.machine.rollout import predecessor, promotion
 from k8s_core.master.backup import catalog
-from k8s_core.system import run
+from k8s_core.system import processes, run
 from k8s_core.system.processes import Process
 
 API = "kube-apiserver"
@@ -38,8 +41,8 @@ def access(*paths):
 
 
 def promote(node, component):
-    store.promote(component["home"], node.core["machine.generation.store.prepare"](component))
-    node.core["machine.generation.owners.fix_ownership"](component)
+    store.promote(component["home"], node.run(store.prepare, component))
+    owners.fix_ownership(component)
 
 
 @pytest.mark.parametrize("name", [API, "etcd"])
@@ -61,23 +64,23 @@ def test_promotion_takes_only_the_components_files(node, rows, name):
         ("audit.log.1", "games", 0o600, False),
     ],
 )
-def test_directory_that_others_use_is_refused(node, rows, name, owner, mode, is_refused):
+def test_directory_that_others_use_is_refused(rows, name, owner, mode, is_refused):
     api = rows()[API]
     path = write(Path(*api["directories"], name), owner, mode)
-    assert (str(path) in "".join(node.core["machine.preflight.directories.refusals"](api))) is is_refused
+    assert (str(path) in "".join(directories.refusals(api))) is is_refused
 
 
 def test_directory_that_others_use_is_refused_before_a_restore(node, rows):
     components = {API: rows()[API]}
     path = write(Path(*components[API]["directories"], "web.log"), "games")
-    node.fake("machine.probe.host.unfit", return_value=[])
-    node.fake("machine.probe.triage.find_outages", return_value={})
-    assert str(path) in "".join(node.core["machine.preflight.early.refusals"](components, components, False))
+    node.fake(host.unfit, return_value=[])
+    node.fake(triage.find_outages, return_value={})
+    assert str(path) in "".join(node.run(early.refusals, components, components, False))
 
 
 def test_open_parent_of_a_home_is_refused_without_a_change(node, rows, tmp_path):
     parent = give(write(tmp_path / "open/file").parent, "games", 0o755)
-    node.fake("machine.preflight.suite.compare", return_value=({}, [], []))
+    node.fake(suite.compare, return_value=({}, [], []))
     result = node.state("k8s_preflight.passed", "preflight", components=rows({"conf_dir": f"{parent}/kubernetes"}))
     assert result.result is False and f"chown root {parent} " in result.comment
 
@@ -85,8 +88,8 @@ def test_open_parent_of_a_home_is_refused_without_a_change(node, rows, tmp_path)
 def test_pillar_that_would_delete_audit_logs_is_refused(node, rows):
     api = rows()[API]
     flags = {"audit-log-path": str(write(Path(api["settings"]["audit-log-path"]))), "audit-log-maxbackup": "5"}
-    node.fake("machine.generation.adoption.adopted", return_value=flags)
-    (error,) = node.core["machine.preflight.way_back.lost_audit_logs"](api)
+    node.fake(adoption.adopted, return_value=flags)
+    (error,) = way_back.lost_audit_logs(api)
     assert "audit-log-maxage: 30 would delete" in error and "Set it to null" in error
 
 
@@ -96,11 +99,11 @@ def records(node, tmp_path, monkeypatch):
     monkeypatch.setattr(adoption, "HOME", str(tmp_path / "records"))
     monkeypatch.setattr(service, "UNITS", str(tmp_path))
     running = {"unit": "", "flags": {}, "mounts": {}, "sources": {}}
-    node.fake("machine.operations.takeover.inspect", return_value={"errors": [], "components": {API: running}})
-    node.fake("machine.preflight.way_back.obstacles", return_value=[])
-    node.fake("machine.rollout.promotion.revert", predecessor.restore)
-    for name in ("system.processes.systemctl", "machine.rollout.predecessor._start_units", "machine.rollout.predecessor._wait"):
-        node.fake(name)
+    node.fake(takeover.inspect, return_value={"errors": [], "components": {API: running}})
+    node.fake(way_back.obstacles, return_value=[])
+    node.fake(promotion.revert, predecessor.restore)
+    for function in (processes.systemctl, predecessor._start_units, predecessor._wait):
+        node.fake(function)
 
 
 def test_abandon_puts_back_owners_and_modes(node, rows, records):
@@ -110,11 +113,11 @@ def test_abandon_puts_back_owners_and_modes(node, rows, records):
     paths += [write(home / "ca.pem"), *(give(path, "bin", 0o770) for path in (home, directory, directory.parent))]
     before = access(*paths)
     for _ in range(2):  # the second time as a resumed run
-        node.core["machine.operations.takeover.record"]({API: api}, [api["log_dir"]])
+        takeover.record({API: api}, [api["log_dir"]])
         directory.parent.chmod(0o771)
     promote(node, api)
     rotated = write(directory / "audit-2.log", "daemon")
-    node.core["machine.operations.takeover.revert"](api, False)
+    node.run(takeover.revert, api, False)
     assert access(*paths) == before and rotated.owner() == "bin"
 
 
@@ -124,7 +127,7 @@ def test_abandon_works_with_a_record_of_release_1_1(node, rows, records):
     log, other = write(directory / "audit.log"), write(directory / "web/access.log", "games")
     adoption.save(API, {"unit": "", "sources": {}, "owners": {str(directory): [0, 0, 0o755]}, "finishing": False})
     promote(node, api)
-    node.core["machine.operations.takeover.revert"](api, False)
+    node.run(takeover.revert, api, False)
     assert [path.owner() for path in (directory, log, other)] == ["root", "root", "games"]
 
 
@@ -149,14 +152,14 @@ def test_removal_deletes_only_the_write_ahead_log(node, rows, records, tmp_path)
     etcd = rows({"etcd": {"settings": {"wal-dir": str(tmp_path / "wal")}}, "rollout": {"delete_data": True}})["etcd"]
     promote(node, etcd)
     log, other = write(tmp_path / "wal/0-0.wal"), write(tmp_path / "wal/snapshot.db")
-    node.core["machine.operations.departure.remove"](etcd)
+    departure.remove(etcd)
     assert other.exists() and not log.exists()
 
 
 def test_rehearsal_gets_no_live_directory_of_systemd(node, rows):
     scheduler = rows({"scheduler": {"unit": {"Service": {"LogsDirectory": "a b", "RuntimeDirectory": "c"}}}})["kube-scheduler"]
-    node.fake("machine.rehearsal.sandbox._start_unit", lambda name, text: text)
-    unit = node.core["machine.rehearsal.sandbox.start"]({**scheduler, "stands_for": scheduler["home"], "unit_name": "rehearsal"})
+    node.fake(sandbox._start_unit, lambda name, text: text)
+    unit = sandbox.start({**scheduler, "stands_for": scheduler["home"], "unit_name": "rehearsal"})
     assert "LogsDirectory" not in unit and "RuntimeDirectory" not in unit
     assert all(f"{path}:mode=1777" in unit for path in ("/var/log/a", "/var/log/b", "/run/c"))
 
@@ -211,9 +214,9 @@ def worker(node, tmp_path, monkeypatch):
         for name in names.split():
             monkeypatch.setattr(module, name, f"{tmp_path}{getattr(module, name)}")
     unit, drop_in = (write(Path(layout.UNITS, name)) for name in ("kubelet.service", "kubelet.service.d/proxy.conf"))
-    node.fake("system.processes.of_unit", return_value=Process("active", 7, 1.0, unit=str(unit), drop_ins=(str(drop_in),)))
-    node.fake("system.processes.systemctl")
-    node.fake("system.run.program")
+    node.fake(processes.of_unit, return_value=Process("active", 7, 1.0, unit=str(unit), drop_ins=(str(drop_in),)))
+    node.fake(processes.systemctl)
+    node.fake(run.program)
     return unit, drop_in
 
 

@@ -9,8 +9,13 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.clients import apiserver, readiness
+from k8s_core.machine.generation import live, service, store
+from k8s_core.machine.probe import diagnosis
+from k8s_core.machine.probe import gate as probe_gate
+from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Check, failed
-from k8s_core.system import waiting
+from k8s_core.system import files, https, processes, run, waiting
 from k8s_core.system.processes import Listener, Process
 
 GATE = {"consecutive": 3, "window_s": 5, "interval_s": 1, "timeout_s": 60}
@@ -46,18 +51,20 @@ class World:
 @pytest.fixture
 def world(node, monkeypatch):
     """The world of one gate; ``wait`` goes through it."""
-    world, module = World(), node.core.names("machine.probe.gate")
+    world = World()
     clock = SimpleNamespace(monotonic=world.monotonic, sleep=world.sleep, time=world.time)
-    monkeypatch.setitem(module, "time", clock)
-    monkeypatch.setitem(module, "probe", world.probe)
+    monkeypatch.setattr(probe_gate, "time", clock)
+    monkeypatch.setattr(probe_gate, "probe", world.probe)
     monkeypatch.setattr(waiting, "time", clock)
-    node.fake("machine.clients.readiness.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
-    node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
-    node.fake("system.processes.complaint", return_value="panic: no such host")
+    node.fake(readiness.serves, side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
+    node.fake(processes.of_unit, side_effect=lambda name: world.units(world.second))
+    node.fake(processes.complaint, return_value="panic: no such host")
     row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
-    node.fake("system.processes.last_error", return_value="")
-    wait, row["minion"] = node.core["machine.probe.gate.wait"], "controller-1"
-    world.wait = lambda tell=None, since=None, **gate: wait({**row, "gate": {**GATE, **gate}}, since=since, tell=tell)
+    node.fake(processes.last_error, return_value="")
+    row["minion"] = "controller-1"
+    world.wait = lambda tell=None, since=None, **gate: node.run(
+        probe_gate.wait, {**row, "gate": {**GATE, **gate}}, since=since, tell=tell
+    )
     return world
 
 
@@ -116,14 +123,14 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
     assert world.wait().blames_generation is True
-    node.fake("machine.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
-    node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
+    node.fake(live.flags, return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake(processes.listener, return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
     assert (found.ok, found.blames_generation) == (False, False)
     assert "Port 10259 is held by process 4711 (/usr/bin/nc): stop it, then run this again" in found.message
-    node.fake("system.processes.listener", return_value=Listener(UNIT.pid, "/opt/kube-scheduler"))
+    node.fake(processes.listener, return_value=Listener(UNIT.pid, "/opt/kube-scheduler"))
     assert world.wait().blames_generation is True
-    node.fake("system.processes.complaint", return_value="Error: listen tcp 10.8.0.101:10259: bind: address already in use")
+    node.fake(processes.complaint, return_value="Error: listen tcp 10.8.0.101:10259: bind: address already in use")
     assert world.wait().blames_generation is False
 
 
@@ -131,9 +138,9 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
 def test_unit_that_restarted_since_it_was_observed_holds_its_own_port(world, node, unit, is_own):
     world.answers = lambda second: False
     cgroups = {"/proc/4711/cgroup": f"1:cpu:/\n0::/system.slice/{unit}.service\n"}
-    node.fake("machine.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
-    node.fake("system.processes.listener", return_value=Listener(4711, "/opt/kube-scheduler"))
-    node.fake("system.files.text", lambda path: cgroups.get(path, ""))
+    node.fake(live.flags, return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake(processes.listener, return_value=Listener(4711, "/opt/kube-scheduler"))
+    node.fake(files.text, lambda path: cgroups.get(path, ""))
     assert ("is held by" not in world.wait().message) is is_own
 
 
@@ -153,8 +160,8 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
 def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives_up):
     world.answers = lambda second: False
     node.fake(
-        "machine.probe.diagnosis.cause",
-        return_value=node.core["model.controllers.causes.Finding"](node.core["model.controllers.causes.Cause"](cause)),
+        diagnosis.cause,
+        return_value=causes.Finding(causes.Cause(cause)),
     )
     answer = world.wait(since=since)
     assert (answer.seconds < 10, answer.blames_generation) == (gives_up, False)
@@ -163,23 +170,23 @@ def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives
 
 @pytest.mark.parametrize(("age_s", "limited"), [(1, False), (60, True)])
 def test_complaints_of_earlier_processes_expire(node, age_s, limited):
-    node.fake("system.processes.of_unit", return_value=Process("active", pid=7, started=time.monotonic() - age_s))
-    program = node.fake("system.run.program", return_value=SimpleNamespace(stdout="", stderr=""))
-    node.core["system.processes.complaint"]("etcd")
+    node.fake(processes.of_unit, return_value=Process("active", pid=7, started=time.monotonic() - age_s))
+    program = node.fake(run.program, return_value=SimpleNamespace(stdout="", stderr=""))
+    processes.complaint("etcd")
     assert any(word.startswith("--since=") for word in program.call_args.args[0]) is limited
 
 
-def test_journal_begins_within_the_second(node):
-    program = node.fake("system.run.program", return_value=SimpleNamespace(stdout="", stderr=""))
-    node.fake("system.processes.time", time=lambda: 1000.5, monotonic=lambda: 50.0)
-    node.core["system.processes.journal"]("etcd", since=40.25)
+def test_journal_begins_within_the_second(node, monkeypatch):
+    program = node.fake(run.program, return_value=SimpleNamespace(stdout="", stderr=""))
+    monkeypatch.setattr(processes, "time", SimpleNamespace(time=lambda: 1000.5, monotonic=lambda: 50.0))
+    processes.journal("etcd", since=40.25)
     assert "--since=@990.750000" in program.call_args.args[0]
 
 
 @pytest.mark.parametrize(("restarts", "since"), [(0, 995), (1, 990)])
 def test_the_journal_of_the_replaced_process_is_not_quoted(node, world, restarts, since):
     world.answers, world.units = lambda second: False, lambda second: Process("active", pid=7, started=995, restarts=restarts)
-    complaint = node.fake("system.processes.complaint", return_value="")
+    complaint = node.fake(processes.complaint, return_value="")
     assert not world.wait(since=990).ok
     assert complaint.call_args.kwargs == {"since": since}
 
@@ -203,17 +210,16 @@ def test_a_late_start_passes_and_the_time_without_an_answer_is_told(world):
 def probe(node, rows, monkeypatch, new_authority):
     """Return a function: what the probe of a scheduler finds for this answer, process and moment."""
     row = rows()["kube-scheduler"]
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    module = node.core.names("machine.probe.gate")
-    own = module["_first_certificate"](f"{row['home']}/live/tls.crt")
-    node.fake("machine.generation.service.replaced", return_value=False)
-    monkeypatch.setitem(module, "_leader", lambda row: "leader controller-2")
+    store.promote(row["home"], node.run(store.prepare, row))
+    own = probe_gate._first_certificate(f"{row['home']}/live/tls.crt")
+    node.fake(service.replaced, return_value=False)
+    monkeypatch.setattr(probe_gate, "_leader", lambda row: "leader controller-2")
 
     def ask(status=200, certificate=own, since=None, **process):
-        node.fake("system.processes.of_unit", return_value=UNIT._replace(**{"started": 50.0, **process}))
+        node.fake(processes.of_unit, return_value=UNIT._replace(**{"started": 50.0, **process}))
         answer = {"status": status, "body": "[+]ping ok\n[-]leaderElection failed", "certificate": certificate}
-        node.fake("system.https.request", return_value=answer)
-        return node.core["machine.probe.gate.probe"](row, since=since)
+        node.fake(https.request, return_value=answer)
+        return node.run(probe_gate.probe, row, since=since)
 
     return ask
 
@@ -237,22 +243,20 @@ def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
 
 def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, rows):
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
-    node.fake("machine.clients.readiness.probe", return_value={"status": 500, "body": withheld})
+    node.fake(readiness.probe, return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
-    reason = node.fake(
-        "machine.clients.apiserver.request", return_value={"status": 500, "body": f"internal server error: {why}\n"}
-    )
-    node.fake("machine.generation.live.flags", return_value={"secure-port": "6443"})
-    node.fake("machine.probe.gate._process_error", return_value="")
-    probe, row = node.core["machine.probe.gate.probe"], rows()["kube-apiserver"]
-    finding = probe(row).finding
+    reason = node.fake(apiserver.request, return_value={"status": 500, "body": f"internal server error: {why}\n"})
+    node.fake(live.flags, return_value={"secure-port": "6443"})
+    node.fake(probe_gate._process_error, return_value="")
+    row = rows()["kube-apiserver"]
+    finding = node.run(probe_gate.probe, row).finding
     assert finding.detail.endswith(
         f"/readyz returned 500 [-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld"
     )
     assert finding.needs == (), "etcd does not explain it"
     reason.assert_called_once_with(row, "/readyz/kms-providers", probe=True)
     reason.side_effect = OSError("timed out")
-    assert "[-]kms-providers failed: reason withheld" in probe(row).message
+    assert "[-]kms-providers failed: reason withheld" in node.run(probe_gate.probe, row).message
 
 
 def test_another_program_in_the_components_place_does_not_count(probe):
@@ -265,7 +269,7 @@ def test_a_process_in_which_systemd_only_prepares_the_start_is_not_called_anothe
 
 
 def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichever_moment_it_is_asked(probe, node):
-    node.fake("system.processes.complaint", return_value="failed to repair WAL")
+    node.fake(processes.complaint, return_value="failed to repair WAL")
     said = probe(state="activating", binary="/usr/lib/systemd/systemd", restarts=39).message
     assert said.endswith(
         "has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd. The previous one exited: failed to repair WAL"
@@ -275,8 +279,8 @@ def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichev
 def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_the_source(node):
     reason = '{"level":"fatal","msg":"failed to repair WAL","error":"unexpected EOF"'
     said = SimpleNamespace(stdout=f'started\n{reason},"stacktrace":"go.etcd.io/etcd"}}\nFailed to start\n', stderr="")
-    node.fake("system.run.program", return_value=said)
-    assert node.core["system.processes.complaint"]("etcd", since=1) == reason
+    node.fake(run.program, return_value=said)
+    assert processes.complaint("etcd", since=1) == reason
 
 
 @pytest.mark.parametrize(
@@ -293,8 +297,8 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     row = rows()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
-    node.fake("machine.clients.apiserver.request", return_value={"status": 200, "body": json.dumps({"spec": spec})})
-    leader = node.core.names("machine.probe.gate")["_leader"]
+    node.fake(apiserver.request, return_value={"status": 200, "body": json.dumps({"spec": spec})})
+    leader = probe_gate._leader
     if not said:
         assert leader(row) == "controller-3"
         return
@@ -311,5 +315,5 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     ],
 )
 def test_the_same_complaint_is_the_same_sentence_on_each_controller(node, line, said):
-    node.fake("system.run.program", return_value=SimpleNamespace(stdout=f"{line}\n    a help text\n", stderr=""))
-    assert node.core["system.processes.complaint"]("kube-apiserver", since=1) == said
+    node.fake(run.program, return_value=SimpleNamespace(stdout=f"{line}\n    a help text\n", stderr=""))
+    assert processes.complaint("kube-apiserver", since=1) == said

@@ -12,20 +12,15 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.generation import build, difference, disk, store
+from k8s_core.model.controllers import change as controllers_change
+
 
 class Generations:
-    """The functions of generations for one component's row."""
+    """The generations of one component."""
 
     def __init__(self, minion, row):
         self.minion, self.row = minion, row
-
-    def __getattr__(self, name):
-        modules = [
-            *(f"machine.generation.{module}" for module in ("disk", "build", "store", "difference")),
-            "model.controllers.change",
-        ]
-        modules.append("machine.rollout.decision")
-        return next(self.minion.core[f"{module}.{name}"] for module in modules if name in self.minion.core.names(module))
 
     @property
     def home(self):
@@ -33,12 +28,12 @@ class Generations:
 
     def intact(self, name):
         """Tell whether a generation has the digest that it is named after."""
-        return self.digest_of(self.read(str(self.home / "generations" / name))) == name.partition(".")[0]
+        return disk.digest_of(disk.read(str(self.home / "generations" / name))) == name.partition(".")[0]
 
     def live(self):
         """Prepare and promote what the row declares."""
-        name = self.prepare(self.row)
-        self.promote(str(self.home), name)
+        name = self.minion.run(store.prepare, self.row)
+        store.promote(str(self.home), name)
         return name
 
 
@@ -60,8 +55,8 @@ def set_pillar(minion, name, text):
 
 
 def test_the_same_declaration_is_the_same_generation(scheduler, rows):
-    assert re.fullmatch(r"[0-9a-f]{16}", scheduler.digest(scheduler.row))
-    assert scheduler.digest(scheduler.row) == scheduler.digest(rows()["kube-scheduler"])
+    assert re.fullmatch(r"[0-9a-f]{16}", scheduler.minion.run(build.digest, scheduler.row))
+    assert scheduler.minion.run(build.digest, scheduler.row) == scheduler.minion.run(build.digest, rows()["kube-scheduler"])
 
 
 @pytest.mark.parametrize(
@@ -79,21 +74,23 @@ def test_the_same_declaration_is_the_same_generation(scheduler, rows):
     ids=str,
 )
 def test_the_digest_covers_flags_files_modes_owners_and_unit(scheduler, rows, change):
-    assert scheduler.digest(rows({"scheduler": change})["kube-scheduler"]) != scheduler.digest(scheduler.row)
+    assert scheduler.minion.run(build.digest, rows({"scheduler": change})["kube-scheduler"]) != scheduler.minion.run(
+        build.digest, scheduler.row
+    )
 
 
 def test_the_digest_covers_the_content_of_secrets_and_of_the_binary(scheduler, material):
-    before = scheduler.digest(scheduler.row)
+    before = scheduler.minion.run(build.digest, scheduler.row)
     set_pillar(scheduler.minion, "scheduler-server.key", material["scheduler.key"])
-    other_key = scheduler.digest(scheduler.row)
+    other_key = scheduler.minion.run(build.digest, scheduler.row)
     Path(scheduler.row["binary"]).write_text("#!/bin/sh\n")
-    assert len({before, other_key, scheduler.digest(scheduler.row)}) == 3
+    assert len({before, other_key, scheduler.minion.run(build.digest, scheduler.row)}) == 3
 
 
 def test_a_missing_binary_or_certificate_is_named(scheduler, rows, monkeypatch):
     with pytest.raises(CommandExecutionError, match=re.escape(scheduler.row["binary"])):
         Path(scheduler.row["binary"]).unlink()
-        scheduler.digest(scheduler.row)
+        scheduler.minion.run(build.digest, scheduler.row)
     renamed = rows({"pki": {"files": {"kubernetes-ca.crt": "ca.pem"}}})["kube-scheduler"]
     ways = {
         "remote": "On the master, run `salt-run state.orchestrate kubernetes_controller.orchestrate.pki`.",
@@ -102,7 +99,7 @@ def test_a_missing_binary_or_certificate_is_named(scheduler, rows, monkeypatch):
     for file_client, way in ways.items():
         monkeypatch.setitem(scheduler.minion.opts, "file_client", file_client)
         with pytest.raises(CommandExecutionError) as raised:
-            scheduler.digest(renamed)
+            scheduler.minion.run(build.digest, renamed)
         said = str(raised.value)
         assert said.startswith(
             "pillar kubernetes_controller_pki:ca.pem (kubernetes-ca.crt by kubernetes_controller:pki:files) is missing"
@@ -117,10 +114,10 @@ def test_a_missing_binary_or_certificate_is_named(scheduler, rows, monkeypatch):
 def test_a_prepared_generation_is_whole_and_owned_by_root_and_the_group(apiserver, material):
     import grp
 
-    name = apiserver.prepare(apiserver.row)
+    name = apiserver.minion.run(store.prepare, apiserver.row)
     directory = apiserver.home / "generations" / name
     assert {path.name for path in directory.iterdir()} == {"start", "unit", *apiserver.row["files"]}
-    assert name == apiserver.digest(apiserver.row)
+    assert name == apiserver.minion.run(build.digest, apiserver.row)
     for path in [directory.parent, apiserver.home]:
         assert (path.stat().st_uid, path.stat().st_gid, path.stat().st_mode & 0o7777) == (0, 0, 0o711), path
     for path in [directory, *directory.iterdir()]:
@@ -133,15 +130,15 @@ def test_a_prepared_generation_is_whole_and_owned_by_root_and_the_group(apiserve
 
 
 def test_preparing_again_writes_nothing(apiserver, helpers):
-    name = apiserver.prepare(apiserver.row)
+    name = apiserver.minion.run(store.prepare, apiserver.row)
     before = helpers.tree(apiserver.home)
-    assert apiserver.prepare(apiserver.row) == name
+    assert apiserver.minion.run(store.prepare, apiserver.row) == name
     assert helpers.tree(apiserver.home) == before
 
 
 def test_preparing_moves_no_link(scheduler):
-    scheduler.prepare(scheduler.row)
-    assert scheduler.links(str(scheduler.home)) == {"live": None, "good": None}
+    scheduler.minion.run(store.prepare, scheduler.row)
+    assert disk.links(str(scheduler.home)) == {"live": None, "good": None}
 
 
 @pytest.mark.parametrize(
@@ -162,15 +159,15 @@ def test_a_damaged_generation_is_left_alone_and_a_new_one_gets_a_number(schedule
     damage(directory)
     before = helpers.tree(directory)
     assert not scheduler.intact(name)
-    changes = scheduler.differences(scheduler.row)
+    changes = scheduler.minion.run(difference.differences, scheduler.row)
     assert changes
-    assert scheduler.for_changes(scheduler.row, changes).action == "restart"
-    assert scheduler.prepare(scheduler.row) == f"{name}.2"
-    assert scheduler.prepare(scheduler.row) == f"{name}.2"
+    assert controllers_change.for_changes(scheduler.row, changes).action == "restart"
+    assert scheduler.minion.run(store.prepare, scheduler.row) == f"{name}.2"
+    assert scheduler.minion.run(store.prepare, scheduler.row) == f"{name}.2"
     assert helpers.tree(directory) == before
     assert scheduler.intact(f"{name}.2")
-    scheduler.promote(str(scheduler.home), f"{name}.2")
-    assert scheduler.differences(scheduler.row) == {}
+    store.promote(str(scheduler.home), f"{name}.2")
+    assert scheduler.minion.run(difference.differences, scheduler.row) == {}
 
 
 @pytest.mark.parametrize(
@@ -183,8 +180,8 @@ def test_a_generation_that_has_only_other_owners_or_modes_gets_its_own_again(sch
     directory = scheduler.home / "generations" / name
     before = helpers.tree(scheduler.home)
     damage(directory)
-    assert scheduler.differences(scheduler.row) == {}
-    assert scheduler.prepare(scheduler.row) == name
+    assert scheduler.minion.run(difference.differences, scheduler.row) == {}
+    assert scheduler.minion.run(store.prepare, scheduler.row) == name
     assert scheduler.intact(name)
     assert helpers.tree(scheduler.home) == before
 
@@ -192,16 +189,18 @@ def test_a_generation_that_has_only_other_owners_or_modes_gets_its_own_again(sch
 def test_a_file_whose_declared_mode_changes_is_a_new_generation(scheduler, rows):
     scheduler.live()
     changed = rows({"scheduler": {"files": {"scheduler.yaml": {"mode": "0600"}}}})["kube-scheduler"]
-    assert scheduler.differences(changed)["files"] == {"scheduler.yaml": "root:daemon 0640 to root:daemon 0600"}
+    assert scheduler.minion.run(difference.differences, changed)["files"] == {
+        "scheduler.yaml": "root:daemon 0640 to root:daemon 0600"
+    }
 
 
 def test_another_group_is_a_new_generation_that_no_look_at_owners_hides(scheduler, rows):
     scheduler.live()
     changed = rows({"scheduler": {"user": "bin", "group": "bin"}})["kube-scheduler"]
-    found = scheduler.differences(changed)
+    found = scheduler.minion.run(difference.differences, changed)
     assert "+User=bin" in found["unit"]
     assert set(found["files"].values()) == {"root:daemon 0640 to root:bin 0640"}
-    assert scheduler.for_changes(changed, found).action == "restart"
+    assert controllers_change.for_changes(changed, found).action == "restart"
 
 
 def test_what_a_killed_run_left_half_written_is_removed(scheduler):
@@ -209,7 +208,7 @@ def test_what_a_killed_run_left_half_written_is_removed(scheduler):
     leftover = parent / ".prepare-killed"
     leftover.mkdir(parents=True)
     (leftover / "start").write_text("half")
-    name = scheduler.prepare(scheduler.row)
+    name = scheduler.minion.run(store.prepare, scheduler.row)
     assert [path.name for path in parent.iterdir()] == [name]
 
 
@@ -221,7 +220,7 @@ def test_a_disk_that_is_full_leaves_nothing_behind(scheduler, helpers):
     resource.setrlimit(resource.RLIMIT_FSIZE, (50_000, limits[1]))
     try:
         with pytest.raises(CommandExecutionError, match=r"\.prepare-.*: File too large\. Nothing was promoted\."):
-            scheduler.prepare(scheduler.row)
+            scheduler.minion.run(store.prepare, scheduler.row)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     assert helpers.tree(scheduler.home) == before
@@ -233,12 +232,12 @@ def test_a_place_that_cannot_be_written_is_a_sentence(scheduler, blocked):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("a file")
     with pytest.raises(CommandExecutionError, match=re.escape(str(path))):
-        scheduler.prepare(scheduler.row)
+        scheduler.minion.run(store.prepare, scheduler.row)
 
 
 def test_a_missing_group_names_the_sls_that_makes_it(scheduler):
     with pytest.raises(CommandExecutionError, match="group nobodys does not exist; apply kubernetes_controller.prepare first"):
-        scheduler.prepare({**scheduler.row, "group": "nobodys"})
+        scheduler.minion.run(store.prepare, {**scheduler.row, "group": "nobodys"})
 
 
 # -- promote ----------------------------------------------------------------------------------------------------------
@@ -246,18 +245,18 @@ def test_a_missing_group_names_the_sls_that_makes_it(scheduler):
 
 def test_promoting_is_one_rename_of_one_link(scheduler, rows, helpers, monkeypatch):
     first = scheduler.live()
-    second = scheduler.prepare(rows({"scheduler": {"settings": {"v": 3}}})["kube-scheduler"])
+    second = scheduler.minion.run(store.prepare, rows({"scheduler": {"settings": {"v": 3}}})["kube-scheduler"])
     before, renames, rename = helpers.tree(scheduler.home), [], os.rename
 
     def seen(source, target):
-        assert scheduler.links(str(scheduler.home))["live"] == first
+        assert disk.links(str(scheduler.home))["live"] == first
         rename(source, target)
         renames.append(os.path.basename(target))
-        assert scheduler.links(str(scheduler.home))["live"] == second
+        assert disk.links(str(scheduler.home))["live"] == second
 
     monkeypatch.setattr(os, "rename", seen)
     (scheduler.home / ".live.new").symlink_to("left by a killed run")
-    scheduler.promote(str(scheduler.home), second)
+    store.promote(str(scheduler.home), second)
     assert renames == ["live"]
     after = helpers.tree(scheduler.home)
     assert {path for path in {*before, *after} if before.get(path) != after.get(path)} == {str(scheduler.home / "live")}
@@ -266,18 +265,18 @@ def test_promoting_is_one_rename_of_one_link(scheduler, rows, helpers, monkeypat
 def test_a_generation_that_is_not_there_is_not_promoted(scheduler):
     name = scheduler.live()
     with pytest.raises(CommandExecutionError, match="nothing: there is no such generation"):
-        scheduler.promote(str(scheduler.home), "nothing")
-    assert scheduler.links(str(scheduler.home))["live"] == name
+        store.promote(str(scheduler.home), "nothing")
+    assert disk.links(str(scheduler.home))["live"] == name
 
 
 @pytest.mark.parametrize(("keep", "kept"), [(1, "ac"), (2, "ac"), (3, "acb"), (4, "acbe"), (5, "acbed")])
-def test_oldest_generations_are_pruned_but_never_live_or_good(core, tmp_path, keep, kept):
+def test_oldest_generations_are_pruned_but_never_live_or_good(tmp_path, keep, kept):
     for name in (".prepare-1", *(digit.zfill(16) for digit in "cadeb")):
         (tmp_path / "generations" / name).mkdir(parents=True)
         time.sleep(0.02)  # a ctime cannot be set, and the kernel's clock ticks as seldom as every 10 ms
     (tmp_path / "live").symlink_to("generations/000000000000000a")
     (tmp_path / "good").symlink_to("generations/000000000000000c")
-    core["machine.generation.store.prune"](str(tmp_path), keep)
+    store.prune(str(tmp_path), keep)
     assert {name.lstrip("0") for name in os.listdir(tmp_path / "generations")} == {".prepare-1", *kept}
 
 
@@ -287,35 +286,34 @@ def test_oldest_generations_are_pruned_but_never_live_or_good(core, tmp_path, ke
 def test_flags_are_read_back_from_the_start_script_as_declared(node, rows):
     odd = {"a-space": "a b", "quote": 'it\'s "x"', "dollar": "$HOME", "dashes": "a --b=c", "empty": "", "equals": "a=b,c=d"}
     one = Generations(node, rows({"scheduler": {"settings": odd}})["kube-scheduler"])
-    assert one.flags(str(one.home)) == {}
-    assert one.release(str(one.home)) is None
+    assert disk.flags(str(one.home)) == {}
+    assert disk.release(str(one.home)) is None
     one.live()
-    assert one.flags(str(one.home)) == one.row["settings"]
-    assert one.release(str(one.home)) == "1.37.2"
+    assert disk.flags(str(one.home)) == one.row["settings"]
+    assert disk.release(str(one.home)) == "1.37.2"
 
 
 def test_a_repeated_flag_is_read_back_compared_and_exchanged_as_a_whole(node, rows):
     two = {"service-account-issuer": ["https://b", "it's a"], "service-account-key-file": ["{live}/service-account.pub", "/x"]}
     one = Generations(node, rows({"apiserver": {"settings": two}})["kube-apiserver"])
     one.live()
-    assert one.flags(str(one.home)) == one.row["settings"]
+    assert disk.flags(str(one.home)) == one.row["settings"]
     start = (one.home / "live/start").read_text()
     assert start.index("--service-account-issuer=https://b") < start.index("--service-account-issuer=it")
-    staged = node.core["machine.generation.disk.staged_flags"](one.row, "/run/x")
+    staged = disk.staged_flags(one.row, "/run/x")
     assert staged["service-account-key-file"] == ["/run/x/service-account.pub", "/x"]
     swapped = rows({"apiserver": {"settings": {**two, "service-account-issuer": ["it's a", "https://b"]}}})["kube-apiserver"]
-    changes = one.differences(swapped)["flags"]
+    changes = one.minion.run(difference.differences, swapped)["flags"]
     assert changes == {"service-account-issuer": {"old": ["https://b", "it's a"], "new": ["it's a", "https://b"]}}
-    with_flags = node.core["machine.generation.disk.with_flags"]
-    assert with_flags(start, {}) == start
-    assert with_flags(start, {"service-account-issuer": None}).count("--service-account-issuer=") == 0
-    other = with_flags(start, {"service-account-issuer": "https://c"})
+    assert disk.with_flags(start, {}) == start
+    assert disk.with_flags(start, {"service-account-issuer": None}).count("--service-account-issuer=") == 0
+    other = disk.with_flags(start, {"service-account-issuer": "https://c"})
     assert (other.count("--service-account-issuer="), other.count("--service-account-key-file=")) == (1, 2)
 
 
 def test_nothing_differs_from_what_was_promoted(apiserver):
     apiserver.live()
-    assert apiserver.differences(apiserver.row) == {}
+    assert apiserver.minion.run(difference.differences, apiserver.row) == {}
 
 
 @pytest.mark.parametrize("first", ["plain", "a b"])
@@ -324,8 +322,8 @@ def test_a_changed_flag_is_that_flag_and_nothing_else(node, rows, first, after):
     one = Generations(node, rows({"scheduler": {"settings": {"a-first": first}}})["kube-scheduler"])
     name = one.live()
     changed = rows({"scheduler": {"settings": {"a-first": after, "profiling": None, "v": 2}}})["kube-scheduler"]
-    found = one.differences(changed)
-    assert found.pop("generation") == {"old": name, "new": one.digest(changed)}
+    found = one.minion.run(difference.differences, changed)
+    assert found.pop("generation") == {"old": name, "new": one.minion.run(build.digest, changed)}
     assert found == {
         "flags": {
             "a-first": {"old": first, "new": after},
@@ -333,16 +331,16 @@ def test_a_changed_flag_is_that_flag_and_nothing_else(node, rows, first, after):
             "v": {"old": None, "new": "2"},
         }
     }
-    assert str(one.for_changes(changed, found)) == "restart (flag a-first, flag profiling, flag v)"
+    assert str(controllers_change.for_changes(changed, found)) == "restart (flag a-first, flag profiling, flag v)"
 
 
 def test_a_binary_exchanged_under_the_same_release_is_a_release_change(scheduler):
     scheduler.live()
     with Path(scheduler.row["binary"]).open("a") as binary:
         binary.write("# patched\n")
-    found = scheduler.differences(scheduler.row)
+    found = scheduler.minion.run(difference.differences, scheduler.row)
     assert set(found) == {"generation", "release"}
-    assert scheduler.for_changes(scheduler.row, found).action == "restart"
+    assert controllers_change.for_changes(scheduler.row, found).action == "restart"
 
 
 def test_differences_never_show_a_secret(node, rows, material):
@@ -357,7 +355,7 @@ def test_differences_never_show_a_secret(node, rows, material):
             set_pillar(node, name, material["encryption-key2"])
     set_pillar(node, "token", "password-of-new,me,1")
     files = {**files, "note.txt": {"text": "password-of-new"}}
-    found = one.differences(rows({"apiserver": {"files": files}})["kube-apiserver"])
+    found = one.minion.run(difference.differences, rows({"apiserver": {"files": files}})["kube-apiserver"])
     assert {"tls.key", "encryption.yaml", "token.csv", "note.txt"} <= set(found["files"])
     assert found["files"]["tls.key"] == "changed (secret, not shown)"
     assert found["files"]["note.txt"] == "changed (secret, not shown)"
@@ -370,7 +368,9 @@ def test_a_secret_that_becomes_a_plain_text_is_not_shown_either(node, rows, mate
         node, rows({"apiserver": {"files": {"token.csv": {"pillar": "kubernetes_controller_pki:token"}}}})["kube-apiserver"]
     )
     one.live()
-    found = one.differences(rows({"apiserver": {"files": {"token.csv": {"text": "nothing"}}}})["kube-apiserver"])
+    found = one.minion.run(
+        difference.differences, rows({"apiserver": {"files": {"token.csv": {"text": "nothing"}}}})["kube-apiserver"]
+    )
     assert "password-of-old" not in str(found)
 
 
@@ -394,7 +394,7 @@ def test_what_is_no_pem_can_be_a_secret_too(node, rows, layer):
         set_pillar(node, "brought", WEBHOOK.replace("TOKEN", token))
         row = rows({"apiserver": json.loads(json.dumps(layer).replace("TOKEN", token))})["kube-apiserver"]
         one = Generations(node, row)
-        found.append(one.differences(row))
+        found.append(one.minion.run(difference.differences, row))
         one.live()
     (what,) = found[1]["files"].values() if "files" in found[1] else [found[1]["unit"]]
     assert "not shown" in what
@@ -413,7 +413,7 @@ def test_a_certificate_change_is_told_by_subject_serial_and_date(apiserver, auth
     apiserver.live()
     new = authorities["kubernetes"].issue("new-one", ["serverAuth"], ["10.8.0.101"])
     set_pillar(apiserver.minion, "apiserver.crt", new.crt)
-    found = apiserver.differences(apiserver.row)["files"]
+    found = apiserver.minion.run(difference.differences, apiserver.row)["files"]
     assert set(found) == {"tls.crt"}
     assert found["tls.crt"]["old"].startswith("CN=kube-apiserver, serial ")
     assert found["tls.crt"]["new"].startswith("CN=new-one, serial ")
@@ -422,7 +422,7 @@ def test_a_certificate_change_is_told_by_subject_serial_and_date(apiserver, auth
 def test_a_second_certificate_of_a_bundle_is_told_too(apiserver, new_authority):
     apiserver.live()
     set_pillar(apiserver.minion, "signer-ca.crt", new_authority("new-signer").crt)
-    found = apiserver.differences(apiserver.row)["files"]["client-ca.crt"]
+    found = apiserver.minion.run(difference.differences, apiserver.row)["files"]["client-ca.crt"]
     assert found["old"] != found["new"]
 
 
@@ -436,7 +436,7 @@ def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_
 
     one = Generations(node, declared("https://old"))
     one.live()
-    found = one.differences(declared("https://new"))["files"]["authentication.yaml"]
+    found = one.minion.run(difference.differences, declared("https://new"))["files"]["authentication.yaml"]
     assert [line.strip() for line in found.splitlines() if "https" in line] == ["-    url: https://old", "+    url: https://new"]
 
 
@@ -453,9 +453,9 @@ def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_
         ({"release": {}}, "restart", "release"),
     ],
 )
-def test_only_what_the_component_takes_up_by_itself_is_a_reload(core, resolve, change, how, why):
+def test_only_what_the_component_takes_up_by_itself_is_a_reload(resolve, change, how, why):
     row = resolve()["components"]["kube-apiserver"]
-    assert core["model.controllers.change.for_changes"](row, {"generation": {}, **change}) == (how, why, False, False, False)
+    assert controllers_change.for_changes(row, {"generation": {}, **change}) == (how, why, False, False, False)
 
 
 def test_touching_changes_times_and_no_content(apiserver, helpers):
@@ -463,7 +463,7 @@ def test_touching_changes_times_and_no_content(apiserver, helpers):
     for path in directory.iterdir():
         os.utime(path, (1, 1))
     before = helpers.tree(apiserver.home)
-    apiserver.touch(str(apiserver.home))
+    store.touch(str(apiserver.home))
     assert helpers.tree(apiserver.home) == before
     assert all(path.stat().st_mtime > 1 for path in directory.iterdir())
 
@@ -474,5 +474,5 @@ def test_touching_changes_times_and_no_content(apiserver, helpers):
 def test_the_home_may_vanish_between_runs(scheduler):
     scheduler.live()
     shutil.rmtree(scheduler.home)
-    assert scheduler.links(str(scheduler.home)) == {"live": None, "good": None}
-    assert scheduler.differences(scheduler.row)["release"] == {"old": None, "new": "1.37.2"}
+    assert disk.links(str(scheduler.home)) == {"live": None, "good": None}
+    assert scheduler.minion.run(difference.differences, scheduler.row)["release"] == {"old": None, "new": "1.37.2"}

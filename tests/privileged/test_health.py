@@ -11,15 +11,22 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import apiserver, etcdctl, neighbours, readiness
 from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.machine.generation import live as generation_live
+from k8s_core.machine.generation import service, store
+from k8s_core.machine.probe import consensus, gate
+from k8s_core.machine.report import health
 from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
+from k8s_core.system import pillar, processes
+from k8s_core.system.pki import expiry
 from k8s_core.system.processes import Process
 
 ALONE = {"controllers": {"controller-2": None, "controller-3": None}}  # several need a leader
 
 
 def live(node, row):
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     return row
 
 
@@ -28,20 +35,20 @@ def test_a_generation_that_is_taken_back_to_is_asked_for_the_lease_that_it_takes
     name = section.replace("_", "-")
     live(node, rows({section: {"settings": {"leader-elect-resource-name": "mine"}}})[f"kube-{name}"])
     declared = rows({section: {"settings": {"leader-elect": False}}, **ALONE})[f"kube-{name}"]
-    assert node.core["machine.generation.live.lease"](declared) == "kube-system/mine"
+    assert generation_live.lease(declared) == "kube-system/mine"
     live(node, declared)
-    assert node.core["machine.generation.live.lease"](declared) == ""
+    assert generation_live.lease(declared) == ""
 
 
 def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(node, rows):
     row = live(node, rows({"scheduler": {"config": {"leaderElection": {"leaderElect": False}}}, **ALONE})["kube-scheduler"])
     declared = rows()["kube-scheduler"]
-    assert node.core["machine.generation.live.lease"](declared) == ""
-    generation = node.core["machine.generation.store.prepare"](declared)
-    assert node.core["machine.generation.live.lease"](row, f"generations/{generation}") == "kube-system/kube-scheduler"
+    assert generation_live.lease(declared) == ""
+    generation = node.run(store.prepare, declared)
+    assert generation_live.lease(row, f"generations/{generation}") == "kube-system/kube-scheduler"
     staged = {**declared, "home": row["home"], "stands_for": "/var/lib/kube-scheduler"}
-    assert node.core["machine.generation.live.lease"](staged) == ""
-    assert node.core["machine.generation.live.lease"]({**declared, "probe": {"lease": "a/mine"}}) == "a/mine"
+    assert generation_live.lease(staged) == ""
+    assert generation_live.lease({**declared, "probe": {"lease": "a/mine"}}) == "a/mine"
 
 
 @pytest.mark.parametrize(
@@ -57,20 +64,20 @@ def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(n
 def test_a_member_that_listens_at_all_addresses_is_asked_at_the_nodes_own(node, rows, urls, address, asked):
     declared = rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"]
     row = live(node, {**declared, "address": address})
-    assert node.core["machine.clients.etcdctl.environment"](row)["ETCDCTL_ENDPOINTS"] == ",".join(asked)
-    node.fake("system.processes.of_unit", return_value=Process("active", pid=1, started=1.0))
-    node.fake("machine.generation.service.replaced", return_value=False)
-    answer = node.core["machine.probe.gate.probe"](row)
+    assert etcdctl.environment(row)["ETCDCTL_ENDPOINTS"] == ",".join(asked)
+    node.fake(processes.of_unit, return_value=Process("active", pid=1, started=1.0))
+    node.fake(service.replaced, return_value=False)
+    answer = node.run(gate.probe, row)
     assert answer.message.startswith(f"{asked[0]}: "), answer
 
 
 def test_an_api_server_that_cannot_be_told_from_others_is_sent_nothing(node, rows):
     """Secrets that are written anew are sent in clear: whoever held the port would get them."""
     row = live(node, rows()["kube-apiserver"])
-    flags = {flag: value for flag, value in node.core["machine.generation.live.flags"](row).items() if flag != "tls-cert-file"}
-    node.fake("machine.generation.live.flags", return_value=flags)
+    flags = {flag: value for flag, value in generation_live.flags(row).items() if flag != "tls-cert-file"}
+    node.fake(generation_live.flags, return_value=flags)
     with pytest.raises(CommandExecutionError, match="cannot verify the API server"):
-        node.core["machine.clients.apiserver.request"](row, "/version")
+        apiserver.request(row, "/version")
 
 
 @pytest.mark.parametrize(("days", "serves"), [((-9, 9), True), ((-9, -1), False)])
@@ -84,7 +91,7 @@ def test_an_api_server_whose_certificate_has_ended_serves_nobody(node, rows, htt
     pair = authorities["kubernetes"].issue("server", ["serverAuth"], ["127.0.0.1"], days)
     port = https_server(Handler, pair, authorities["kubernetes"], required=False)
     declared = rows({"apiserver": {"port": port, "settings": {"bind-address": "127.0.0.1"}}})
-    assert node.core["machine.clients.readiness.serves"](live(node, declared["kube-apiserver"])) is serves
+    assert readiness.serves(live(node, declared["kube-apiserver"])) is serves
 
 
 # -- the exit status ----------------------------------------------------------------------------------------------------
@@ -105,11 +112,11 @@ def status(node, rows, resolve, monkeypatch):
     def asked(sick=(), order=PARTS, ending=None, members=(), components=None):
         components = components or rows(binaries=False)
         cfg = {**resolve(), "components": {name: components[name] for name in order}, "pki": {"days_warning": 60}}
-        node.fake("system.pillar.load", return_value=cfg)
-        node.fake("system.pki.expiry.expiry", return_value=ending or {})
-        node.fake("machine.probe.gate.probe", side_effect=lambda row: probe(row, sick))
+        node.fake(pillar.load, return_value=cfg)
+        node.fake(expiry.expiry, return_value=ending or {})
+        node.fake(gate.probe, side_effect=lambda row: probe(row, sick))
         node.fake(
-            "machine.probe.consensus.findings",
+            consensus.findings,
             lambda *_, **__: context.update(retcode=0) or [Finding(Cause.MEMBERS, fault) for fault in members],
         )
         said = node.modules["k8s_health.status"]()
@@ -149,17 +156,17 @@ def test_the_certificates_of_what_goes_on_though_it_is_switched_off_do_not_end_u
     (home / "live").mkdir(parents=True)
     (home / "live/server.crt").write_text(authorities["etcd"].issue("etcd", days=(-300, 9)).crt)
     cfg = {**resolve({key: {**off, "conf_dir": str(home)}}), "pki": {"days_warning": 60}}
-    running = node.fake("system.processes.of_unit", return_value=Process("inactive"))
-    assert node.core["machine.report.health._expiring_certificates"](cfg) == {}, "it was stopped"
+    running = node.fake(processes.of_unit, return_value=Process("inactive"))
+    assert health._expiring_certificates(cfg) == {}, "it was stopped"
     with subprocess.Popen(["sleep", "60"]) as other:
         running.return_value = Process("active", other.pid)
-        assert node.core["machine.report.health._expiring_certificates"](cfg) == {}, "another one runs"
+        assert health._expiring_certificates(cfg) == {}, "another one runs"
         other.kill()
     command = [sys.executable, "-c", "import time; print(1, flush=True); time.sleep(60)", f"--cert-file={home}/live/server.crt"]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as own:
         own.stdout.readline()
         running.return_value = Process("active", own.pid)
-        found = node.core["machine.report.health._expiring_certificates"](cfg)
+        found = health._expiring_certificates(cfg)
         own.kill()
     assert found[name]["server.crt"]["days"] == 8
 
@@ -167,7 +174,7 @@ def test_the_certificates_of_what_goes_on_though_it_is_switched_off_do_not_end_u
 @pytest.mark.parametrize(("behind_s", "wrong"), [(0, False), (-3600, True), (3600, True), (None, False)])
 def test_a_clock_that_is_wrong_is_told_although_nothing_is_to_change(status, node, behind_s, wrong):
     other = Neighbour(clock=None if behind_s is None else 10000.0 - behind_s, here=10000.0, serves=True)
-    asked = node.fake("machine.clients.neighbours.neighbours", return_value={"controller-2": other, "controller-3": Neighbour()})
+    asked = node.fake(neighbours.neighbours, return_value={"controller-2": other, "controller-3": Neighbour()})
     code, table = status()
     assert (code, list(table)) == (int(wrong), PARTS + ["clock"] * wrong)
     assert asked.call_count == 1
@@ -193,9 +200,12 @@ def test_servers_of_an_external_etcd_that_are_several_clusters_are_a_fault(node,
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{json.dumps(said)}'\nexit 1\n")
     (tmp_path / "etcdctl").chmod(0o755)
     row["etcdctl"] = str(tmp_path / "etcdctl")
-    members = node.core["machine.probe.consensus.findings"]
-    assert members({"kube-apiserver": row}) == [], "no API server is live"
-    found = [finding.detail for finding in members({"kube-apiserver": live(node, row)}) if finding.cause is Cause.MEMBERS_DIFFER]
+    assert node.run(consensus.findings, {"kube-apiserver": row}) == [], "no API server is live"
+    found = [
+        finding.detail
+        for finding in node.run(consensus.findings, {"kube-apiserver": live(node, row)})
+        if finding.cause is Cause.MEMBERS_DIFFER
+    ]
     for one in servers:
         one.close()
     assert len(found) == fault

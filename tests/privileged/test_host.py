@@ -7,7 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.machine.preflight import capacity
+from k8s_core.machine.preflight import units as preflight_units
 from k8s_core.machine.probe import host
+from k8s_core.system import processes
 
 OUT_OF_REACH = host._out_of_reach  # which other tests do without
 MOUNTS = "Id={unit}\nWhere={where}\nActiveState={state}\n\nId=-.mount\nWhere=/\nActiveState=active\n"
@@ -40,12 +43,12 @@ def scheduler(rows, place):
 def unfit(node, disk, monkeypatch):
     """Return a function: what is said of the disks, where systemd knows these mount units."""
 
-    monkeypatch.setitem(node.core.names("machine.probe.host"), "_out_of_reach", OUT_OF_REACH)
+    monkeypatch.setattr(host, "_out_of_reach", OUT_OF_REACH)
 
     def asked(components, **mount):
         known = {"unit": "tmp.mount", "where": "/tmp/x", "state": "active", **mount}  # noqa: S108 (nothing is made there)
-        node.fake("system.processes.systemctl", return_value=MOUNTS.format(**known))
-        return [finding.detail for finding in node.core["machine.probe.host.unfit"](components)]
+        node.fake(processes.systemctl, return_value=MOUNTS.format(**known))
+        return [finding.detail for finding in host.unfit(components)]
 
     return asked
 
@@ -91,7 +94,7 @@ def test_a_disk_that_is_mounted_in_a_way_that_does_not_serve_is_named_as_that(
 
 
 def test_files_that_have_to_last_are_not_put_into_memory_but_logs_may_be(unfit, scheduler, place, node):
-    node.fake("machine.probe.host._mount_point", return_value="/dev/shm")  # noqa: S108 (nothing is made there)
+    node.fake(host._mount_point, return_value="/dev/shm")  # noqa: S108 (nothing is made there)
     (line,) = unfit(scheduler())
     assert line.startswith(f"{place}/lib/scheduler: /dev/shm is in memory, so its files are lost when the machine restarts.")
 
@@ -118,15 +121,15 @@ def test_a_directory_that_an_account_cannot_pass_is_named(unfit, scheduler, plac
         assert f"`chmod o+x {place}/{closed}`" in line
 
 
-def test_a_disk_full_of_files_is_not_called_one_without_room(node, scheduler, monkeypatch):
+def test_a_disk_full_of_files_is_not_called_one_without_room(scheduler, monkeypatch):
     full = SimpleNamespace(f_bavail=1 << 30, f_frsize=4096, f_files=10**6, f_favail=3)
     monkeypatch.setattr(os, "statvfs", lambda _: full)
-    (line,) = node.core["machine.preflight.capacity.free_space"](scheduler())
+    (line,) = capacity.free_space(scheduler())
     assert "3 more files can be created there (inodes, `df -i " in line.detail
     monkeypatch.setattr(
         os, "statvfs", lambda _: SimpleNamespace(**{**vars(full), "f_files": 0, "f_favail": 0})
     )  # btrfs counts none
-    assert node.core["machine.preflight.capacity.free_space"](scheduler()) == []
+    assert capacity.free_space(scheduler()) == []
 
 
 # -- units --------------------------------------------------------------------------------------------------------------
@@ -137,11 +140,9 @@ def units(node):
     """Return a function: what is said of a component's unit, and of systemd's variables."""
 
     def asked(components, shown="", variables=""):
-        node.fake(
-            "system.processes.systemctl", side_effect=lambda verb, *_, **__: variables if verb == "show-environment" else shown
-        )
-        masked = [finding.detail for finding in node.core["machine.probe.host.masked"](components)]
-        return masked + node.core["machine.preflight.units.refusals"](components)
+        node.fake(processes.systemctl, side_effect=lambda verb, *_, **__: variables if verb == "show-environment" else shown)
+        masked = [finding.detail for finding in host.masked(components)]
+        return masked + preflight_units.refusals(components)
 
     return asked
 
@@ -183,12 +184,12 @@ def test_what_systemd_would_add_to_a_unit_is_refused(units, rows, shown, says):
     ],
 )
 @pytest.mark.parametrize("common", [False, True])
-def test_an_option_that_systemd_would_pass_over_is_refused(node, rows, tmp_path, unit, place, says, common):
+def test_an_option_that_systemd_would_pass_over_is_refused(rows, tmp_path, unit, place, says, common):
     """It says so in its journal alone, and starts the component without it."""
     components = rows({"unit": unit} if common else {"scheduler": {"unit": unit}}, binaries=False)
     if common and place and "Timeout" in place:  # the component's own lies over it
         place = None
-    found = node.core["machine.preflight.units.misread"](components["kube-scheduler"], str(tmp_path))
+    found = preflight_units.misread(components["kube-scheduler"], str(tmp_path))
     assert len(found) == bool(place), found
     for line in found:
         assert line.startswith(f"kubernetes_controller:{place.replace('scheduler:', '' if common else 'scheduler:')}: ")
@@ -220,11 +221,11 @@ def test_variables_of_systemd_that_etcd_takes_for_flags_are_refused(units, rows)
     ],
     ids=str,
 )
-def test_a_file_that_a_component_cannot_write_to_is_told_with_the_directory_to_declare(node, resolve, layer, says, monkeypatch):
+def test_a_file_that_a_component_cannot_write_to_is_told_with_the_directory_to_declare(resolve, layer, says, monkeypatch):
     row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
-    monkeypatch.setitem(node.core.names("machine.preflight.units"), "_is_open", lambda path: path == "/run/pipe")
+    monkeypatch.setattr(preflight_units, "_is_open", lambda path: path == "/run/pipe")
     row["settings"]["audit-log-path"] = row["settings"]["audit-log-path"].replace("PIPE", "/run/pipe")
-    found = node.core["machine.preflight.units.unwritable"](row)
+    found = preflight_units.unwritable(row)
     assert len(found) == bool(says)
     if says:
         assert found[0].startswith("kubernetes_controller:apiserver:settings:audit-log-path: kube-apiserver may not write to ")

@@ -11,7 +11,12 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import etcdctl, readiness
+from k8s_core.machine.cluster import identity
+from k8s_core.machine.generation import build, cluster_mark, store
+from k8s_core.machine.preflight import continuity
 from k8s_core.model.controllers.status import same_data
+from k8s_core.system import processes
 from k8s_core.system.processes import Process
 
 KNOWN = {"kube_system": "uid-1", "etcd_cluster": "c1"}
@@ -19,8 +24,8 @@ LIVE = {"etcd-prefix": "/registry"}
 
 
 @pytest.fixture
-def judged(core):
-    return core["machine.preflight.continuity.mismatches"]
+def judged():
+    return continuity.mismatches
 
 
 def data(uid="uid-1", cluster="c1", empty=False, clusters=None):
@@ -100,19 +105,19 @@ def adopted(node, rows, tmp_path):
                 said["kvs"] = [{"key": "", "value": base64.b64encode(text.encode()).decode()}]
             return json.dumps(said)
 
-        node.fake("machine.clients.etcdctl.ask", side_effect=run)
-        node.fake("machine.clients.etcdctl.closed", side_effect=lambda server: None if server in stored else "Connection refused")
+        node.fake(etcdctl.ask, side_effect=run)
+        node.fake(etcdctl.closed, side_effect=lambda server: None if server in stored else "Connection refused")
         code = ["-c", "import sys, time; print(1, flush=True); time.sleep(60)", *words]
         with subprocess.Popen([binary, *code], stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
             process.stdout.readline()
-            node.fake("system.processes.of_unit", return_value=Process("active", process.pid, binary=str(binary)))
+            node.fake(processes.of_unit, return_value=Process("active", process.pid, binary=str(binary)))
             row = rows(
                 {"etcd": {"managed": False, "servers": [NEW]}, "apiserver": {"settings": settings or {}}},
                 {"rollout": {"adopt": True, "ignore": list(ignore)}},
             )[API]
-            draft = node.core["machine.generation.build.draft"](row)
+            draft = node.run(build.draft, row)
             try:
-                return node.core["machine.preflight.continuity.refusals"]({API: row}, {API: draft})
+                return node.run(continuity.refusals, {API: row}, {API: draft})
             finally:
                 process.kill()
                 shutil.rmtree(draft)
@@ -168,14 +173,14 @@ def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, 
         kvs = [{"key": "", "value": base64.b64encode(UID.format(1).encode()).decode()}]
         return json.dumps({"header": {"cluster_id": cluster, "member_id": 6}, "kvs": kvs})
 
-    node.fake("machine.clients.etcdctl.ask", side_effect=ask)
-    node.fake("machine.clients.etcdctl.closed", side_effect=lambda server: None if server in stored else "Connection refused")
-    node.fake("machine.clients.readiness.serves", return_value=serves)
+    node.fake(etcdctl.ask, side_effect=ask)
+    node.fake(etcdctl.closed, side_effect=lambda server: None if server in stored else "Connection refused")
+    node.fake(readiness.serves, return_value=serves)
     live, row = (rows({"etcd": {"managed": False, "servers": [server]}})[API] for server in (OLD, NEW))
-    node.core["machine.generation.store.promote"](live["home"], node.core["machine.generation.store.prepare"](live))
+    store.promote(live["home"], node.run(store.prepare, live))
     Path(live["home"], "identity.json").write_text(json.dumps({"kube_system": UID.format(1), "etcd_cluster": "1"}))
-    draft = node.core["machine.generation.build.draft"](row)
-    said = node.core["machine.preflight.continuity.refusals"]({API: row}, {API: draft})
+    draft = node.run(build.draft, row)
+    said = node.run(continuity.refusals, {API: row}, {API: draft})
     shutil.rmtree(draft)
     assert ["So they have a copy" in one for one in said] == [True] * refused
 
@@ -190,13 +195,13 @@ def member(node, rows, monkeypatch):
     def differs(stored, answers, empty=True, api=True, told=None):
         components = rows()
         for name in ("etcd", API) if api else ("etcd",):
-            generation = node.core["machine.generation.store.prepare"](components[name])
-            node.core["machine.generation.store.promote"](components[name]["home"], generation)
+            generation = node.run(store.prepare, components[name])
+            store.promote(components[name]["home"], generation)
         row = components["etcd"]
         if stored is not None:
             Path(row["home"], "identity.json").write_text(json.dumps(stored))
-        node.fake("machine.generation.cluster_mark.mark", return_value=told or {})
-        node.fake("machine.clients.etcdctl.closed", return_value=None)
+        node.fake(cluster_mark.mark, return_value=told or {})
+        node.fake(etcdctl.closed, return_value=None)
 
         def run(row, arguments, access, partly=False):
             consistency = next(word for word in arguments if word.startswith("--consistency="))[-1]
@@ -205,8 +210,8 @@ def member(node, rows, monkeypatch):
             kvs = [] if empty else [{"key": "", "value": base64.b64encode(UID.format(1).encode()).decode()}]
             return json.dumps({"header": {"cluster_id": 1, "member_id": 6}, "kvs": kvs})
 
-        node.fake("machine.clients.etcdctl.ask", side_effect=run)
-        return node.core["machine.cluster.identity.differs"](row)
+        node.fake(etcdctl.ask, side_effect=run)
+        return node.run(identity.differs, row)
 
     return differs
 

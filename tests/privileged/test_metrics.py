@@ -2,7 +2,11 @@
 
 import pytest
 
+from k8s_core.machine.generation import store
+from k8s_core.machine.report import controller_metrics, health
 from k8s_core.model.controllers.causes import Check, failed
+from k8s_core.system import pillar
+from k8s_core.system.pki import expiry
 
 NAME = "kube-scheduler"
 
@@ -13,11 +17,11 @@ def told(node, monkeypatch):
 
     def ask(components, **cfg):
         config = {"components": components, "endpoint": {"managed": False}, "backups": {"schedule": ""}, **cfg}
-        node.fake("system.pillar.load", return_value=config)
-        node.fake("machine.report.health.run", return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
+        node.fake(pillar.load, return_value=config)
+        node.fake(health.run, return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
-        node.fake("system.pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
-        text = node.core["machine.report.controller_metrics.text"]()
+        node.fake(expiry.expiry, return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
+        text = node.run(controller_metrics.text)
         lines = [line.rpartition(" ") for line in text.splitlines() if not line.startswith("#")]
         return {name.removeprefix("kubernetes_controller_"): float(value) for name, _, value in lines}
 
@@ -25,10 +29,10 @@ def told(node, monkeypatch):
 
 
 def promoted(node, row, good=True):
-    generation = node.core["machine.generation.store.prepare"](row)
-    node.core["machine.generation.store.promote"](row["home"], generation)
+    generation = node.run(store.prepare, row)
+    store.promote(row["home"], generation)
     if good:
-        node.core["machine.generation.store.promote"](row["home"], generation, link="good")
+        store.promote(row["home"], generation, link="good")
     return generation
 
 
@@ -52,9 +56,7 @@ def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, rows,
     promoted(node, rows()[NAME])
     declared = rows({"scheduler": {"settings": {"v": 9}}})[NAME]
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 0, "cut_off": 0}
-    node.core["machine.generation.store.record_failure"](
-        declared["home"], node.core["machine.generation.store.prepare"](declared), "no answer"
-    )
+    store.record_failure(declared["home"], node.run(store.prepare, declared), "no answer")
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 1, "cut_off": 0}
 
 

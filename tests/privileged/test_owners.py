@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.generation import difference, owners, store
+
 
 class Place:
     """A component's row on disk, with what its process would have written; ``of`` tells owner and mode of a path."""
@@ -17,13 +19,10 @@ class Place:
         self.directory = Path(next(iter(row["directories"])))
         self.log = self.directory / ("audit.log" if row["name"] == "kube-apiserver" else "member/wal/0.wal")
 
-    def __getattr__(self, name):
-        return self.minion.core[f"machine.generation.owners.{name}"]
-
     def live(self, row=None):
         """Prepare and promote what a row declares; return its generation's directory."""
-        generation = self.minion.core["machine.generation.store.prepare"](row or self.row)
-        self.minion.core["machine.generation.store.promote"](row["home"] if row else self.row["home"], generation)
+        generation = self.minion.run(store.prepare, row or self.row)
+        store.promote(row["home"] if row else self.row["home"], generation)
         return self.home / "generations" / generation
 
     def write(self, path=None, owner="daemon"):
@@ -74,7 +73,7 @@ def test_whatever_the_umask_is_a_component_can_pass_to_its_files(api, umask, tmp
     assert of(directory / "start") == "root:daemon 0750"
     assert of(api.directory) == "daemon:daemon 0750"
     assert of(api.directory.parent) == "root:root 0755"
-    assert api.drift_of(api.row) == {}
+    assert owners.drift_of(api.row) == {}
 
 
 def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api, rows, helpers):
@@ -83,7 +82,7 @@ def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api,
     os.chown(api.home, *ids("games"))  # as an earlier release of the formula left it
     before = helpers.tree(api.home.parent) | helpers.tree(api.directory)
     other = rows({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
-    name = api.minion.core["machine.generation.store.prepare"](other)
+    name = api.minion.run(store.prepare, other)
     after = helpers.tree(api.home.parent) | helpers.tree(api.directory)
     assert of(api.home / "generations" / name / "start") == "root:bin 0750"
     assert {path: after[path] for path in before} == before
@@ -95,11 +94,11 @@ def test_what_a_component_writes_goes_over_with_the_promotion_and_back(api, rows
     former, other = api.home / "live", rows({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
     former, written = os.path.basename(former.readlink()), [api.directory, api.write(), rotated]
     api.live(other)
-    api.fix_ownership(other)
+    owners.fix_ownership(other)
     assert [of(path) for path in written] == ["bin:bin 0750", "bin:bin 0600", "bin:bin 0600"]
-    assert api.drift_of(other) == {}
-    api.minion.core["machine.generation.store.promote"](str(api.home), former)
-    api.fix_ownership(other)  # the row is still the declared one, on the way back
+    assert owners.drift_of(other) == {}
+    store.promote(str(api.home), former)
+    owners.fix_ownership(other)  # the row is still the declared one, on the way back
     assert [of(path) for path in written] == ["daemon:daemon 0750", "daemon:daemon 0600", "daemon:daemon 0600"]
 
 
@@ -127,19 +126,17 @@ def test_what_is_astray_is_told_and_mended_where_it_is(api, damage, helpers):
     places = {"home": api.home, "live": directory, "directory": api.directory, "log": api.write()}
     path, owner, mode = DAMAGE[damage]
     path = Path(path.format(**places))
-    assert api.drift_of(api.row) == {}
+    assert owners.drift_of(api.row) == {}
     before, inode = of(path), path.stat().st_ino
     content = {one: one.read_bytes() for one in directory.iterdir()}
     os.chown(path, ids(owner[0])[0], ids(owner[1])[1])
     path.chmod(mode)
-    assert (
-        api.minion.core["machine.generation.difference.differences"](api.row) == {}
-    )  # nothing that a process must be restarted for
-    assert api.drift_of(api.row) == {str(path): {"old": of(path), "new": before}}
-    assert api.fix_ownership(api.row) == [str(path)]
+    assert api.minion.run(difference.differences, api.row) == {}  # nothing that a process must be restarted for
+    assert owners.drift_of(api.row) == {str(path): {"old": of(path), "new": before}}
+    assert owners.fix_ownership(api.row) == [str(path)]
     assert (of(path), path.stat().st_ino) == (before, inode)
     assert {one: one.read_bytes() for one in directory.iterdir()} == content
-    assert api.drift_of(api.row) == {}
+    assert owners.drift_of(api.row) == {}
 
 
 @pytest.mark.parametrize("astray", [".", "member", "member/wal", "member/snap", "member/snap/db", "member/wal/0.wal"])
@@ -148,8 +145,8 @@ def test_data_of_etcd_that_root_restored_are_given_to_the_member(etcd, astray):
     etcd.write(etcd.directory / "member/snap/db")
     path = etcd.write() and etcd.directory / astray
     os.chown(path, 0, 0)
-    assert list(etcd.drift_of(etcd.row)) == [str(path)]
-    etcd.fix_ownership(etcd.row)
+    assert list(owners.drift_of(etcd.row)) == [str(path)]
+    owners.fix_ownership(etcd.row)
     assert of(path).startswith("daemon:daemon ")
 
 
@@ -162,7 +159,7 @@ def test_what_is_not_the_components_is_left(api, tmp_path, helpers):
     (api.directory / "lost+found").mkdir()
     api.write(api.directory / "compressed-by-root.gz", "root")
     before = helpers.tree(tmp_path)
-    assert (api.drift_of(api.row), api.fix_ownership(api.row)) == ({}, [])
+    assert (owners.drift_of(api.row), owners.fix_ownership(api.row)) == ({}, [])
     assert helpers.tree(tmp_path) == before
 
 
@@ -172,12 +169,12 @@ def test_a_link_that_a_component_may_have_laid_is_not_followed(api, tmp_path):
     os.rmdir(api.directory)
     api.directory.symlink_to(tmp_path / "etc")
     os.chown(api.directory, *ids("daemon"), follow_symlinks=False)
-    assert api.drift_of(api.row) == {str(api.directory): {"old": "a link that root does not own", "new": "daemon:daemon 0750"}}
+    assert owners.drift_of(api.row) == {str(api.directory): {"old": "a link that root does not own", "new": "daemon:daemon 0750"}}
     with pytest.raises(CommandExecutionError, match="this link does not belong to root"):
-        api.fix_ownership(api.row)
+        owners.fix_ownership(api.row)
     assert of(tmp_path / "etc") == "root:root 0755"
     os.chown(api.directory, 0, 0, follow_symlinks=False)
-    api.fix_ownership(api.row)
+    owners.fix_ownership(api.row)
     assert of(tmp_path / "etc") == "daemon:daemon 0750"
 
 
@@ -186,25 +183,25 @@ def test_what_cannot_be_mended_is_told_after_all_that_can(api):
     other = {**api.row, "directories": {f"/proc/sys/kernel/{number}": "0750" for number in (1, 2)} | api.row["directories"]}
     os.chown(api.directory, *ids("games"))
     with pytest.raises(CommandExecutionError, match=r"/proc/sys/kernel/1: .*; it is missing, and has to be daemon.*1 more"):
-        api.fix_ownership(other)
+        owners.fix_ownership(other)
     assert of(api.directory) == "daemon:daemon 0750"
 
 
 def test_an_account_that_is_gone_is_a_sentence_and_nothing_to_compare_with(api):
     unit = api.live() / "unit"
     unit.write_text(unit.read_text().replace("User=daemon", "User=renamed"))
-    assert api.drift_of(api.row) == {}
+    assert owners.drift_of(api.row) == {}
     with pytest.raises(CommandExecutionError, match=r"user renamed does not exist; apply kubernetes_controller\.prepare first"):
-        api.fix_ownership(api.row)
+        owners.fix_ownership(api.row)
 
 
 def test_much_that_is_astray_is_told_in_short_and_mended_in_whole(api):
     api.live()
     for number in range(50):
         api.write(api.directory / f"audit-{number}.log", "games")
-    found = api.drift_of(api.row)
+    found = owners.drift_of(api.row)
     assert (len(found), found["more"]) == (21, 30)
-    assert len(api.fix_ownership(api.row)) == 50
+    assert len(owners.fix_ownership(api.row)) == 50
 
 
 def test_what_lay_in_a_closed_home_is_closed_by_itself_before_all_may_pass(api):
@@ -212,15 +209,15 @@ def test_what_lay_in_a_closed_home_is_closed_by_itself_before_all_may_pass(api):
     (api.home / "ca.key").write_text("of another tool")
     (api.home / "ca.key").chmod(0o644)
     api.home.chmod(0o750)
-    api.fix_ownership(api.row)
+    owners.fix_ownership(api.row)
     assert [of(path) for path in (api.home, api.home / "ca.key")] == ["root:root 0711", "root:root 0640"]
 
 
 def test_nothing_is_asked_where_nothing_is_live(api):
-    assert (api.drift_of(api.row), api.fix_ownership(api.row)) == ({}, [])
+    assert (owners.drift_of(api.row), owners.fix_ownership(api.row)) == ({}, [])
 
 
-def test_what_is_made_is_on_disk_before_anything_is_put_there(node, tmp_path, monkeypatch):
+def test_what_is_made_is_on_disk_before_anything_is_put_there(tmp_path, monkeypatch):
     """With its mode: a loss of power leaves no directory that a link leads to and that is not there."""
     real, synced = os.fsync, []
 
@@ -231,7 +228,7 @@ def test_what_is_made_is_on_disk_before_anything_is_put_there(node, tmp_path, mo
 
     monkeypatch.setattr(os, "fsync", fsync)
     path = tmp_path / "opt/1.37.2/bin"
-    node.core["machine.generation.owners.make"](str(path), "0711")
+    owners.make(str(path), "0711")
     assert synced == [(tmp_path, {"opt": 0o755}), (tmp_path / "opt", {"1.37.2": 0o755}), (path.parent, {"bin": 0o711})]
-    node.core["machine.generation.owners.make"](str(path))
+    owners.make(str(path))
     assert len(synced) == 3

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.master.commands import pins as commands_pins
 from k8s_core.model.config.derive import downloads
 
 NAMES = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl")
@@ -86,12 +87,10 @@ def sign(mirror, signer=SIGNER):
         mirror.files |= {f"{path}.sig": base64.b64encode(signature), f"{path}.cert": base64.b64encode(certificate)}
 
 
-def test_the_rows_fit_the_pillar_and_each_says_what_vouches_for_it(core, cluster, mirror, resolve, cosign):
+def test_the_rows_fit_the_pillar_and_each_says_what_vouches_for_it(node, cluster, mirror, resolve, cosign):
     sign(mirror)
     for program, said in ((None, "not verified, as cosign was not used"), (cosign, f"verified by cosign: {SIGNER}")):
-        text = core["master.commands.pins.text"](
-            core["master.commands.pins.collect"](cluster(), {"amd64", "arm64"}, program), "Digests"
-        )
+        text = commands_pins.text(node.run(commands_pins.collect, cluster(), {"amd64", "arm64"}, program), "Digests")
         rows = yaml.safe_load(text)["kubernetes_controller"]
         assert text.count(f"# {said}") == 2 * len(NAMES)
         assert text.count("# not verified, as its releases have no signature") == 2
@@ -104,7 +103,7 @@ def test_the_rows_fit_the_pillar_and_each_says_what_vouches_for_it(core, cluster
 
 
 @pytest.mark.parametrize("fault", ["another file", "another signer", "no signature"])
-def test_nothing_is_pinned_without_the_signature_of_kubernetes(core, cluster, mirror, cosign, fault):
+def test_nothing_is_pinned_without_the_signature_of_kubernetes(node, cluster, mirror, cosign, fault):
     path = "/v1.37.2/bin/linux/amd64/kube-scheduler"
     sign(mirror, "somebody@example.com" if fault == "another signer" else SIGNER)
     if fault == "no signature":
@@ -113,37 +112,37 @@ def test_nothing_is_pinned_without_the_signature_of_kubernetes(core, cluster, mi
         mirror.files |= {path: b"another", f"{path}.sha256": digest(b"another").encode()}
     says = r"cannot fetch .*kube-scheduler\.sig: 404" if fault == "no signature" else "cosign does not verify it: Error: .*pinned"
     with pytest.raises(CommandExecutionError, match=says):
-        list(core["master.commands.pins.collect"](cluster(), {"amd64"}, cosign))
+        list(node.run(commands_pins.collect, cluster(), {"amd64"}, cosign))
 
 
-def test_what_anybody_on_the_way_could_have_said_is_no_pin(core, cluster):
+def test_what_anybody_on_the_way_could_have_said_is_no_pin(node, cluster):
     config = cluster({"rollout": {"ignore": []}})
     with pytest.raises(CommandExecutionError, match="is plain http, .* add `verify=False`"):
-        list(core["master.commands.pins.collect"](config, {"amd64"}, None))
-    assert len(list(core["master.commands.pins.collect"](config, {"amd64"}, None, trust_http=True))) == len(NAMES) + 1
+        list(node.run(commands_pins.collect, config, {"amd64"}, None))
+    assert len(list(node.run(commands_pins.collect, config, {"amd64"}, None, trust_http=True))) == len(NAMES) + 1
 
 
-def test_a_release_of_etcd_that_the_pillar_leaves_open_is_not_pinned(core, cluster):
+def test_a_release_of_etcd_that_the_pillar_leaves_open_is_not_pinned(node, cluster):
     cfg = {**cluster(), "unsaid": ["etcd:release"]}
-    assert {pin.section for pin in core["master.commands.pins.collect"](cfg, {"amd64"}, None)} == {"binaries"}
+    assert {pin.section for pin in node.run(commands_pins.collect, cfg, {"amd64"}, None)} == {"binaries"}
 
 
-def test_what_the_master_hands_out_is_not_pinned(core, cluster):
+def test_what_the_master_hands_out_is_not_pinned(node, cluster):
     cfg = cluster({"binaries": {"mirror": "salt://kubernetes"}})
-    assert {pin.section for pin in core["master.commands.pins.collect"](cfg, {"amd64"}, None)} == {"etcd"}
+    assert {pin.section for pin in node.run(commands_pins.collect, cfg, {"amd64"}, None)} == {"etcd"}
 
 
-def test_what_is_installed_without_a_pin_is_told_before_and_not_after(core, resolve, tmp_path):
+def test_what_is_installed_without_a_pin_is_told_before_and_not_after(resolve, tmp_path):
     cfg = resolve({"release_dir": f"{tmp_path}/kubernetes", "etcd": {"release_dir": f"{tmp_path}/etcd"}})
-    (said,) = core["model.config.derive.downloads.notes"](cfg, os.path.exists)
+    (said,) = downloads.notes(cfg, os.path.exists)
     assert said.startswith("Not verified: kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, etcd. No checksum")
     for row in cfg["downloads"]:
         (tmp_path / row["directory"]).mkdir(parents=True, exist_ok=True)
         (tmp_path / row["directory"] / row["name"]).touch()
-    assert core["model.config.derive.downloads.notes"](cfg, os.path.exists) == []
+    assert downloads.notes(cfg, os.path.exists) == []
 
 
-def test_runtime_of_each_pool_is_pinned(core, cluster, mirror):
+def test_runtime_of_each_pool_is_pinned(node, cluster, mirror):
     base = mirror.row("x", "/")["source"].rpartition("/")[0]
     for name in ("kubelet", "kube-proxy"):
         mirror.files[f"/v1.37.2/bin/linux/amd64/{name}.sha256"] = digest(name.encode()).encode()
@@ -157,8 +156,8 @@ def test_runtime_of_each_pool_is_pinned(core, cluster, mirror):
         "pools": {"new": {"runtime": {"release": "2.3.9"}}},
         "workers": {"w1": "10.8.0.201", "w2": {"address": "10.8.0.202", "pool": "new"}},
     }
-    pins = core["master.commands.pins.collect"](cluster(pillar), {"amd64"}, None)
-    pinned = cluster(pillar, yaml.safe_load(core["master.commands.pins.text"](pins, "Digests"))["kubernetes_controller"])
+    pins = node.run(commands_pins.collect, cluster(pillar), {"amd64"}, None)
+    pinned = cluster(pillar, yaml.safe_load(commands_pins.text(pins, "Digests"))["kubernetes_controller"])
     for pool, release in (("", "2.2.1"), ("new", "2.3.9")):
         checksums = [row["checksum"] for row in downloads.of_nodes(pinned, "amd64", "1.37.2", pool)]
         assert checksums == [f"sha256:{digest(text.encode())}" for text in ("kubelet", "kube-proxy", release, "runc.amd64")]

@@ -14,23 +14,30 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.clients import etcdctl, neighbours, readiness
 from k8s_core.machine.clients.neighbours import Neighbour
-from k8s_core.system import run
+from k8s_core.machine.generation import build, disk, store
+from k8s_core.machine.preflight import accepted, capacity, etcd_safety, suite, units
+from k8s_core.machine.probe import foreign, host, ports
+from k8s_core.machine.rehearsal import steps
+from k8s_core.system import confined, processes, run
+from k8s_core.system.pki import kubeconfig
 from k8s_core.system.processes import Process
 from tests.support import TIMEOUT_S
+from tests.support.minion import by_severity
 
 PKI = "kubernetes_controller_pki"
 
 
 def live(minion, row):
     """Do what a run does that prepared and promoted the row's generation."""
-    name = minion.core["machine.generation.store.prepare"](row)
-    minion.core["machine.generation.store.promote"](row["home"], name)
+    name = minion.run(store.prepare, row)
+    store.promote(row["home"], name)
     return Path(row["home"]) / "live"
 
 
 def problems(minion, row):
-    answer = minion.core.problems(row)
+    answer = minion.problems(row)
     assert answer["warnings"] == []
     return answer["errors"]
 
@@ -59,7 +66,7 @@ def nothing_is_left_on_run():
 
 def test_a_declaration_that_fits_has_no_problems(node, rows):
     for row in rows().values():
-        assert node.core.problems(row) == {"errors": [], "warnings": []}
+        assert node.problems(row) == {"errors": [], "warnings": []}
 
 
 def test_each_problem_names_pillar_key_and_file(node, rows, material, authorities):
@@ -97,7 +104,7 @@ def test_a_brought_pair_that_passes_as_the_api_servers_is_warned_of(node, rows, 
     pair = authorities["kubernetes"].issue("kube-scheduler", ["serverAuth"], [row["address"]])
     set_pillar(node, "scheduler-server.crt", pair.crt)
     set_pillar(node, "scheduler-server.key", pair.key)
-    found = node.core.problems(row)
+    found = node.problems(row)
     (said,) = found["warnings"]
     assert (found["errors"], "kube-scheduler could pass as the API server of this controller" in said) == ([], True)
 
@@ -121,14 +128,14 @@ def test_pods_that_get_an_intermediate_alone_are_warned_of(node, rows, new_autho
     root = new_authority("company-root")
     middle = new_authority("company-k8s", root)
     set_pillar(node, "kubernetes-ca.crt", middle.crt)
-    (said,) = node.core.problems(rows()["kube-controller-manager"])["warnings"]
+    (said,) = node.problems(rows()["kube-controller-manager"])["warnings"]
     key = "kubernetes_controller_pki:kubernetes-ca.crt (kube-controller-manager, ca.crt)"
     assert said.startswith(f"{key}: CN=company-k8s is an intermediate.")
     assert (
         "brought/root-ca.pem, and add root-ca.pem to the end of kubernetes_controller:controller_manager:files:ca.crt:pki" in said
     )
     set_pillar(node, "kubernetes-ca.crt", middle.crt + root.crt)
-    assert node.core.problems(rows()["kube-controller-manager"])["warnings"] == []
+    assert node.problems(rows()["kube-controller-manager"])["warnings"] == []
 
 
 @pytest.mark.parametrize(
@@ -235,13 +242,13 @@ OWN = {"encryption": None, "pillar": "kubernetes_controller_pki:own"}
 def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, rows, material, text):
     """The whole state as an operator sees it: its comment goes to the events and the job cache."""
     live(node, rows()["kube-apiserver"])
-    node.fake("machine.probe.foreign.process", return_value=None)
-    node.fake("system.processes.of_unit", return_value=Process())
-    node.fake("machine.clients.neighbours.neighbours", return_value={})
-    for name in ("machine.probe.ports.conflicts", "machine.probe.host.unfit", "machine.preflight.units.refusals"):
-        node.fake(name, return_value=[])
-    node.fake("machine.preflight.capacity.free_space", return_value=["the disk is full"])
-    node.fake("machine.preflight.etcd_safety.access", return_value=[])
+    node.fake(foreign.process, return_value=None)
+    node.fake(processes.of_unit, return_value=Process())
+    node.fake(neighbours.neighbours, return_value={})
+    for function in (ports.conflicts, host.unfit, units.refusals):
+        node.fake(function, return_value=[])
+    node.fake(capacity.free_space, return_value=["the disk is full"])
+    node.fake(etcd_safety.access, return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
     components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
     ret = node.state("k8s_preflight.passed", "fits together", components=components)
@@ -255,7 +262,7 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
 
 
 def test_a_kubeconfig_that_is_none_is_told_without_its_key(node, rows, material):
-    text = node.core["system.pki.kubeconfig.render"](
+    text = kubeconfig.render(
         "https://x", "c", "me", *(material[name] for name in ("kubernetes-ca.crt", "scheduler.crt", "scheduler.key"))
     )
     set_pillar(node, "own", text.replace("    client-key-data", "\tclient-key-data"))
@@ -270,7 +277,7 @@ def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, row
     row = rows({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
     leftover = Path("/run/kubernetes-controller-draft-999999999-x")
     leftover.mkdir()
-    directory = Path(node.core["machine.generation.build.draft"](row))
+    directory = Path(node.run(build.draft, row))
     try:
         assert not leftover.exists()
         group = grp.getgrnam(row["group"]).gr_gid
@@ -300,16 +307,16 @@ def go_live(minion, rows, layer):
         live(minion, rows({"etcd": layer})[name])
 
 
-def conflicts(node, row):
-    return [finding.detail for finding in node.core["machine.probe.ports.conflicts"](row)]
+def conflicts(row):
+    return [finding.detail for finding in ports.conflicts(row)]
 
 
 def test_a_live_url_that_is_none_is_passed_over(node, rows):
     go_live(node, rows, {})
     declared = rows({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
     strange = "http://127.0.0.1:99999,https://[::1:2379,https://10.8.0.101:2379"
-    node.fake("machine.generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
-    assert conflicts(node, {**declared, "settings": {}}) == []
+    node.fake(disk.flags, return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
+    assert conflicts({**declared, "settings": {}}) == []
     said = problems(node, declared)
     assert [line for line in said if "where it would not listen any more" in line] == []
 
@@ -394,12 +401,12 @@ def scheduler(rows):
     return made
 
 
-def patience(minion, monkeypatch, seconds):
-    monkeypatch.setitem(minion.core.names("system.confined"), "TIMEOUT_S", seconds)
+def patience(monkeypatch, seconds):
+    monkeypatch.setattr(confined, "TIMEOUT_S", seconds)
 
 
-def test_help_is_read_as_data(node, scheduler):
-    said = node.core["machine.preflight.accepted.options"](scheduler()["binary"])
+def test_help_is_read_as_data(scheduler):
+    said = accepted.options(scheduler()["binary"])
     assert said["gates"] == {"WatchList": {"stage": "BETA", "default": True}, "SizeMemory": {"stage": "ALPHA", "default": False}}
     assert said["plugins"] == ["NodeRestriction", "PodSecurity"]
     assert said["flags"]["old-one"] == {"type": "string", "help": "DEPRECATED: gone soon.", "deprecated": True}
@@ -409,7 +416,7 @@ def test_help_is_read_as_data(node, scheduler):
 def test_what_help_says_of_a_deprecated_flag_is_quoted_whole(node, scheduler):
     said = "How many files. Deprecated in v3.6 and gone in v3.8."
     row = scheduler("", {"old-one": 1}, HELP.replace("DEPRECATED: gone soon.", said))
-    (warning,) = node.core.problems(row)["warnings"]
+    (warning,) = node.problems(row)["warnings"]
     assert warning.endswith(f"calls the flag deprecated: {said}")
 
 
@@ -423,7 +430,7 @@ def arguments(pid):
 
 @pytest.mark.parametrize("at", ["at --help", "when it starts"])
 def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkeypatch, at):
-    patience(node, monkeypatch, 0.5)
+    patience(monkeypatch, 0.5)
     nap = f"{2 * TIMEOUT_S}.{os.getpid()}"  # a length of its own: others on this machine sleep, too
     hang = f"sleep {nap} & sleep {nap}\n"
     row = scheduler(hang, help=HELP if at == "when it starts" else hang)
@@ -477,7 +484,7 @@ def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler
 def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, rows, link, script):
     row = rows()["kube-scheduler"]
     Path(row["binary"]).write_text("#!/bin/sh\n" + script)
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row), link=link)
+    store.promote(row["home"], node.run(store.prepare, row), link=link)
     (found,) = problems(node, row)
     assert f"Keep the file: {row['home']}/{link} starts from it, and it has not changed since. Run this again." in found
     assert "Remove" not in found
@@ -494,12 +501,12 @@ def test_a_binary_that_talks_without_end_is_ended_and_does_not_fill_the_minion(n
 
 
 @pytest.mark.parametrize("namespaces", [True, False])
-def test_a_question_loses_against_what_serves(node, scheduler, monkeypatch, namespaces):
+def test_a_question_loses_against_what_serves(scheduler, monkeypatch, namespaces):
     """Its place in line is what its --help says here, as flags."""
     looks = 'echo "  --adj-$(cat /proc/self/oom_score_adj)-nice-$(nice)-core-$(ulimit -c)-file-$(ulimit -f) string   one"\n'
     if not namespaces:
-        monkeypatch.setitem(node.core.names("system.confined"), "LIBC", Refusing)
-    (flag,) = node.core["machine.preflight.accepted.options"](scheduler(help=looks)["binary"])["flags"]
+        monkeypatch.setattr(confined, "LIBC", Refusing)
+    (flag,) = accepted.options(scheduler(help=looks)["binary"])["flags"]
     assert flag == f"adj-900-nice-{min(os.nice(0) + 10, 19)}-core-0-file-131072"
 
 
@@ -554,7 +561,7 @@ def test_each_unknown_gate_and_plugin_is_told_and_an_old_gate_only_warned_of(nod
     row = scheduler(
         "echo 'Flag --v has been deprecated, use another'\n", {"feature-gates": {"Locked": True}, "v": 2, "old-one": 1}
     )
-    answer = node.core.problems(row)
+    answer = node.problems(row)
     assert answer["errors"] == []
     assert answer["warnings"] == [
         f"{key}:old-one: kube-scheduler 1.37.2 calls the flag deprecated: gone soon.",
@@ -707,8 +714,8 @@ def test_what_was_fetched_is_not_asked_as_root(node, scheduler):
 
 def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler, tmp_path, monkeypatch):
     row = scheduler(f"touch {tmp_path}/started\n")
-    monkeypatch.setitem(node.core.names("system.confined"), "LIBC", Refusing)
-    answer = node.core.problems(row)
+    monkeypatch.setattr(confined, "LIBC", Refusing)
+    answer = node.problems(row)
     assert answer["errors"] == []
     assert "this controller cannot create namespaces" in answer["warnings"][0]
     assert not (tmp_path / "started").exists()
@@ -717,10 +724,10 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 # -- disk and ports ---------------------------------------------------------------------------------------------------
 
 
-def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
-    assert node.core["machine.preflight.capacity.free_space"](rows()) == []
+def test_a_disk_with_too_little_room_is_named_with_its_directories(rows):
+    assert capacity.free_space(rows()) == []
     wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
-    (found,) = (finding.detail for finding in node.core["machine.preflight.capacity.free_space"](wanting))
+    (found,) = (finding.detail for finding in capacity.free_space(wanting))
     for row in wanting.values():
         assert row["home"] in found
         assert os.path.dirname(row["binary"]) in found
@@ -743,10 +750,8 @@ def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
     ids=["little", "much data", "nothing to rehearse", "not looked at", "enough"],
 )
 def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, rows, least, data, due, wanted):
-    node.fake("machine.rehearsal.steps.data_mib", return_value=data)
-    found = node.core["machine.preflight.capacity.memory"](
-        rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due
-    )
+    node.fake(steps.data_mib, return_value=data)
+    found = capacity.memory(rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due)
     if wanted is None:
         assert found == []
         return
@@ -763,33 +768,31 @@ def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
     statuses = [{"Endpoint": "https://10.8.0.101:2379", "Status": {"dbSize": 543162368}}]
     Path(row["etcdctl"]).write_text(f"#!/bin/sh\necho '{json.dumps(statuses)}'\n")
     os.chmod(row["etcdctl"], 0o755)
-    assert node.core["machine.rehearsal.steps.data_mib"]({row["name"]: row}) == 518
+    assert steps.data_mib({row["name"]: row}) == 518
     for other in ({"data": "empty"}, {"directory": "/var/tmp"}):
-        assert (
-            node.core["machine.rehearsal.steps.data_mib"]({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
-        )
+        assert steps.data_mib({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
     Path(row["etcdctl"]).write_text("#!/bin/sh\nexit 1\n")
-    assert node.core["machine.rehearsal.steps.data_mib"]({row["name"]: row}) == 0
+    assert steps.data_mib({row["name"]: row}) == 0
 
 
 @pytest.mark.parametrize("directory", ["", "x", "not/there", "/not/there", "//not/there"])
-def test_the_room_of_any_path_is_found(node, rows, directory):
+def test_the_room_of_any_path_is_found(rows, directory):
     row = rows()["kube-scheduler"] | {"directories": {directory: "0750"}}
-    assert node.core["machine.preflight.capacity.free_space"]({"kube-scheduler": row}) == []
+    assert capacity.free_space({"kube-scheduler": row}) == []
 
 
 @pytest.fixture
 def bound(node, rows):
     """Return a function: what is said of the scheduler's port, for an address, while this process listens there."""
     holders = [0]
-    node.fake("system.processes.of_unit", side_effect=lambda name: Process("active", holders[-1]))
+    node.fake(processes.of_unit, side_effect=lambda name: Process("active", holders[-1]))
 
     def asked(listening, declared, own=False, port=None):
         with socket.create_server((listening, 0), family=socket.AF_INET6 if ":" in listening else socket.AF_INET) as server:
             holders.append(os.getpid() if own else 0)
             settings = {"bind-address": declared, "secure-port": port or server.getsockname()[1]}
             row = rows({"scheduler": {"settings": settings}}, binaries=False)["kube-scheduler"]
-            return server.getsockname()[1], conflicts(node, row)
+            return server.getsockname()[1], conflicts(row)
 
     return asked
 
@@ -823,11 +826,11 @@ def test_an_address_that_the_node_has_not_is_named(bound):
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
-    node.fake("system.processes.of_unit", return_value=Process())
+    node.fake(processes.of_unit, return_value=Process())
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         urls = {f"listen-{kind}-urls": f"{scheme}://127.0.0.1:{port}" for kind in ("client", "peer", "metrics")}
-        found = conflicts(node, rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
+        found = conflicts(rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
     assert [line.split(": ")[0].rpartition(":")[2] for line in found] == [*urls]
 
 
@@ -837,25 +840,18 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
 @pytest.fixture
 def moving(node, rows):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
-    for name in (
-        "probe.ports.conflicts",
-        "preflight.capacity.free_space",
-        "preflight.capacity.memory",
-        "probe.host.masked",
-        "probe.host.unfit",
-        "preflight.units.refusals",
-    ):
-        node.fake(f"node.{name}", return_value=[])
-    node.fake("machine.preflight.accepted.problems", return_value=[])
-    node.fake("machine.clients.etcdctl.closed", return_value="Connection refused")
+    for function in (ports.conflicts, capacity.free_space, capacity.memory, host.masked, host.unfit, units.refusals):
+        node.fake(function, return_value=[])
+    node.fake(accepted.problems, return_value=[])
+    node.fake(etcdctl.closed, return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(mark)
-    node.fake("machine.clients.etcdctl.reach", return_value={"state": "refuses", "reason": "Connection refused"})
+    node.fake(etcdctl.reach, return_value={"state": "refuses", "reason": "Connection refused"})
     external = {"etcd": {"managed": False, "servers": ["https://10.9.9.9:2379"]}}
     for row in rows(external).values():
-        name = node.core["machine.generation.store.prepare"](row)
+        name = node.run(store.prepare, row)
         for link in ("live", "good"):
-            node.core["machine.generation.store.promote"](row["home"], name, link)
+            store.promote(row["home"], name, link)
     home = Path(rows(external)["kube-apiserver"]["home"])
     (home / "identity.json").write_text(json.dumps({"kube_system": "uid", "etcd_cluster": "of-the-external-one"}))
 
@@ -865,10 +861,10 @@ def moving(node, rows):
         wal.mkdir(parents=True, exist_ok=True)
         (wal / "0.wal").touch() if data else (wal / "0.wal").unlink(missing_ok=True)
         others = {"controller-2": Neighbour(serves=serves)}
-        node.fake("machine.clients.neighbours.neighbours", return_value=others)
-        node.fake("machine.clients.readiness.serves", return_value=serves)
+        node.fake(neighbours.neighbours, return_value=others)
+        node.fake(readiness.serves, return_value=serves)
         changing = {name: components[name] for name in ("etcd", "kube-apiserver")}
-        return node.core.by_severity(node.core["machine.preflight.suite.check"](changing, components))["errors"]
+        return by_severity(node.run(suite.check, changing, components))["errors"]
 
     return errors
 

@@ -5,17 +5,23 @@ import socket
 
 import pytest
 
+from k8s_core.machine.clients import etcdctl as clients_etcdctl
+from k8s_core.machine.etcd import quota, restart_lock
+from k8s_core.machine.generation import store
+from k8s_core.machine.operations import defragmentation
+from k8s_core.model.etcd import space
+
 MIB = 1 << 20
 ALARM = "memberID:7 alarm:NOSPACE "
 
 
 @pytest.fixture
-def members(core):
+def members():
     """Return a function: the rooms of members with (size, in use, quota) in MiB."""
 
     def made(*sizes, full=True):
         statuses = [{"dbSize": size * MIB, "dbSizeInUse": used * MIB, "dbSizeQuota": quota * MIB} for size, used, quota in sizes]
-        return [core["model.etcd.space.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
+        return [space.of({**one, "errors": [ALARM] if full else None}) for one in statuses]
 
     return made
 
@@ -35,9 +41,9 @@ def members(core):
         ([(2048, 900, 0)], 0, "wait"),  # and a negative one is none
     ],
 )
-def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
-    assert core["model.etcd.space.remedy"](members(*sizes), declared and declared * MIB) == way
-    assert core["model.etcd.space.remedy"](members(*sizes, full=False), declared and declared * MIB) == "none"
+def test_what_leads_out_of_an_alarm(members, sizes, declared, way):
+    assert space.remedy(members(*sizes), declared and declared * MIB) == way
+    assert space.remedy(members(*sizes, full=False), declared and declared * MIB) == "none"
 
 
 @pytest.mark.parametrize(
@@ -46,14 +52,14 @@ def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
 )
 def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(node, rows, members, sizes, full, refused):
     row = rows({"etcd": {"settings": {"quota-backend-bytes": 18 * MIB + 1}}})["etcd"]
-    node.fake("machine.etcd.quota.ask", return_value=members(*sizes, full=full))
-    said = node.core["machine.etcd.quota.too_small"](row)
+    node.fake(quota.ask, return_value=members(*sizes, full=full))
+    said = node.run(quota.too_small, row)
     assert len(said) == refused
     assert not refused or "18 MiB are declared, and etcd's data take 17 MiB (8 MiB in use)" in said[0]
 
 
-def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
-    assert [core["model.etcd.space.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
+def test_a_quota_of_the_pillar_means_what_it_means_to_etcd():
+    assert [space.limit(value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
         0,
         16000000,
     ]
@@ -67,18 +73,18 @@ def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
         ((2048, 2048, 2048), True, False, "accepts no writes (NOSPACE). `salt-run k8s_rollout.defragment` frees"),
     ],
 )
-def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, full, ok, said):
+def test_health_tells_of_the_room_before_there_is_none(members, sizes, full, ok, said):
     (room,) = members(sizes, full=full)
-    answer = core["model.etcd.space.assess"](room)
+    answer = space.assess(room)
     assert answer[0] is ok
     assert said in answer[1]
 
 
 @pytest.mark.parametrize(("size", "used", "worth_it"), [(4, 1, False), (40, 20, True), (1000, 950, False), (1000, 800, True)])
-def test_a_member_answers_nobody_for_a_moment_only_if_that_gives_room_back(core, members, size, used, worth_it):
+def test_a_member_answers_nobody_for_a_moment_only_if_that_gives_room_back(members, size, used, worth_it):
     """Even a small cluster at rest frees some pages every second, so a second run would find something again."""
     (room,) = members((size, used, 2048), full=False)
-    assert core["machine.operations.defragmentation.is_worth_it"](room) is worth_it
+    assert defragmentation.is_worth_it(room) is worth_it
 
 
 @pytest.fixture
@@ -89,7 +95,7 @@ def etcdctl(node, rows, tmp_path_factory):
 
     def made(size=16, script="exit 0"):
         row = {**rows({"etcd": {"settings": {"quota-backend-bytes": 16 * MIB}}})["etcd"], "etcdctl": str(place / "etcdctl")}
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
         head = {"member_id": 7, "revision": 40}
         status = {"header": head, "leader": 7, "dbSize": size * MIB, "dbSizeQuota": 16 * MIB, "errors": [ALARM]}
         said = json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": status}])
@@ -106,21 +112,18 @@ def etcdctl(node, rows, tmp_path_factory):
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
     row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd cannot store") as raised:
-        node.core["machine.etcd.restart_lock.acquire"](row)
+        node.run(restart_lock.acquire, row)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
     assert '"ignore": ["lock"]' in str(raised.value)
 
 
-def test_a_full_etcd_answers_all_the_same(node, etcdctl):
+def test_a_full_etcd_answers_all_the_same(etcdctl):
     """It can be read, so its members change one after another, as those of any other."""
     told = "https://x is unhealthy: failed to commit proposal: Active Alarm(s): NOSPACE "
     row, _ = etcdctl(script=f"echo 'Error: unhealthy cluster' >&2; echo '{told}'; exit 1")
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
-        assert (
-            node.core["machine.clients.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""})
-            is None
-        )
+        assert clients_etcdctl._trouble(row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""}) is None
 
 
 def test_an_alarm_goes_when_there_is_room_and_etcd_has_to_take_a_write_then(etcdctl, minion, apply, testmode):

@@ -10,9 +10,12 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.clients import apiserver, readiness
+from k8s_core.machine.generation import build, disk, store
+from k8s_core.machine.rehearsal import exercises, release, sandbox, stamps, steps
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
 from k8s_core.model.util import clock
-from k8s_core.system import https
+from k8s_core.system import https, pillar
 from k8s_core.system.waiting import Deadline
 
 A, M, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
@@ -24,14 +27,14 @@ def settings(**sections):
 
 def promote(node, components):
     for row in components.values():
-        node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
 
 
 def stamp(node, components, *names, data="snapshot", age_s=0, **fields):
     """As a rehearsal of these together leaves it, with the others as they are live."""
-    cast = {name: node.core["machine.generation.disk.links"](row["home"])["live"] for name, row in components.items()}
+    cast = {name: disk.links(row["home"])["live"] for name, row in components.items()}
     live = dict(cast)
-    cast |= {name: node.core["machine.generation.store.prepare"](components[name]) for name in names}
+    cast |= {name: node.run(store.prepare, components[name]) for name in names}
     for name in names:
         said = {
             cast[name]: {
@@ -46,7 +49,7 @@ def stamp(node, components, *names, data="snapshot", age_s=0, **fields):
 
 
 def due(node, components):
-    return sorted(node.core["machine.rehearsal.stamps.due"](components))
+    return sorted(node.run(stamps.due, components))
 
 
 def test_nothing_is_due_where_nothing_runs_or_nothing_changed(node, rows):
@@ -99,9 +102,9 @@ def test_what_passed_before_something_else_became_live_is_rehearsed_again(node, 
     promote(node, old)
     stamp(node, new, A, S)
     promote(node, new)
-    node.fake("system.pillar.load", return_value={"components": old})
+    node.fake(pillar.load, return_value={"components": old})
     assert due(node, old) == [A, S]
-    assert node.core["machine.rehearsal.stamps.needed"](old[A], node.core["machine.generation.build.digest"](old[A]))
+    assert node.run(stamps.needed, old[A], node.run(build.digest, old[A]))
 
 
 def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(node, rows):
@@ -109,15 +112,15 @@ def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(no
     promote(node, rows())
     changed, empty = settings(apiserver=3), {"rollout": {"rehearsal": {"data": "empty"}}}
     components = rows(changed)
-    node.fake("system.pillar.load", return_value={"components": components})
-    serves = node.fake("machine.clients.readiness.serves", return_value=False)
+    node.fake(pillar.load, return_value={"components": components})
+    serves = node.fake(readiness.serves, return_value=False)
     stamp(node, components, A, data="empty")
-    generation = node.core["machine.generation.build.digest"](components[A])
+    generation = node.run(build.digest, components[A])
     assert due(node, components) == []
-    assert node.core["machine.rehearsal.stamps.needed"](components[A], generation) is False
+    assert node.run(stamps.needed, components[A], generation) is False
     serves.return_value = True
     assert due(node, components) == [A]
-    assert node.core["machine.rehearsal.stamps.needed"](components[A], generation)
+    assert node.run(stamps.needed, components[A], generation)
     assert due(node, rows(changed, empty)) == []
     stamp(node, components, A)
     assert due(node, components) == []
@@ -127,13 +130,13 @@ def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_th
     """etcd serves again first, then the API server: neither makes what passed together with them void."""
     promote(node, rows())
     components = rows(settings(apiserver=3, controller_manager=3))
-    node.fake("system.pillar.load", return_value={"components": components})
+    node.fake(pillar.load, return_value={"components": components})
     serving = {"etcd"}
-    node.fake("machine.clients.readiness.serves", side_effect=lambda row: row["name"] in serving)
+    node.fake(readiness.serves, side_effect=lambda row: row["name"] in serving)
     stamp(node, components, A, M, data="empty")
     for name in (A, M):
-        generation = node.core["machine.generation.build.digest"](components[name])
-        assert node.core["machine.rehearsal.stamps.needed"](components[name], generation) is False
+        generation = node.run(build.digest, components[name])
+        assert node.run(stamps.needed, components[name], generation) is False
         promote(node, {name: components[name]})
         serving.add(name)
 
@@ -141,40 +144,41 @@ def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_th
 def test_while_a_rollout_brings_them_to_the_node_one_after_another_nothing_is_rehearsed_again(node, rows):
     promote(node, rows())
     components = rows(settings(apiserver=3, scheduler=3))
-    node.fake("system.pillar.load", return_value={"components": components})
+    node.fake(pillar.load, return_value={"components": components})
     stamp(node, components, A, S)
     for name in (A, S):
-        generation = node.core["machine.generation.store.prepare"](components[name])
-        assert node.core["machine.rehearsal.stamps.needed"](components[name], generation) is False
+        generation = node.run(store.prepare, components[name])
+        assert node.run(stamps.needed, components[name], generation) is False
         promote(node, {name: components[name]})
 
 
 def test_what_passed_with_one_that_failed_its_gate_is_rehearsed_again_with_the_good_one(node, rows):
     promote(node, rows())
     components = rows(settings(apiserver=3, controller_manager=3))
-    node.fake("system.pillar.load", return_value={"components": components})
+    node.fake(pillar.load, return_value={"components": components})
     stamp(node, components, A, M)
-    manager = node.core["machine.generation.build.digest"](components[M])
-    assert node.core["machine.rehearsal.stamps.needed"](components[M], manager) is False
-    node.core["machine.generation.store.record_failure"](
-        components[A]["home"], node.core["machine.generation.build.digest"](components[A]), "it crashed"
-    )
-    assert node.core["machine.rehearsal.stamps.needed"](components[M], manager)
+    manager = node.run(build.digest, components[M])
+    assert node.run(stamps.needed, components[M], manager) is False
+    store.record_failure(components[A]["home"], node.run(build.digest, components[A]), "it crashed")
+    assert node.run(stamps.needed, components[M], manager)
     assert due(node, components) == [M]
     stamp(node, components, M)
     assert due(node, components) == []
-    node.core["machine.generation.store.forget_failures"](components[A]["home"])
+    store.forget_failures(components[A]["home"])
     assert due(node, components) == [A, M], "tried again on the operator's word, and together"
 
 
 def test_one_component_alone_is_rehearsed_with_the_others_as_they_are(node, rows):
     promote(node, rows())
     components = rows(settings(apiserver=3, scheduler=3))
-    node.fake("system.pillar.load", return_value={"components": components})
+    node.fake(pillar.load, return_value={"components": components})
     stamp(node, components, A)
-    needed = {name: node.core["machine.generation.store.prepare"](components[name]) for name in (A, M, S)}
-    is_needed = node.core["machine.rehearsal.stamps.needed"]
-    assert {name: is_needed(components[name], generation) for name, generation in needed.items()} == {A: False, M: False, S: True}
+    needed = {name: node.run(store.prepare, components[name]) for name in (A, M, S)}
+    assert {name: node.run(stamps.needed, components[name], generation) for name, generation in needed.items()} == {
+        A: False,
+        M: False,
+        S: True,
+    }
 
 
 def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, rows):
@@ -182,12 +186,11 @@ def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, rows):
         entry = {"resources": list(resources), "providers": [{"secretbox": {"keys": ["encryption-key1"]}}, {"identity": {}}]}
         return rows({"encryption": [entry]})
 
-    read = node.core["machine.rehearsal.steps._encrypted"]
-    assert read(encrypted("secrets", "*.apps")[A]) == ["secrets"]
+    assert steps._encrypted(encrypted("secrets", "*.apps")[A]) == ["secrets"]
     promote(node, {A: encrypted("secrets", "configmaps", "things.example.com", "*.apps")[A]})
-    assert read(encrypted("secrets")[A]) == ["secrets", "configmaps", "things.example.com"]
+    assert steps._encrypted(encrypted("secrets")[A]) == ["secrets", "configmaps", "things.example.com"]
     (Path(rows()[A]["home"]) / "live/encryption.yaml").write_text("garbage")
-    assert read(encrypted("secrets")[A]) == ["secrets"]
+    assert steps._encrypted(encrypted("secrets")[A]) == ["secrets"]
 
 
 def test_a_resource_that_the_api_has_no_more_is_not_read(node):
@@ -205,10 +208,11 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
             return {"status": 200, "body": json.dumps(answers[path])}
         return {"status": 500 if "things" in path else 404, "body": json.dumps({"message": "StorageError: not transformable"})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    unreadable = node.core["machine.rehearsal.exercises.unreadable"]
-    assert unreadable({"name": A}, ["gone.example.com", "gone.example.org"], 7) is None
-    assert "stored things.example.com cannot be read: 500 StorageError" in unreadable({"name": A}, ["things.example.com"], 7)
+    node.fake(apiserver.request, respond)
+    assert exercises.unreadable({"name": A}, ["gone.example.com", "gone.example.org"], 7) is None
+    assert "stored things.example.com cannot be read: 500 StorageError" in exercises.unreadable(
+        {"name": A}, ["things.example.com"], 7
+    )
     assert "/apis/example.com/v1/things" in asked
 
 
@@ -223,14 +227,14 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
 )
 def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status, why, told, ends):
     """It was to correct its declaration, and once its data were called damaged."""
-    node.fake("machine.clients.apiserver.request", lambda api, path, **words: {"status": status, "body": f"dial unix /a: {why}"})
+    node.fake(apiserver.request, lambda api, path, **words: {"status": status, "body": f"dial unix /a: {why}"})
     if not told:
-        assert node.core["machine.rehearsal.exercises.kms"]({"name": A, "user": "kube"}) is None
+        assert exercises.kms({"name": A, "user": "kube"}) is None
         return
     with pytest.raises(CommandExecutionError) as found:
-        node.core["machine.rehearsal.exercises.kms"]({"name": A, "user": "kube"})
+        exercises.kms({"name": A, "user": "kube"})
     assert type(found.value) is told
-    said = node.core["machine.rehearsal.steps.explain"](found.value)
+    said = steps.explain(found.value)
     assert said.startswith(f"{A}: its KMS plugin does not respond: dial unix /a: {why}")
     assert said.endswith(ends)
     assert ("The account kube may not write to this socket. Name the socket's group in" in said) is (why == "permission denied")
@@ -246,8 +250,8 @@ def test_all_pages_are_read_as_they_were_before_most_of_it_was_left_out(node):
         more = {"continue": "b", "remainingItemCount": 100000} if len(asked) == 1 else {}
         return {"status": 200, "body": json.dumps({"metadata": more, "items": None})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    assert node.core["machine.rehearsal.exercises.apiserver"]({"name": A}, ["secrets"], 7) is None
+    node.fake(apiserver.request, respond)
+    assert exercises.apiserver({"name": A}, ["secrets"], 7) is None
     assert asked == ["limit=500&resourceVersion=7&resourceVersionMatch=Exact", "limit=2500&continue=b"]
 
 
@@ -261,8 +265,8 @@ def test_what_a_rehearsal_writes_is_in_a_namespace_of_its_own(node):
         quota = "/namespaces/default/" in path
         return {"status": 403 if quota else 200, "body": json.dumps({"message": "exceeded quota"} if quota else {"metadata": {}})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    assert node.core["machine.rehearsal.exercises.apiserver"]({"name": A}, ["secrets"], 7) is None
+    node.fake(apiserver.request, respond)
+    assert exercises.apiserver({"name": A}, ["secrets"], 7) is None
     namespace, configmaps, secrets = made
     assert namespace == "/api/v1/namespaces"
     assert configmaps.rpartition("/")[0] == secrets.rpartition("/")[0]
@@ -280,8 +284,8 @@ def test_the_pod_of_a_rehearsal_does_not_wait_for_those_that_wait_already(node):
         made.update({json.loads(body)["kind"]: json.loads(body)} if method == "POST" else {})
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    assert node.core["machine.rehearsal.exercises.controllers"]({"name": A}, {S: {"home": "/nonexistent"}}, 9) is None
+    node.fake(apiserver.request, respond)
+    assert exercises.controllers({"name": A}, {S: {"home": "/nonexistent"}}, 9) is None
     first = made["PriorityClass"]
     assert (first["value"], first["preemptionPolicy"]) == (10**9, "Never")
     assert made["Pod"]["spec"]["priorityClassName"] == first["metadata"]["name"]
@@ -298,12 +302,12 @@ def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
                 raise https.NoAnswer(TimeoutError("timed out"))
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    judge, scheduler = node.core["machine.rehearsal.exercises.controllers"], {S: {"home": "/nonexistent"}}
-    assert judge({"name": A}, scheduler, 9) is None
+    node.fake(apiserver.request, respond)
+    scheduler = {S: {"home": "/nonexistent"}}
+    assert exercises.controllers({"name": A}, scheduler, 9) is None
     assert len(asked) == 2
     with pytest.raises(ExerciseFailed) as raised:
-        judge({"name": A, "gone": True}, scheduler, 0)
+        exercises.controllers({"name": A, "gone": True}, scheduler, 0)
     assert (raised.value.component, str(raised.value)) == (A, f"{asked[-1]}: the API server does not respond: timed out")
 
 
@@ -325,11 +329,9 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
         asked.append(path)
         return {"status": 200, "body": json.dumps({"status": {"certificate": "x"}})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    node.fake("machine.generation.disk.flags", return_value={"controllers": controllers, "cluster-signing-cert-file": "/x"})
-    assert (
-        node.core["machine.rehearsal.exercises.controllers"]({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
-    )
+    node.fake(apiserver.request, respond)
+    node.fake(disk.flags, return_value={"controllers": controllers, "cluster-signing-cert-file": "/x"})
+    assert exercises.controllers({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
     assert any("certificatesigningrequests" in path for path in asked) is signs
 
 
@@ -355,17 +357,17 @@ def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows
         judged.append(json.loads(body)["spec"])
         return {"status": 201, "body": json.dumps({"status": review})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    ask, row = node.core["machine.rehearsal.exercises.tokens"], rows()[A]
+    node.fake(apiserver.request, respond)
+    row = rows()[A]
     with contextlib.nullcontext() if said is None else pytest.raises(ExerciseFailed, match=said) as raised:
-        ask({"name": A}, row)
+        exercises.tokens({"name": A}, row)
     assert judged == [{"token": "of before"}]
     assert said is None or raised.value.component == A
-    assert ask({"name": A}, {**row, "ignore": ["issuers"]}) is None, "they are to be lost"
+    assert exercises.tokens({"name": A}, {**row, "ignore": ["issuers"]}) is None, "they are to be lost"
     live.return_value = {"status": 404, "body": "{}"}
-    assert ask({"name": A}, row) is None, "a cluster without accounts"
+    assert exercises.tokens({"name": A}, row) is None, "a cluster without accounts"
     live.side_effect = https.NoAnswer(TimeoutError("timed out"))
-    assert ask({"name": A}, row) is None, "a cluster that is down can always be repaired"
+    assert exercises.tokens({"name": A}, row) is None, "a cluster that is down can always be repaired"
     assert len(judged) == 1
 
 
@@ -376,20 +378,17 @@ def test_account_that_is_newer_than_the_copy_fails_no_rehearsal(node, rows, copi
             return {"status": 200, "body": '{"metadata": {"uid": "1"}}'} if "home" in api else copied
         return {"status": 201, "body": json.dumps({"status": {"token": "new", "error": 'serviceaccounts "default" not found'}})}
 
-    node.fake("machine.clients.apiserver.request", respond)
-    assert node.core["machine.rehearsal.exercises.tokens"]({"name": A}, rows()[A]) is None
+    node.fake(apiserver.request, respond)
+    assert exercises.tokens({"name": A}, rows()[A]) is None
 
 
 def test_a_controller_without_an_api_server_beside_it_is_not_rehearsed(node, rows):
     components = rows()
     promote(node, {name: row for name, row in components.items() if name != A})
     changed = rows(settings(scheduler=3), {"apiserver": {"enabled": False}})
-    node.fake("system.pillar.load", return_value={"components": changed})
+    node.fake(pillar.load, return_value={"components": changed})
     assert due(node, changed) == []
-    assert (
-        node.core["machine.rehearsal.stamps.needed"](changed[S], node.core["machine.generation.store.prepare"](changed[S]))
-        is False
-    )
+    assert node.run(stamps.needed, changed[S], node.run(store.prepare, changed[S])) is False
 
 
 def test_no_read_of_all_data_overlaps_with_a_leader(node, rows):
@@ -397,20 +396,16 @@ def test_no_read_of_all_data_overlaps_with_a_leader(node, rows):
     components, events = rows(), []
     staged = {**components[A], "home": "/staged"}
 
-    def record(name, result=None):
-        node.fake(f"machine.rehearsal.{name}", lambda *_, **__: events.append(name) or result)
+    def record(function, result=None):
+        node.fake(function, lambda *_, **__: events.append(function.__name__) or result)
 
-    for name in ("steps._start_etcd", "steps._wait", "steps._check_identity", "steps._leases", "exercises.controllers"):
-        node.fake(f"machine.rehearsal.{name}")
-    node.fake("machine.rehearsal.steps._start_apiserver", return_value=(staged, 7))
-    node.fake("machine.rehearsal.sandbox.adapt", return_value={})
-    node.fake("machine.rehearsal.release.changes", return_value=True)
-    for name in ("exercises.apiserver", "exercises.wildcards", "sandbox.start", "steps._watch"):
-        record(name)
-    record("release.read_all", [])
-    node.core["machine.rehearsal.steps._run"](
-        components, dict.fromkeys(components, "g"), [A, M, S], "/data", Deadline(0), lambda _: None
-    )
-    assert events == [
-        "exercises.apiserver", "exercises.wildcards", "sandbox.start", "sandbox.start", "steps._watch", "release.read_all",
-    ]  # fmt: skip
+    for function in (steps._start_etcd, steps._wait, steps._check_identity, steps._leases, exercises.controllers):
+        node.fake(function)
+    node.fake(steps._start_apiserver, return_value=(staged, 7))
+    node.fake(sandbox.adapt, return_value={})
+    node.fake(release.changes, return_value=True)
+    for function in (exercises.apiserver, exercises.wildcards, sandbox.start, steps._watch):
+        record(function)
+    record(release.read_all, [])
+    node.run(steps._run, components, dict.fromkeys(components, "g"), [A, M, S], "/data", Deadline(0), lambda _: None)
+    assert events == ["apiserver", "wildcards", "start", "start", "_watch", "read_all"]

@@ -7,6 +7,12 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import etcdctl as clients_etcdctl
+from k8s_core.machine.clients import readiness
+from k8s_core.machine.etcd import quota, restart_lock
+from k8s_core.machine.generation import store
+from k8s_core.machine.probe import redundancy
+from k8s_core.system import https, processes
 from k8s_core.system.processes import Process
 from tests.support import TIMEOUT_S
 
@@ -46,17 +52,18 @@ def prepared(node, rows):
         section = section or {A: "apiserver", "etcd": "etcd", S: "scheduler"}[name]
         row = rows({section: {key: port}}, *layers)[name]
         row |= {"address": "127.0.0.1", "neighbours": {"controller-2": "127.0.0.1"}}
-        return row, f"{row['home']}/generations/{node.core['machine.generation.store.prepare'](row)}"
+        generation = node.run(store.prepare, row)
+        return row, f"{row['home']}/generations/{generation}"
 
     return made
 
 
 def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, server):
     row, _ = prepared(A, server(status=500), {"rollout": {"turn": {"neighbours_timeout_s": 0.5}}})
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     began = time.monotonic()
     with pytest.raises(CommandExecutionError) as raised:
-        node.core["machine.probe.redundancy.wait"](row)
+        node.run(redundancy.wait, row)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz returned 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
@@ -69,51 +76,51 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     """As where ``apiserver:port`` changes: some neighbours have had their turn, others not yet."""
     here, there = server(), server(status=500)
     live, _ = prepared(A, here)
-    node.core["machine.generation.store.promote"](live["home"], node.core["machine.generation.store.prepare"](live))
-    assert node.core["machine.probe.redundancy.refusals"](prepared(A, 1)[0]) == []
-    assert node.core["machine.probe.redundancy.refusals"](prepared(A, here)[0]) == []
+    store.promote(live["home"], node.run(store.prepare, live))
+    assert node.run(redundancy.refusals, prepared(A, 1)[0]) == []
+    assert node.run(redundancy.refusals, prepared(A, here)[0]) == []
     live, _ = prepared(A, there)
-    node.core["machine.generation.store.promote"](live["home"], node.core["machine.generation.store.prepare"](live))
-    (said,) = node.core["machine.probe.redundancy.refusals"](prepared(A, 1)[0])
+    store.promote(live["home"], node.run(store.prepare, live))
+    (said,) = node.run(redundancy.refusals, prepared(A, 1)[0])
     assert said.startswith("controller-2 is not ready (")
     assert said.endswith("; /readyz returned 500)")
 
 
 def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
     row, _ = prepared(A, 1)
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    process = node.fake("system.processes.of_unit", return_value=Process(pid=7))
+    store.promote(row["home"], node.run(store.prepare, row))
+    process = node.fake(processes.of_unit, return_value=Process(pid=7))
     began = time.monotonic()
-    assert node.core["machine.clients.readiness.serves"](row, timeout_s=1) is False
+    assert readiness.serves(row, timeout_s=1) is False
     assert time.monotonic() - began >= 1
     process.return_value = Process()
-    assert node.core["machine.clients.readiness.serves"](row, timeout_s=60) is False
+    assert readiness.serves(row, timeout_s=60) is False
 
 
 def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     row, _ = prepared(A, 6443)
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     etcdctl, holder = Path(row["home"]) / "etcdctl", Path(row["home"]) / "pid"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(f"#!/bin/sh\necho $$ >{holder}\necho /the/key/lease\nexec sleep 60\n")
     etcdctl.chmod(0o755)
-    node.fake("machine.clients.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
-    node.fake("machine.etcd.quota.ask", return_value=[])  # it would run the same program, and replace the holder's pid
+    node.fake(clients_etcdctl.put, side_effect=CommandExecutionError("etcdserver: no leader"))
+    node.fake(quota.ask, return_value=[])  # it would run the same program, and replace the holder's pid
     with pytest.raises(
         CommandExecutionError, match="no leader; nothing was touched. This step needs a response from etcd"
     ) as told:
-        node.core["machine.etcd.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
+        node.run(restart_lock.acquire, row | {"etcdctl": str(etcdctl)})
     assert "ignore" not in str(told.value)
     assert not Path("/proc", holder.read_text().strip()).exists()
 
 
 def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, server, monkeypatch):
     """It sent one byte every now and then, and held the restart lock of this node for ever."""
-    monkeypatch.setitem(node.core.names("system.https"), "TIMEOUT_S", 0.5)
+    monkeypatch.setattr(https, "TIMEOUT_S", 0.5)
     row, _ = prepared(A, server(drips_s=TIMEOUT_S))
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     began = time.monotonic()
-    (said,) = node.core["machine.probe.redundancy.refusals"](row)
+    (said,) = node.run(redundancy.refusals, row)
     assert time.monotonic() - began < TIMEOUT_S
     assert said.startswith("controller-2 is not ready (")
 
@@ -121,7 +128,7 @@ def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, serv
 def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
     """In a long outage etcdctl warns again and again; a full pipe stopped it, and the restart lock with it."""
     row, _ = prepared(A, 6443)
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     etcdctl, goes_on = Path(row["home"]) / "etcdctl", Path(row["home"]) / "goes-on"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(
@@ -129,7 +136,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
         f"touch {goes_on}; echo 'Error: at last' >&2; exec sleep 60 ;; esac\n"
     )
     etcdctl.chmod(0o755)
-    turn = node.core["machine.etcd.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
+    turn = node.run(restart_lock.acquire, row | {"etcdctl": str(etcdctl)})
     deadline = time.monotonic() + TIMEOUT_S
     while not goes_on.exists():
         assert time.monotonic() < deadline
@@ -143,8 +150,8 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     """Else the restart lock ends while the member that holds it restarts, and its failure counts as one of the network."""
     row, _ = prepared("etcd", 2379, key="client_port")
     row |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    own = node.core["machine.clients.etcdctl.environment"](row)
+    store.promote(row["home"], node.run(store.prepare, row))
+    own = clients_etcdctl.environment(row)
     assert own["ETCDCTL_ENDPOINTS"] == "https://10.8.0.101:2379"
     etcdctl, asked = Path(row["home"]) / "etcdctl", Path(row["home"]) / "asked"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
@@ -154,19 +161,17 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     )
     etcdctl.chmod(0o755)
     row |= {"etcdctl": str(etcdctl)}
-    turn = node.core["machine.etcd.restart_lock.acquire"](row)  # a lock and a put
-    node.core["machine.clients.etcdctl.get"](row, "/a/")
+    turn = node.run(restart_lock.acquire, row)  # a lock and a put
+    node.run(clients_etcdctl.get, row, "/a/")
     assert turn.runs() is True
     turn.end()
     assert asked.read_text().splitlines() == ["https://10.8.0.101:2379,https://10.8.0.102:2379,https://[fd00::3]:2379"] * 3
-    assert node.core["machine.clients.etcdctl.environment"](row) == own
+    assert clients_etcdctl.environment(row) == own
 
 
 def test_the_turn_for_an_api_server_is_kept_by_the_servers_that_it_has_itself(node, prepared):
     row, staged = prepared(A, 6443)
-    assert node.core["machine.clients.etcdctl.whole"](row, staged) == node.core["machine.clients.etcdctl.environment"](
-        row, staged
-    )
+    assert node.run(clients_etcdctl.whole, row, staged) == clients_etcdctl.environment(row, staged)
 
 
 # -- anonymous requests are off -----------------------------------------------------------------------------------------
@@ -178,8 +183,8 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
     port = server(nobody=nobody)
     api, row = (prepared(name, port, section="apiserver")[0] for name in (A, component))
     for one in (api, row):
-        node.core["machine.generation.store.promote"](one["home"], node.core["machine.generation.store.prepare"](one))
-    assert node.core["machine.probe.redundancy.refusals"](row) == []
+        store.promote(one["home"], node.run(store.prepare, one))
+    assert node.run(redundancy.refusals, row) == []
 
 
 @pytest.mark.parametrize(
@@ -188,8 +193,8 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
 def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_formula(node, prepared, server, answers, serves):
     """It counted as one that does not serve, and so was interrupted without the restart lock."""
     row, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    assert node.core["machine.clients.readiness.serves"](row) is serves
+    store.promote(row["home"], node.run(store.prepare, row))
+    assert readiness.serves(row) is serves
 
 
 # -- what is adopted --------------------------------------------------------------------------------------------------
@@ -205,15 +210,15 @@ def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_for
         (None, False),
     ],
 )
-def test_what_is_to_be_adopted_serves_when_it_answers_anything_but_its_own_error(node, prepared, server, answers, serves):
+def test_what_is_to_be_adopted_serves_when_it_answers_anything_but_its_own_error(prepared, server, answers, serves):
     row, staged = prepared(A, 1 if answers is None else server(**answers))
-    assert node.core["machine.clients.readiness.foreign_serves"](row, staged) is serves
+    assert readiness.foreign_serves(row, staged) is serves
 
 
 @pytest.mark.parametrize(("status", "serves"), [(200, True), (503, False)])
-def test_an_etcd_to_be_adopted_is_asked_as_the_member_that_replaces_it(node, prepared, server, status, serves):
+def test_an_etcd_to_be_adopted_is_asked_as_the_member_that_replaces_it(prepared, server, status, serves):
     row, staged = prepared("etcd", server(status=status, required=True, authority="etcd"), key="client_port")
-    assert node.core["machine.clients.readiness.foreign_serves"](row, staged) is serves
+    assert readiness.foreign_serves(row, staged) is serves
 
 
 @pytest.mark.parametrize("component", [A, S])
@@ -223,22 +228,22 @@ def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_s
     port = server(nobody=401)
     api, staged = prepared(A, port)
     if component == S:
-        node.core["machine.generation.store.promote"](api["home"], node.core["machine.generation.store.prepare"](api))
+        store.promote(api["home"], node.run(store.prepare, api))
         row, staged = prepared(S, port, section="apiserver")
     else:
         row = api
-    assert node.core["machine.probe.redundancy.refusals"](row, staged) == []
+    assert node.run(redundancy.refusals, row, staged) == []
 
 
-def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, prepared):
+def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(prepared):
     row, staged = prepared(A, 6443)
-    environment = node.core["machine.clients.etcdctl.environment"](row, staged)
+    environment = clients_etcdctl.environment(row, staged)
     assert environment["ETCDCTL_CERT"] == f"{staged}/etcd-client.crt"
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.core["machine.clients.etcdctl.environment"](prepared(S, 10259)[0], staged)
+        clients_etcdctl.environment(prepared(S, 10259)[0], staged)
 
 
 def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, rows):
     row = rows({"apiserver": {"enabled": False}})[S]
     assert row["neighbours"] and row["api"] is None
-    assert node.core["machine.probe.redundancy.refusals"](row) == []
+    assert node.run(redundancy.refusals, row) == []

@@ -8,7 +8,7 @@ import pytest
 
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import encrypted, objects
-from k8s_core.machine.generation import live
+from k8s_core.machine.generation import live, store
 from k8s_core.system import https
 
 DOCUMENT = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "namespace": "default"}}
@@ -40,7 +40,7 @@ def api(node, rows, https_server, authorities, monkeypatch):
     )
     monkeypatch.setattr(live, "address", lambda *_: ("127.0.0.1", port))
     row = rows()["kube-apiserver"]
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    store.promote(row["home"], node.run(store.prepare, row))
     return row | {"writes": writes}
 
 

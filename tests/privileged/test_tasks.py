@@ -13,8 +13,11 @@ from k8s_core.errors import ConfigError
 from k8s_core.master.backup import offsite
 from k8s_core.master.commands import execution, scheduled
 from k8s_core.master.engine import loop
+from k8s_core.master.minions import orders
+from k8s_core.master.report import summary
 from k8s_core.master.state import task_log
 from k8s_core.master.state.task_log import TaskLog
+from k8s_core.model.config.parse import clusters
 from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.runs.request import Request, Workflow
@@ -90,11 +93,11 @@ def master(node, resolve, tmp_path, monkeypatch):
         return ({"c2": {}}, []) if nodes == ["c2"] else ({}, ["c1 is silent"])
 
     monkeypatch.setattr(execution, "run", run)
-    node.fake("master.minions.orders.ask_any", side_effect=ask_any)
-    node.fake("model.config.parse.clusters.names", return_value=["a", "b"])
-    node.fake("master.commands.scheduled._wait_for_minions")
-    node.fake("master.report.summary.failures", return_value="It\nbroke.")
-    node.fake("master.report.summary.verdict", return_value="")
+    node.fake(orders.ask_any, side_effect=ask_any)
+    node.fake(clusters.names, return_value=["a", "b"])
+    node.fake(scheduled._wait_for_minions)
+    node.fake(summary.failures, return_value="It\nbroke.")
+    node.fake(summary.verdict, return_value="")
 
     def start(task=None):
         requests.clear()

@@ -9,7 +9,12 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization as s
 
+from k8s_core.machine.clients import etcdctl, neighbours, readiness
 from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.machine.generation import adoption, build, store
+from k8s_core.machine.preflight import published, trust
+from k8s_core.model.pki import pem
+from k8s_core.system import pillar
 
 A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 PKI = "kubernetes_controller_pki"
@@ -26,11 +31,11 @@ class Cluster:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.etcd, self.down = minion, rows, {}, None
-        minion.fake("machine.clients.etcdctl.get", self.get)
-        minion.fake("machine.clients.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
-        minion.fake("machine.clients.neighbours.neighbours", return_value=OTHERS)
-        minion.fake("machine.clients.readiness.serves", return_value=True)
-        minion.fake("machine.generation.adoption.adopted", return_value={})
+        minion.fake(etcdctl.get, self.get)
+        minion.fake(etcdctl.put, lambda row, key, value: self.etcd.update({key: value}))
+        minion.fake(neighbours.neighbours, return_value=OTHERS)
+        minion.fake(readiness.serves, return_value=True)
+        minion.fake(adoption.adopted, return_value={})
 
     def get(self, row, prefix, directory=None):
         if self.down:
@@ -41,15 +46,13 @@ class Cluster:
 
     def live(self, *layers):
         for row in self.rows(*layers).values():
-            self.minion.core["machine.generation.store.promote"](
-                row["home"], self.minion.core["machine.generation.store.prepare"](row)
-            )
+            store.promote(row["home"], self.minion.run(store.prepare, row))
 
     def published(self, minion="controller-2", *layers, **pillar):
         """Let another controller have published what the present pillar and these layers make it accept."""
         components = self.rows(*layers)
         with self.drafted(components) as drafts:
-            record = self.minion.core["machine.preflight.trust.accepts"](components, drafts)
+            record = trust.accepts(components, drafts)
         self.etcd[f"/kubernetes_controller/accepts/{minion}"] = json.dumps(record | pillar)
 
     @contextlib.contextmanager
@@ -57,7 +60,7 @@ class Cluster:
         drafts = {}
         try:
             for name, row in components.items():
-                drafts[name] = self.minion.core["machine.generation.build.draft"](row)
+                drafts[name] = self.minion.run(build.draft, row)
             yield drafts
         finally:
             for directory in drafts.values():
@@ -70,7 +73,7 @@ class Cluster:
     def refusals(self, *layers, names=(A, C, S, "etcd"), others=OTHERS):
         components = {name: row for name, row in self.rows(*layers).items() if name in names}
         with self.drafted(components) as drafts:
-            return self.minion.core["machine.preflight.published.not_accepted"](components, others, drafts)
+            return self.minion.run(published.not_accepted, components, others, drafts)
 
 
 @pytest.fixture
@@ -95,8 +98,7 @@ HELD = {  # by clients: no secrets
 
 def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, node, material, rows):
     cluster.live()
-    publish = node.core["machine.preflight.published.publish"]
-    assert publish(rows()) is True
+    assert node.run(published.publish, rows()) is True
     ((key, text),) = cluster.etcd.items()
     assert key == "/kubernetes_controller/accepts/controller-1"
     record = json.loads(text)
@@ -108,37 +110,37 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
         assert all(re.fullmatch(r"(secrets )?([0-9a-f]{64}|identity)", one) for one in found)
     for name, secret in material.items():
         assert secret.strip() not in text, name
-    asked = node.fake("machine.clients.etcdctl.get", cluster.get)
-    wrote = node.fake("machine.clients.etcdctl.put")
-    publish(rows())
+    asked = node.fake(etcdctl.get, cluster.get)
+    wrote = node.fake(etcdctl.put)
+    node.run(published.publish, rows())
     asked.assert_not_called()
     cluster.live(keys("encryption-key2", "encryption-key1"))
-    publish(rows())
+    node.run(published.publish, rows())
     assert (asked.call_count, wrote.call_count) == (1, 1)
 
 
 def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, node, rows):
     cluster.live()
-    node.core["machine.preflight.published.publish"](rows())
+    node.run(published.publish, rows())
     memory = next(iter(rows().values())) and f"{rows()[A]['home']}/published.json"
     cluster.etcd.clear()
-    node.core["machine.preflight.published.publish"](rows())
+    node.run(published.publish, rows())
     assert cluster.etcd == {}
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
     with open(memory, "w", encoding="utf-8") as handle:
         json.dump(known | {"at": known["at"] - 4000}, handle)
-    node.core["machine.preflight.published.publish"](rows())
+    node.run(published.publish, rows())
     assert len(cluster.etcd) == 1
     cluster.etcd.clear()
-    node.fake("system.pillar.load", return_value={"components": rows()})
+    node.fake(pillar.load, return_value={"components": rows()})
     assert node.modules["k8s_preflight.publish"]() is True
     assert len(cluster.etcd) == 1
 
 
 def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, rows):
     cluster.live()
-    node.core["machine.preflight.published.publish"](rows())
+    node.run(published.publish, rows())
     memory = f"{rows()[A]['home']}/published.json"
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
@@ -147,12 +149,12 @@ def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, row
         json.dump(known, handle)
     (key,) = cluster.etcd
     cluster.etcd[key] = "{}"
-    node.core["machine.preflight.published.publish"](rows())
+    node.run(published.publish, rows())
     assert json.loads(cluster.etcd[key])["issuers"] == HELD["issuers"]
 
 
 def test_a_node_without_an_api_server_publishes_nothing(cluster, node, rows):
-    assert node.core["machine.preflight.published.publish"](rows()) is False
+    assert node.run(published.publish, rows()) is False
     assert cluster.etcd == {}
 
 
@@ -227,10 +229,10 @@ def test_what_is_live_and_unreadable_knows_nothing_and_is_repaired(cluster, node
     cluster.all_published()
     live = Path(rows()[A]["home"], "live/encryption.yaml")
     live.write_bytes(garbage.encode(errors="surrogateescape"))
-    assert node.core.problems(rows()[A]) == {"errors": [], "warnings": []}
+    assert node.problems(rows()[A]) == {"errors": [], "warnings": []}
     assert cluster.refusals() == []
     assert "secretbox encryption-key2" in cluster.refusals(keys("encryption-key2"), names=[A])[0]
-    node.core["machine.preflight.published.publish"](rows())
+    node.run(published.publish, rows())
     assert json.loads(cluster.etcd["/kubernetes_controller/accepts/controller-1"])["encryption"] == []
 
 
@@ -309,8 +311,7 @@ def test_a_public_key_may_be_in_a_file_of_its_own(cluster, node, other_key, mate
         }
     }
     cluster.live(layer)
-    accepts = node.core["machine.preflight.trust.accepts"]
-    assert len(accepts(cluster.rows(layer))["service-account"]) == 2
+    assert len(trust.accepts(cluster.rows(layer))["service-account"]) == 2
     cluster.all_published(layer)
     node.opts["pillar"][PKI] |= {"service-account.key": other_key[0]}
     assert cluster.refusals(layer) == []
@@ -370,14 +371,13 @@ def test_an_external_etcd_may_take_clients_of_another_ca(cluster, node, new_auth
     assert cluster.refusals(external) == []
 
 
-def test_a_ca_renewed_with_its_key_is_the_same(node, authorities, material):
-    known = node.core["model.pki.pem.authorities"]
-    assert known(material["kubernetes-ca.crt"]) != known(material["etcd-ca.crt"])
+def test_a_ca_renewed_with_its_key_is_the_same(authorities, material):
+    assert pem.authorities(material["kubernetes-ca.crt"]) != pem.authorities(material["etcd-ca.crt"])
     assert (
-        node.core["model.pki.pem.signed_by"](material["scheduler.crt"], ["garbage", material["kubernetes-ca.crt"]])
-        == (known(material["kubernetes-ca.crt"])[0])
+        pem.signed_by(material["scheduler.crt"], ["garbage", material["kubernetes-ca.crt"]])
+        == (pem.authorities(material["kubernetes-ca.crt"])[0])
     )
-    assert node.core["model.pki.pem.signed_by"](material["scheduler.crt"], [material["etcd-ca.crt"]]) is None
+    assert pem.signed_by(material["scheduler.crt"], [material["etcd-ca.crt"]]) is None
 
 
 # -- who counts -------------------------------------------------------------------------------------------------------
@@ -421,7 +421,7 @@ def test_without_etcd_it_refuses_while_something_serves_and_never_otherwise(clus
     assert "To override this" not in line
     silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
-    node.fake("machine.clients.readiness.serves", return_value=False)
+    node.fake(readiness.serves, return_value=False)
     assert cluster.refusals(keys("encryption-key2"), names=[A], others=silent) == []
 
 
@@ -441,12 +441,10 @@ def taken_over(cluster, node, material, tmp_path):
             (tmp_path / "former.yaml").write_text(json.dumps({"kind": "EncryptionConfig", "resources": [entry]}))
             former["encryption-provider-config"] = str(tmp_path / "former.yaml")
         node.opts["pillar"][PKI]["key1"] = material["encryption-key1"]
-        node.fake(
-            "machine.generation.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {}
-        )
+        node.fake(adoption.adopted, side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
         adopt = {"rollout": {"adopt": True}}
         row = cluster.rows(adopt, *layers)[A]
-        lost = [line for line in node.core.problems(row)["errors"] if "of the live configuration" in line]
+        lost = [line for line in node.problems(row)["errors"] if "of the live configuration" in line]
         return [*lost, *cluster.refusals(adopt, *layers, names=[A])]
 
     return refusals
@@ -474,17 +472,15 @@ def test_the_others_of_a_cluster_that_is_taken_over_accept_its_tokens(taken_over
     assert taken_over(keys("key1", kind="aescbc"), **unreadable) == [], "what cannot be told is not refused"
 
 
-def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, node, monkeypatch):
-    monkeypatch.setitem(node.core.names("machine.preflight.published"), "TIMEOUT_S", 0)
+def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, monkeypatch):
+    monkeypatch.setattr(published, "TIMEOUT_S", 0)
     first, *_ = cluster.refusals()
     assert "has not published what it accepts" in first
     assert first.endswith("""run this with pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'.""")
 
 
 def test_a_controller_accepts_the_serving_ca_while_only_its_api_server_is_adopted(node, rows):
-    components, accepts = rows(), node.core["machine.preflight.trust.accepts"]
-    node.fake("machine.generation.adoption.adopted", return_value={"secure-port": "10257"})
-    node.core["machine.generation.store.promote"](
-        components[A]["home"], node.core["machine.generation.store.prepare"](components[A])
-    )
-    assert accepts(components)["serving-ca"] == accepts({A: components[A]})["serving-ca"] != []
+    components = rows()
+    node.fake(adoption.adopted, return_value={"secure-port": "10257"})
+    store.promote(components[A]["home"], node.run(store.prepare, components[A]))
+    assert trust.accepts(components)["serving-ca"] == trust.accepts({A: components[A]})["serving-ca"] != []

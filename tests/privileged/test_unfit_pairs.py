@@ -11,7 +11,7 @@ def errors(node, rows):
 
     def check(component, files):
         node.opts["pillar"][PKI] |= files
-        return "\n".join(node.core.problems(rows()[component])["errors"])
+        return "\n".join(node.problems(rows()[component])["errors"])
 
     return check
 

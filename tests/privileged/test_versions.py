@@ -6,7 +6,11 @@ import time
 
 import pytest
 
+from k8s_core.machine.clients import neighbours
 from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.machine.generation import disk, store
+from k8s_core.machine.preflight import suite, versions
+from k8s_core.model.checks import skew
 
 A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 
@@ -56,52 +60,49 @@ A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
         ({"etcd": "3.6.1"}, {"etcd": "3.7.3"}, {}, ["etcd 3.6.1 would be a minor-release downgrade"]),
     ],
 )
-def test_releases_move_as_the_version_skew_policy_says(core, declared, live, others, says):
-    found = core["model.checks.skew.version_refusals"](declared, live, others)
+def test_releases_move_as_the_version_skew_policy_says(declared, live, others, says):
+    found = skew.version_refusals(declared, live, others)
     assert len(found) == len(says), found
     for part in says:
         assert any(part in line for line in found), found
     assert all(line.startswith("kubernetes_controller:") and '{"rollout": {"ignore": [' in line for line in found)
-    assert core["model.checks.skew.version_refusals"](declared, live, others, ["skew", "downgrade"]) == []
+    assert skew.version_refusals(declared, live, others, ["skew", "downgrade"]) == []
 
 
-def test_an_etcd_that_goes_back_is_told_so_before_the_override(core):
-    (said,) = core["model.checks.skew.version_refusals"]({"etcd": "3.6.16"}, {"etcd": "3.7.3"}, {})
+def test_an_etcd_that_goes_back_is_told_so_before_the_override():
+    (said,) = skew.version_refusals({"etcd": "3.6.16"}, {"etcd": "3.7.3"}, {})
     before, _, after = said.partition("run `etcdctl downgrade enable 3.6` on one controller, and wait until ")
     assert "3.7.3 is live" in before
     assert '"ignore"' not in before
     assert "shows storageVersion 3.6.0 for each member. Only then override this check. To override this for one run: " in after
-    (said,) = core["model.checks.skew.version_refusals"]({A: "1.36.3"}, {A: "1.37.2"}, {})
+    (said,) = skew.version_refusals({A: "1.36.3"}, {A: "1.37.2"}, {})
     assert "etcdctl" not in said
 
 
-def test_each_refusal_is_overruled_by_its_own_word(core):
+def test_each_refusal_is_overruled_by_its_own_word():
     both = ({A: "1.35.3"}, {A: "1.37.2"}, {})
-    refusals = core["model.checks.skew.version_refusals"]
-    assert ["downgrade" in line for line in refusals(*both, ignore=["skew"])] == [True]
-    assert ['"skew"' in line for line in refusals(*both, ignore=["downgrade"])] == [True]
+    assert ["downgrade" in line for line in skew.version_refusals(*both, ignore=["skew"])] == [True]
+    assert ['"skew"' in line for line in skew.version_refusals(*both, ignore=["downgrade"])] == [True]
 
 
 @pytest.mark.parametrize(
     ("live", "release", "refused"), [("1.36.3", "1.37.2", True), ("1.37.0", "1.37.2", False), (None, "1.37.2", False)]
 )
 def test_nothing_gets_newer_than_the_api_server_that_is_live(node, rows, live, release, refused):
-    node.fake("machine.generation.disk.release", return_value=live)
+    node.fake(disk.release, return_value=live)
     row = {**rows()[S], "release": release}
-    said = node.core["machine.preflight.versions.newer_than_api"](row)
+    said = versions.newer_than_api(row)
     assert bool(said) is refused
-    assert node.core["machine.preflight.versions.newer_than_api"]({**row, "ignore": ["skew"]}) is None
-    assert node.core["machine.preflight.versions.newer_than_api"](rows()[A]) is None
+    assert versions.newer_than_api({**row, "ignore": ["skew"]}) is None
+    assert versions.newer_than_api(rows()[A]) is None
 
 
 @pytest.mark.parametrize(("seconds", "refused"), [(0, False), (4, False), (-4, False), (7, True), (-7, True), (86400, True)])
-def test_clocks_that_are_too_far_apart_are_named_both(core, seconds, refused):
+def test_clocks_that_are_too_far_apart_are_named_both(seconds, refused):
     answer = Neighbour(clock=1000.0, here=1000.5 + seconds, serves=True)
     found = [
         finding.detail
-        for finding in core["machine.preflight.suite.clock_refusals"](
-            {"controller-2": answer, "c": answer._replace(clock=None)}, 5, here="controller-1"
-        )
+        for finding in suite.clock_refusals({"controller-2": answer, "c": answer._replace(clock=None)}, 5, here="controller-1")
     ]
     assert bool(found) is refused
     for line in found:
@@ -141,13 +142,13 @@ def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, rows, api_se
     port, asked = api_server(clock=-60)
     row = rows({"apiserver": {"port": port}})[A]
     row["neighbours"] = {"controller-2": "127.0.0.1"}
-    generation, directory = node.core["machine.generation.store.prepare"](row), None
+    generation, directory = node.run(store.prepare, row), None
     if installed:
-        node.core["machine.generation.store.promote"](row["home"], generation)
+        store.promote(row["home"], generation)
     else:
-        assert node.core["machine.clients.neighbours.neighbours"](row) == {}
+        assert neighbours.neighbours(row) == {}
         directory = f"{row['home']}/generations/{generation}"
-    answer = node.core["machine.clients.neighbours.neighbours"](row, directory)["controller-2"]
+    answer = neighbours.neighbours(row, directory)["controller-2"]
     assert asked == [("/version", "kubernetes-controller-formula", True)]
     assert (answer.release, answer.serves, answer.message) == ("1.36.3", True, "")
     assert answer.here - answer.clock == pytest.approx(60, abs=2)
@@ -165,7 +166,7 @@ def test_a_neighbour_that_does_not_tell_is_no_traceback(node, rows, api_server, 
     port, _ = api_server(**(answers or {}))
     row = rows({"apiserver": {"port": port if answers else 1}})[A]
     row["neighbours"] = {"controller-2": "127.0.0.1"}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    answer = node.core["machine.clients.neighbours.neighbours"](row)["controller-2"]
+    store.promote(row["home"], node.run(store.prepare, row))
+    answer = neighbours.neighbours(row)["controller-2"]
     assert (answer.release, answer.serves) == (None, serves)
     assert says in answer.message

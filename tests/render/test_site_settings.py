@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from k8s_core.machine.rollout import balancer
 from k8s_core.model.config import salt_settings
 from k8s_core.model.runs.request import RUNNER_ONLY, Workflow
 from tests.support import ROOT
@@ -203,18 +204,16 @@ def test_bare_machine_names_what_keeps_modules_out(machines, setting, value):
 def test_endpoint_files_ignore_jinja_env(controller):
     minion = controller(EVERYTHING, kubernetes_controller_known=True)
     (state,) = [chunk for chunk in compiled(minion, "endpoint") if chunk["state"] == "k8s_endpoint"]
-    contents = minion.core["machine.rollout.balancer.contents"]
-    expected = contents(state["api"], state["words"])
+    expected = minion.run(balancer.contents, state["api"], state["words"])
     with configured(minion, {"jinja_env": {"trim_blocks": True, "line_comment_prefix": "#"}}):
-        assert contents(state["api"], state["words"]) == expected
+        assert minion.run(balancer.contents, state["api"], state["words"]) == expected
 
 
 def test_endpoint_files_ignore_the_order_of_the_controllers(controller):
     """The SLS passes them sorted, and the survey as the pillar has them."""
     minion = controller(EVERYTHING, kubernetes_controller_known=True)
     (state,) = [chunk for chunk in compiled(minion, "endpoint") if chunk["state"] == "k8s_endpoint"]
-    contents, controllers = (
-        minion.core["machine.rollout.balancer.contents"],
-        dict(reversed(state["words"]["controllers"].items())),
+    controllers = dict(reversed(state["words"]["controllers"].items()))
+    assert minion.run(balancer.contents, state["api"], {**state["words"], "controllers": controllers}) == minion.run(
+        balancer.contents, state["api"], state["words"]
     )
-    assert contents(state["api"], {**state["words"], "controllers": controllers}) == contents(state["api"], state["words"])

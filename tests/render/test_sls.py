@@ -11,7 +11,9 @@ import yaml
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from k8s_core.machine.generation import cluster_mark
 from k8s_core.model.runs.request import RUNNER_ONLY, Options, Workflow
+from k8s_core.system import synced
 from tests.support import ROOT
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
@@ -213,10 +215,10 @@ def test_a_node_without_the_modules_is_synced_first_or_says_so(rendering, sls, t
 def test_stale_modules_are_synced_once(rendering, declared, sls):
     master = "orchestrate" in sls
     one = rendering(master=master)
-    one.fake("system.synced.is_stale", return_value=True)
+    one.fake(synced.is_stale, return_value=True)
     assert next(iter(next(iter(one.render(sls)[1].values())))) == "saltutil.sync_utils"
     one = rendering(master=master, pillar={"kubernetes_controller": declared, "kubernetes_controller_synced": True})
-    one.fake("system.synced.is_stale", return_value=True)
+    one.fake(synced.is_stale, return_value=True)
     ((_, body),) = one.render(sls)[1].items()
     assert list(body) == ["test.configurable_test_state"]
 
@@ -318,7 +320,7 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     mark = {"state": "founded", "nodes": {"controller-2": "10.8.0.102"}}
     told = {"kubernetes_controller": pillar, "kubernetes_controller_known": known}
     one = rendering(pillar=told)
-    one.fake("machine.generation.cluster_mark.mark", return_value=mark)
+    one.fake(cluster_mark.mark, return_value=mark)
     high = one.render("kubernetes_controller.endpoint")[1]
     assert ("HAProxy and keepalived run as declared" in high) is known
     assert ("keepalived waits until the other controllers have this one as a peer" in high) is not known

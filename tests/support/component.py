@@ -6,7 +6,15 @@ from unittest import mock
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import progress, readiness
+from k8s_core.machine.etcd import restart_lock, snapshot
+from k8s_core.machine.generation import build, disk, service, store
+from k8s_core.machine.preflight import published
+from k8s_core.machine.probe import foreign, gate, redundancy
+from k8s_core.machine.rehearsal import steps
+from k8s_core.machine.rollout import decision
 from k8s_core.model.controllers.causes import Check, failed
+from k8s_core.system import processes
 from k8s_core.system.processes import Process
 
 STATE = "k8s_component.running"
@@ -19,18 +27,21 @@ class Systemd:
         self.row, self.unit, self.pid, self.started, self.enabled, self.stranger = row, None, 0, None, False, None
         self.sick, self.refuses, self.log, self.steps, self.exposed = None, None, [], [], False
         self.other_binary = self.other_account = False
-        for name in ("of_unit", "of_another_account", "restart"):
-            minion.fake(f"system.processes.{name}", getattr(self, name))
-        for name in ("unit_differs", "unit_exposed", "replaced", "install_unit"):
-            minion.fake(f"machine.generation.service.{name}", getattr(self, name))
-        minion.fake("machine.probe.foreign.process", self.foreign)
-        self.wait = minion.fake("machine.probe.gate.wait", self.gate)
-        minion.fake("machine.probe.gate.probe", self.gate)
-        minion.fake("machine.clients.readiness.serves", return_value=False)
-        self.tell = minion.fake("machine.clients.progress.tell", lambda job, name, step, said, **facts: self.steps.append(step))
-        self.rehearsal = minion.fake("machine.rehearsal.steps.alone", return_value={})
-        self.published = minion.fake("machine.preflight.published.publish", return_value=True)
-        self.snapshot = minion.fake("machine.etcd.snapshot.keep", return_value="/a/snapshot.db")
+        minion.fake(processes.of_unit, self.of_unit)
+        minion.fake(processes.of_another_account, self.of_another_account)
+        minion.fake(processes.restart, self.restart)
+        minion.fake(service.unit_differs, self.unit_differs)
+        minion.fake(service.unit_exposed, self.unit_exposed)
+        minion.fake(service.replaced, self.replaced)
+        minion.fake(service.install_unit, self.install_unit)
+        minion.fake(foreign.process, self.foreign)
+        self.wait = minion.fake(gate.wait, self.gate)
+        minion.fake(gate.probe, self.gate)
+        minion.fake(readiness.serves, return_value=False)
+        self.tell = minion.fake(progress.tell, lambda job, name, step, said, **facts: self.steps.append(step))
+        self.rehearsal = minion.fake(steps.alone, return_value={})
+        self.published = minion.fake(published.publish, return_value=True)
+        self.snapshot = minion.fake(snapshot.keep, return_value="/a/snapshot.db")
 
     @property
     def live_unit(self):
@@ -94,30 +105,29 @@ class Component:
 
     def try_(self, testmode, row=None, again=True):
         """Apply in the mode of the test. Of what a rollout would leave out, no run may have anything to tell."""
-        rests = self.minion.core["machine.rollout.decision._is_converged"](row or self.row)
+        rests = self.minion.run(decision._is_converged, row or self.row)
         ret = self.apply(testmode, self.minion, STATE, self.name, component=row or self.row, again=again)
         assert not rests or (ret.result, ret.changes) == (True, {})
         return ret
 
     def gets_turn(self, confirmations=None):
         """Let it have the lock, as all neighbours are ready. The lock is lost after so many ``confirmations``."""
-        self.minion.fake("machine.probe.redundancy.wait")
-        names = self.minion.core.names("machine.etcd.restart_lock")
-        holder = mock.create_autospec(names["Holder"], instance=True)
+        self.minion.fake(redundancy.wait)
+        holder = mock.create_autospec(restart_lock.Holder, instance=True)
         if confirmations is not None:
-            holder.confirm.side_effect = [None] * confirmations + [names["LockLost"]("the restart lock was lost")]
-        return self.minion.fake("machine.etcd.restart_lock.acquire", return_value=holder)
+            holder.confirm.side_effect = [None] * confirmations + [restart_lock.LockLost("the restart lock was lost")]
+        return self.minion.fake(restart_lock.acquire, return_value=holder)
 
     def links(self):
-        return self.minion.core["machine.generation.disk.links"](str(self.home))
+        return disk.links(str(self.home))
 
     def digest(self, row=None):
-        return self.minion.core["machine.generation.build.digest"](row or self.row)
+        return self.minion.run(build.digest, row or self.row)
 
     def promote(self, row=None, link="live"):
         """Do what a run does that is killed after its promotion."""
-        name = self.minion.core["machine.generation.store.prepare"](row or self.row)
-        self.minion.core["machine.generation.store.promote"](str(self.home), name, link=link)
+        name = self.minion.run(store.prepare, row or self.row)
+        store.promote(str(self.home), name, link=link)
         return name
 
 

@@ -1,10 +1,10 @@
 """Loads the checkout with Salt's own loader and state compiler, as a minion does, but without a daemon."""
 
 import copy
-import importlib
 import inspect
 import itertools
 import shutil
+import sys
 from types import SimpleNamespace
 from unittest import mock
 
@@ -13,69 +13,41 @@ import salt.config
 import salt.state
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.generation import build
+from k8s_core.machine.preflight import suite
+from k8s_core.system.loader import JOB
 from tests.support import ROOT
 
 NUMBERS = itertools.count()
 GRAINS = {"os": "Debian", "os_family": "Debian", "kernel": "Linux", "cpuarch": "x86_64", "osarch": "amd64", "init": "systemd"}
-CORE_FAKES = []  # (module of the core, name, real function)
+CORE_FAKES = {}  # {fake: the function of the core that it has replaced}
 
 
-class Core:
-    """The functions of the core by ``AREA.MODULE.FUNCTION``, run as if this minion's Salt had called them."""
-
-    def __init__(self, loader):
-        self._loader = loader
-
-    def __getitem__(self, name):
-        module, function = in_core(name)
-        return lambda *args, **kw: self._loader.run(in_job, getattr(module, function), *args, **kw)
-
-    def problems(self, row):
-        """Return what the preflight finds wrong with a component alone."""
-        try:
-            directory = self["machine.generation.build.draft"](row)
-        except CommandExecutionError as exc:
-            return {"errors": [str(exc)], "warnings": []}
-        try:
-            return self.by_severity(self["machine.preflight.suite.problems"](row, directory))
-        finally:
-            shutil.rmtree(directory)
-
-    @staticmethod
-    def by_severity(findings):
-        """Return the details of the preflight's findings: ``errors``, ``warnings`` and, if there are any, ``notes``."""
-        details = {"errors": [], "warnings": []}
-        for finding in findings:
-            severity = "warnings" if finding.cause == "ChangeRisky" else "notes" if finding.uncertain else "errors"
-            details.setdefault(severity, []).append(finding.detail)
-        return details
-
-    @staticmethod
-    def names(module):
-        """Return the namespace of a module of the core (``AREA.MODULE``), to exchange what is in it."""
-        return vars(importlib.import_module(f"k8s_core.{module}"))
-
-
-def in_job(function, *args, **kw):
-    """Call a function of the core as an entry point does: the job is its first argument, or is in each component."""
-    job = importlib.import_module("k8s_core.system.loader").JOB
-    for value in (*args, *kw.values()):
-        entries = value.get("components", value).values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-        for entry in (value, *entries):
-            if isinstance(entry, dict) and ("name" in entry and "home" in entry or "mirror_key" in entry):
-                entry["job"] = job
-    return function(*[job] * (next(iter(inspect.signature(function).parameters), "") == "job"), *args, **kw)
-
-
-def in_core(name):
-    """Return module and name of a function of the core."""
-    module, _, function = name.rpartition(".")
-    return importlib.import_module(f"k8s_core.{module}"), function
+def fake_in_core(function, **behaviour):
+    """Replace a function in the module that defines it, until the test ends. A fake may be replaced again."""
+    real = CORE_FAKES.get(function, function)
+    module = sys.modules[real.__module__]
+    current = getattr(module, real.__name__, None)
+    assert CORE_FAKES.get(current, current) is real, f"{real} is not in {module}: it is patched, or the core was imported again"
+    fake = mock.create_autospec(real, **behaviour)
+    CORE_FAKES[fake] = real
+    setattr(module, real.__name__, fake)
+    return fake
 
 
 def end_core_fakes():
     while CORE_FAKES:
-        setattr(*CORE_FAKES.pop())
+        _, real = CORE_FAKES.popitem()
+        setattr(sys.modules[real.__module__], real.__name__, real)
+
+
+def by_severity(findings):
+    """Return the details of the preflight's findings: ``errors``, ``warnings`` and, if there are any, ``notes``."""
+    details = {"errors": [], "warnings": []}
+    for finding in findings:
+        severity = "warnings" if finding.cause == "ChangeRisky" else "notes" if finding.uncertain else "errors"
+        details.setdefault(severity, []).append(finding.detail)
+    return details
 
 
 class Minion:
@@ -112,23 +84,44 @@ class Minion:
         self.compiler = self.highstate.state
         self.modules = self.compiler.functions
         self.opts = self.compiler.opts
-        self.core = Core(self.modules)
         self._real = []
 
-    def fake(self, name, side_effect=None, **kw):
-        """
-        Put a fake with the signature of the real function in its place: of the core (``AREA.MODULE.FUNCTION``) for all who call
-        it, until the test ends, and of Salt's own functions for this minion.
-        """
-        if name.count(".") >= 2:
-            module, function = in_core(name)
-            real = next(
-                (real for known, called, real in CORE_FAKES if (known, called) == (module, function)), getattr(module, function)
+    def run(self, function, /, *args, **kw):
+        """Call a function of the core as an entry point does: the job is its first argument, or is in each component."""
+        for value in (*args, *kw.values()):
+            entries = (
+                value.get("components", value).values() if isinstance(value, dict) else value if isinstance(value, list) else ()
             )
-            fake = mock.create_autospec(real, side_effect=side_effect, **kw)
-            CORE_FAKES.append((module, function, getattr(module, function)))
-            setattr(module, function, fake)
-            return fake
+            for entry in (value, *entries):
+                if isinstance(entry, dict) and ("name" in entry and "home" in entry or "mirror_key" in entry):
+                    entry["job"] = JOB
+        if next(iter(inspect.signature(function).parameters), "") == "job":
+            args = (JOB, *args)
+        return self.modules.run(function, *args, **kw)
+
+    def problems(self, row):
+        """Return what the preflight finds wrong with a component alone."""
+        try:
+            directory = self.run(build.draft, row)
+        except CommandExecutionError as exc:
+            return {"errors": [str(exc)], "warnings": []}
+        try:
+            return by_severity(self.run(suite.problems, row, directory))
+        finally:
+            shutil.rmtree(directory)
+
+    def fake(self, function, side_effect=None, **kw):
+        """
+        Replace a function by a fake with its signature, and return the fake.
+
+        A function of the core is replaced for all callers until the test ends. One of Salt's is given by its name, such as
+        ``"cmd.run"``, and is replaced for this minion only.
+        """
+        if callable(function):
+            return fake_in_core(function, side_effect=side_effect, **kw)
+        return self._fake_in_salt(function, side_effect, **kw)
+
+    def _fake_in_salt(self, name, side_effect, **kw):
         real = next((function for _, known, function in self._real if known == name), self.modules[name].func)
         fake = mock.create_autospec(real, side_effect=side_effect, **kw)
         fake.__module__ = real.__module__

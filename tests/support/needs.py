@@ -15,7 +15,8 @@ from tests.support import ROOT
 QUICK = [
     "unit",
     "contract/test_contract.py",
-    *(f"render/test_{name}.py" for name in ("documentation", "documents", "layers", "manual_claims", "manual_index", "recipes")),
+    *(f"render/test_{name}.py" for name in ("documentation", "documents", "manual_claims", "manual_index", "recipes")),
+    *(f"render/test_{name}.py" for name in ("imports", "layers")),
 ]
 # Programs of the packages that every Debian and Ubuntu has. openssl comes with python3-venv, by way of ca-certificates.
 BASIC = """

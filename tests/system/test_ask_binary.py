@@ -6,6 +6,9 @@ import socket
 
 import pytest
 
+from k8s_core.machine.generation import build
+from k8s_core.machine.preflight import accepted
+from k8s_core.model.config.grammar import flags as grammar_flags
 from k8s_core.model.controllers.causes import Cause
 
 GOOD = {"errors": [], "warnings": []}
@@ -21,9 +24,9 @@ def ask(node, rows, real_binaries):
         os.makedirs(os.path.dirname(row["binary"]), exist_ok=True)
         if not os.path.exists(row["binary"]):
             os.symlink(real_binaries[name], row["binary"])
-        directory = node.core["machine.generation.build.draft"](row)
+        directory = node.run(build.draft, row)
         try:
-            findings = node.core["machine.preflight.accepted.problems"](row, directory)
+            findings = node.run(accepted.problems, row, directory)
         finally:
             shutil.rmtree(directory)
         causes = {"errors": Cause.REFUSED, "warnings": Cause.RISKY}
@@ -135,24 +138,24 @@ def test_what_a_binary_refuses_is_one_sentence_with_its_pillar_key(ask, wrong, s
     assert "/run/" not in answer["errors"][0]
 
 
-def test_the_flags_that_are_repeated_are_those_that_the_binaries_say(core, real_binaries):
+def test_the_flags_that_are_repeated_are_those_that_the_binaries_say(node, real_binaries):
     """By type, or by a word in --help: the table of the configuration cannot go stale."""
-    table = set(core.names("model.config.grammar.flags")["REPEATED"])
+    table = set(grammar_flags.REPEATED)
     words, found = ("Repeat this flag", "flag multiple times", "specified multiple times"), set()
     for name in COMPONENTS[:3]:
-        for flag, said in core["machine.preflight.accepted.options"](real_binaries[name])["flags"].items():
+        for flag, said in node.run(accepted.options, real_binaries[name])["flags"].items():
             many = said["type"] in ("stringArray", "namedCertKey") or any(one in said["help"] for one in words)
             found |= {flag} if many else set()
-    said = core["machine.preflight.accepted.options"](real_binaries["etcd"])["flags"]
+    said = node.run(accepted.options, real_binaries["etcd"])["flags"]
     found |= {flag for flag, one in said.items() if "times" in one["help"].lower()}
     assert found == table
 
 
-def test_the_flags_that_are_lists_are_those_that_the_binaries_say(core, real_binaries):
-    options = [core["machine.preflight.accepted.options"](real_binaries[name])["flags"] for name in COMPONENTS]
+def test_the_flags_that_are_lists_are_those_that_the_binaries_say(node, real_binaries):
+    options = [node.run(accepted.options, real_binaries[name])["flags"] for name in COMPONENTS]
     lists = {flag for flags in options[:3] for flag, option in flags.items() if option["type"] == "strings"}
     trimmed = {"emulated-version", "min-compatibility-version", "strict-transport-security-directives"}  # by Kubernetes itself
-    table = set(core.names("model.config.grammar.flags")["LISTS"])
+    table = set(grammar_flags.LISTS)
     assert lists - trimmed <= table
     assert table - lists <= set(options[3])
 
@@ -178,8 +181,8 @@ def test_repeated_flags_pass_with_their_order_and_a_list_for_one_value_does_not(
 
 
 @pytest.mark.parametrize("name", COMPONENTS[:3])
-def test_the_lists_of_the_defaults_are_lists_for_the_binaries(core, real_binaries, rows, defaults, name):
-    known = core["machine.preflight.accepted.options"](real_binaries[name])["flags"]
+def test_the_lists_of_the_defaults_are_lists_for_the_binaries(node, real_binaries, rows, defaults, name):
+    known = node.run(accepted.options, real_binaries[name])["flags"]
     declared = defaults[rows(binaries=False)[name]["key"]]["settings"]
     lists = {flag: known[flag]["type"] for flag, value in declared.items() if isinstance(value, (list, dict))}
     assert lists
@@ -278,7 +281,7 @@ def test_a_truncated_binary_is_one_sentence(node, rows, real_binaries, size, tmp
     with open(real_binaries["kube-apiserver"], "rb") as whole, open(row["binary"], "wb") as part:
         part.write(whole.read(size))
     os.chmod(row["binary"], 0o755)
-    answer = node.core.problems(row)
+    answer = node.problems(row)
     (sentence,) = answer["errors"]
     assert sentence.startswith(f"kube-apiserver 1.37.2: {row['binary']} ")
     assert "damaged" in sentence

@@ -8,6 +8,10 @@ import time
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import etcdctl, readiness
+from k8s_core.machine.etcd import quota, restart_lock, survey
+from k8s_core.machine.generation import build, store
+from k8s_core.machine.preflight import etcd_safety
 from k8s_core.system import https
 from tests.support import TIMEOUT_S
 
@@ -36,16 +40,14 @@ def member(real_binaries, authorities, tmp_path_factory):
 def ask(node, rows, real_binaries, member):
     """Return a function: what is said of these etcd servers, for the material that the pillar has by now."""
 
-    def asked(*servers, function="machine.preflight.etcd_safety.access", serves=True, managed=False, **material):
+    def asked(*servers, serves=True, managed=False, **material):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
-        node.fake("machine.clients.readiness.serves", return_value=serves)
+        node.fake(readiness.serves, return_value=serves)
         components = rows({"etcd": {"managed": managed, "servers": list(servers or [member])}})
         row = components["kube-apiserver"] = {**components["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
-        directory = node.core["machine.generation.build.draft"](row)
+        directory = node.run(build.draft, row)
         try:
-            if function == "machine.preflight.etcd_safety.access":
-                return node.core[function](components, directory)
-            return node.core[function](row, directory=directory)
+            return node.run(etcd_safety.access, components, directory)
         finally:
             subprocess.run(["rm", "-r", directory], check=True)
 
@@ -103,13 +105,13 @@ def test_what_was_put_is_got_and_a_reason_is_an_exception(node, rows, real_binar
     ask()
     row = {**rows({"etcd": {"managed": False, "servers": [member]}})["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.core["machine.clients.etcdctl.get"](row, "/a/")
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
-    node.core["machine.clients.etcdctl.put"](row, "/a/b", '{"x": "ü"}')
-    node.core["machine.clients.etcdctl.put"](row, "/b", "c")
-    assert node.core["machine.clients.etcdctl.get"](row, "/a/") == {"/a/b": '{"x": "ü"}'}
+        node.run(etcdctl.get, row, "/a/")
+    node.run(store.promote, row["home"], node.run(store.prepare, row))
+    node.run(etcdctl.put, row, "/a/b", '{"x": "ü"}')
+    node.run(etcdctl.put, row, "/b", "c")
+    assert node.run(etcdctl.get, row, "/a/") == {"/a/b": '{"x": "ü"}'}
     with pytest.raises(CommandExecutionError, match="nowhere: No such file or directory"):
-        node.core["machine.clients.etcdctl.get"]({**row, "etcdctl": "/nowhere"}, "/a/")
+        node.run(etcdctl.get, {**row, "etcdctl": "/nowhere"}, "/a/")
 
 
 @pytest.mark.parametrize("allowed", [{}, {"peer-cert-allowed-hostname": "etcd-peer"}], ids=["any certificate", "members only"])
@@ -161,12 +163,12 @@ def small(node, rows, real_binaries):
     settings |= {"listen-peer-urls": url(23801), "unsafe-no-fsync": True}
     row = rows({"controllers": alone, "etcd": {"settings": settings}})["etcd"]
     row |= {"etcdctl": str(real_binaries["etcdctl"]), "address": "127.0.0.1"}
-    node.core["machine.generation.store.promote"](row["home"], node.core["machine.generation.store.prepare"](row))
+    node.run(store.promote, row["home"], node.run(store.prepare, row))
     first = {"initial-advertise-peer-urls": url(23801), "initial-cluster": f"controller-1={url(23801)}"}
     command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**row["settings"], **first}.items())]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     deadline = time.monotonic() + TIMEOUT_S
-    while not node.core["machine.etcd.quota.ask"](row) and time.monotonic() < deadline:
+    while not node.run(quota.ask, row) and time.monotonic() < deadline:
         time.sleep(0.2)
     yield row
     process.kill()
@@ -174,35 +176,34 @@ def small(node, rows, real_binaries):
 
 
 def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_has_room(node, small):
-    core = node.core
-    access = core["machine.clients.etcdctl.environment"](small)
-    assert core["machine.etcd.quota.state"](small)[0] is True
+    access = node.run(etcdctl.environment, small)
+    assert node.run(quota.state, small)[0] is True
     put, value = [small["etcdctl"], "put", "/a"], b"x" * 10**6
     while not (done := subprocess.run(put, env=access, input=value, capture_output=True, check=False)).returncode:
         pass
     assert b"database space exceeded" in done.stderr
-    ok, said = core["machine.etcd.quota.state"](small)
+    ok, said = node.run(quota.state, small)
     assert not ok and "of 15.3 MiB" in said and "`salt-run k8s_rollout.defragment`" in said
-    assert set(core["machine.clients.etcdctl.complaints"](small).values()) == {None}
-    assert all(one["healthy"] for one in core["machine.etcd.survey.survey"](small)["asked"].values())
+    assert set(node.run(etcdctl.complaints, small).values()) == {None}
+    assert all(one["healthy"] for one in node.run(survey.survey, small)["asked"].values())
     with pytest.raises(CommandExecutionError, match="A full etcd cannot store a lock"):
-        core["machine.etcd.restart_lock.acquire"](small)
-    assert core["machine.etcd.quota.outlook"](small)[0] == "full"
-    core["machine.etcd.quota.compact"](small)
-    core["machine.etcd.quota.compact"](small)
-    core["machine.etcd.quota.defragment"](small)
-    assert core["machine.etcd.quota.outlook"](small)[0] == "disarm"
-    core["machine.etcd.quota.disarm"](small)
-    assert core["machine.etcd.quota.state"](small)[0] is True
-    core["machine.etcd.restart_lock.acquire"](small).end()
+        node.run(restart_lock.acquire, small)
+    assert node.run(quota.outlook, small)[0] == "full"
+    node.run(quota.compact, small)
+    node.run(quota.compact, small)
+    node.run(quota.defragment, small)
+    assert node.run(quota.outlook, small)[0] == "disarm"
+    node.run(quota.disarm, small)
+    assert node.run(quota.state, small)[0] is True
+    node.run(restart_lock.acquire, small).end()
 
 
 def test_frozen_holder_notices_that_its_lock_has_expired(node, small):
-    holder = node.core["machine.etcd.restart_lock.acquire"](small)
+    holder = node.run(restart_lock.acquire, small)
     node.modules.run(holder.confirm)
     os.kill(holder.pid, signal.SIGSTOP)
     try:
-        access = node.core["machine.clients.etcdctl.environment"](small)
+        access = node.run(etcdctl.environment, small)
         subprocess.run([small["etcdctl"], "lease", "revoke", holder.key.rpartition("/")[2]], env=access, check=True)
         assert holder.runs()
         with pytest.raises(CommandExecutionError, match="the restart lock was lost"):

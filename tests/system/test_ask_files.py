@@ -5,6 +5,8 @@ import shutil
 
 import pytest
 
+from k8s_core.machine.generation import build
+from k8s_core.machine.preflight import accepted
 from k8s_core.model.controllers.causes import Cause
 
 GARBAGE = {"kubeconfig": {"kubeconfig": None, "text": "kind: Garbage\n"}}
@@ -25,7 +27,7 @@ def test_preflight_refuses_a_broken_file(node, rows, real_binaries, name, layer,
     row = rows(layer, binaries=False)[name]
     os.makedirs(os.path.dirname(row["binary"]))
     os.symlink(real_binaries[name], row["binary"])
-    (error,) = [error for error in node.core.problems(row)["errors"] if reason in error]
+    (error,) = [error for error in node.problems(row)["errors"] if reason in error]
     assert f"{name} 1.37.2 refuses it" in error
 
 
@@ -41,8 +43,8 @@ def test_api_server_is_asked_for_the_fields_of_an_audit_policy_that_it_ignores(n
         if not os.path.exists(row["binary"]):
             os.makedirs(os.path.dirname(row["binary"]))
             os.symlink(real_binaries["kube-apiserver"], row["binary"])
-        directory = node.core["machine.generation.build.draft"](row)
-        findings = node.core["machine.preflight.accepted.problems"](row, directory)
+        directory = node.run(build.draft, row)
+        findings = node.run(accepted.problems, row, directory)
         return row, directory, [(finding.cause, finding.detail) for finding in findings]
 
     def make_live(row, directory):

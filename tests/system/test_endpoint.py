@@ -13,6 +13,7 @@ import pytest
 from kclab import packages
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.rollout import balancer
 from tests.support import ROOT
 from tests.support.nodes import vrrp
 from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, merge
@@ -116,8 +117,8 @@ def check(endpoint, node, disk, rows):
         words = {"id": minion, "controllers": {minion: f"{network}1", "other": f"{network}2"}, "peers": [f"{network}2"]}
         words |= {"interface": interface, "address": f"{network}100", "port": 8443, "api_port": 6443}
         name = f"{program}.conf"
-        controller.write(f"/root/{name}", node.core["machine.rollout.balancer.contents"](api, words)[name].text)
-        options = node.core.names("machine.rollout.balancer")["CHECKS"][program]
+        controller.write(f"/root/{name}", node.run(balancer.contents, api, words)[name].text)
+        options = balancer.CHECKS[program]
         return controller.exec([program, *options, f"/root/{name}"], check=False)
 
     return run

@@ -71,7 +71,7 @@ def api_server(node, rows, real_binaries, authorities, server, monkeypatch):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
         row = rows({"etcd": {"managed": False, "servers": [server]}})["kube-apiserver"]
         row["etcdctl"] = str(real_binaries["etcdctl"])
-        store.promote(row["home"], node.core["machine.generation.store.prepare"](row))
+        store.promote(row["home"], node.run(store.prepare, row))
         return row
 
     return make

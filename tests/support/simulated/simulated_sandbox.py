@@ -13,10 +13,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from k8s_core.machine.rehearsal import canaries, questions, steps
+from k8s_core.machine.clients import apiserver, progress, readiness
+from k8s_core.machine.etcd import snapshot
+from k8s_core.machine.probe import storage
+from k8s_core.machine.rehearsal import canaries, exercises, questions, release, sandbox, steps
 from k8s_core.model.config.schema import API, MANAGER
 from k8s_core.model.controllers.causes import Check, failed
-from k8s_core.system import waiting
+from k8s_core.system import processes, waiting
 from k8s_core.system.processes import Process
 
 Object = dict[str, Any]
@@ -74,19 +77,23 @@ class Simulation:
         self.manage: Callable[[ControlPlane, float], object] = lambda plane, seconds: None
         self.admit: Callable[[ControlPlane, Object], str] = lambda plane, pod: ""
         self.crash: Callable[[ControlPlane, str], str] = lambda plane, name: ""
-        for name in ("build", "leave", "restore", "adapt", "start", "inside"):
-            minion.fake(f"machine.rehearsal.sandbox.{name}", getattr(self, f"_{name}"))
-        for name in ("sandbox.bound", "sandbox.leave_out", "steps._check_apiserver", "exercises.controllers"):
-            minion.fake(f"machine.rehearsal.{name}", return_value=None)
-        for name in ("sandbox.out_of_memory", "sandbox.lost_lease", "release.unserved"):
-            minion.fake(f"machine.rehearsal.{name}", return_value=[])
-        minion.fake("machine.probe.storage.unreadable_object", return_value=None)
-        minion.fake("system.processes.of_unit", return_value=Process(pid=1))
-        minion.fake("machine.rehearsal.exercises.kms", return_value=None)
-        minion.fake("machine.clients.readiness.serves", return_value=True)
-        minion.fake("machine.clients.progress.tell", return_value=None)
-        minion.fake("machine.etcd.snapshot.save", self._save)
-        monkeypatch.setattr("k8s_core.machine.clients.apiserver.request", self._request)
+        minion.fake(sandbox.build, self._build)
+        minion.fake(sandbox.leave, self._leave)
+        minion.fake(sandbox.restore, self._restore)
+        minion.fake(sandbox.adapt, self._adapt)
+        minion.fake(sandbox.start, self._start)
+        minion.fake(sandbox.inside, self._inside)
+        for function in (sandbox.bound, sandbox.leave_out, steps._check_apiserver, exercises.controllers):
+            minion.fake(function, return_value=None)
+        for function in (sandbox.out_of_memory, sandbox.lost_lease, release.unserved):
+            minion.fake(function, return_value=[])
+        minion.fake(storage.unreadable_object, return_value=None)
+        minion.fake(processes.of_unit, return_value=Process(pid=1))
+        minion.fake(exercises.kms, return_value=None)
+        minion.fake(readiness.serves, return_value=True)
+        minion.fake(progress.tell, return_value=None)
+        minion.fake(snapshot.save, self._save)
+        monkeypatch.setattr(apiserver, "request", self._request)
         monkeypatch.setattr(canaries.Canaries, "_backlog", lambda _: [])
         for module in (canaries, questions, steps, waiting):
             monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now, sleep=self._pause))

@@ -10,7 +10,7 @@ import salt.pillar
 import yaml
 
 from k8s_core.model.util.job import Job
-from k8s_core.system import loader, pillar
+from k8s_core.system import loader, pillar, salt_minion
 
 DECLARED = {"kubernetes_controller": {"release": "1", "files": {"a": {"pillar": "site:token"}}}, "site": {"token": "a"}}
 
@@ -73,7 +73,7 @@ def test_salt_gets_options_and_grains_that_another_thread_can_read(node, monkeyp
     """Salt 3006 and 3007 ask the master in one, where the names of the loader mean nothing."""
     get_pillar = mock.Mock()
     monkeypatch.setattr("salt.pillar.get_pillar", get_pillar)
-    node.core["system.salt_minion.present_pillar"]()
+    node.run(salt_minion.present_pillar)
     assert [type(argument) for argument in get_pillar.call_args.args[:2]] == [dict, dict]
 
 

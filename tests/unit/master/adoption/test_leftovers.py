@@ -14,6 +14,7 @@ import pytest
 from k8s_core.machine.operations import leftovers as node
 from k8s_core.machine.report import controller_metrics
 from k8s_core.master.adoption import leftovers as master
+from k8s_core.master.backup import steps
 from k8s_core.model.pki import pem
 from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.result import Outcome
@@ -208,7 +209,7 @@ def test_adoption_is_known_while_it_is_open_and_from_its_last_backup(cluster, tm
     for name in cluster.nodes:
         cluster.machines[name].is_adopted = True
     assert all("finish=True" in cluster.run("renew_leftovers", test=test).text for test in (True, False))
-    monkeypatch.setattr("k8s_core.master.backup.steps.BackUpFirst.execute", back_up)
+    monkeypatch.setattr(steps.BackUpFirst, "execute", back_up)
     assert cluster.run("adopt", finish=True, confirm=True).errors == []
     shutil.rmtree(archive)
     (tmp_path / "saved").rename(archive)

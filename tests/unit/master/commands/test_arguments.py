@@ -16,6 +16,7 @@ from k8s_core.master.commands import execution
 from k8s_core.master.report import plan
 from k8s_core.model.backups import resources
 from k8s_core.model.config import masking
+from k8s_core.model.config.parse import clusters
 from k8s_core.model.runs import arguments, request
 
 WITH_PILLAR = ("deploy", "renew", "rotate_service_account", "rotate_issuer", "rotate_encryption")
@@ -348,5 +349,5 @@ def test_advice_shows_no_secret(salt_run, capsys, words):
 
 
 def test_fleet_names_the_matches_of_a_glob(salt_run, monkeypatch):
-    monkeypatch.setattr("k8s_core.model.config.parse.clusters.names", lambda pillar: ["test", "prod-eu", "prod-us"])
+    monkeypatch.setattr(clusters, "names", lambda pillar: ["test", "prod-eu", "prod-us"])
     assert salt_run("fleet 'prod-*'")["error"].endswith("names=prod-eu,prod-us")

@@ -18,6 +18,7 @@ from k8s_core.model.config.parse import clusters
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.util import messages
 from k8s_core.system import archives
+from k8s_core.system import pillar as system_pillar
 from tests.support import TIMEOUT_S
 
 ONE, KEY = "kubernetes_controller", "kubernetes_controller_clusters"
@@ -213,10 +214,10 @@ def test_the_faults_of_another_cluster_keep_nobody(other):
 # -- on the master -----------------------------------------------------------------------------------------------------
 
 
-def test_the_masters_overrides_replace_an_alias_in_a_nodes_pillar(core):
+def test_the_masters_overrides_replace_an_alias_in_a_nodes_pillar(node):
     stored = {"rollout": {"lock": {"ttl_s": 20, "timeout_s": 30}, "bootstrap": False}}
     overrides = {"rollout": {"turn": {"timeout_s": 5}, "found": True}}
-    declared = core["system.pillar._declared"]({"kubernetes_controller": stored, "kubernetes_controller_overrides": overrides})
+    declared = node.run(system_pillar._declared, {"kubernetes_controller": stored, "kubernetes_controller_overrides": overrides})
     assert declared == {"rollout": {"turn": {"ttl_s": 20, "timeout_s": 5}, "found": True}}
 
 
@@ -224,11 +225,11 @@ def test_the_master_loads_the_cluster_that_the_run_names(minion, defaults):
     etcd = {"interface": "lo", "etcd": {"managed": True}}
     pillar = {KEY: {"a": of("m-1", **etcd), "b": of("m-2", **etcd)}}
     one = minion({**pillar, "kubernetes_controller_cluster": "b"}, master=True)
-    assert list(one.core["system.pillar.load"](defaults)["controllers"]) == ["m-2"]
+    assert list(one.run(system_pillar.load, defaults)["controllers"]) == ["m-2"]
     one.opts["pillar"]["kubernetes_controller_cluster"] = "a"
-    assert list(one.core["system.pillar.load"](defaults)["controllers"]) == ["m-1"]
+    assert list(one.run(system_pillar.load, defaults)["controllers"]) == ["m-1"]
     del one.opts["pillar"]["kubernetes_controller_cluster"]
-    assert "This master has a, b" in one.core["system.pillar.load"](defaults)["errors"][0]
+    assert "This master has a, b" in one.run(system_pillar.load, defaults)["errors"][0]
 
 
 @pytest.fixture

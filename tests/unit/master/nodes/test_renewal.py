@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from k8s_core.master.nodes import inventory
+from k8s_core.master.nodes import inventory, manual
 from k8s_core.master.nodes.renewal import RenewNodes
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
@@ -101,7 +101,7 @@ def test_worker_that_is_no_minion_is_recorded_as_left_out(cluster):
     cluster.machines["w5"] = Machine(is_minion=False)
     cluster.run("worker", worker=WorkerArguments("w5", address("w5")))
     cluster.kubelets.copy_files("w5")
-    with mock.patch("k8s_core.master.nodes.manual.ask_kubelets", return_value=(["w5"], [])):
+    with mock.patch.object(manual, "ask_kubelets", return_value=(["w5"], [])):
         trace = cluster.run("renew", force=True)
     assert (trace.errors, unrenewed(trace)) == ([], ["w5"])
 

@@ -11,6 +11,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.cluster import csr as cluster_csr
+from k8s_core.master.pki import csr
+from k8s_core.system.pki import issue
+
 CLIENT = "kubernetes.io/kube-apiserver-client"
 KUBELET, SERVING = f"{CLIENT}-kubelet", "kubernetes.io/kubelet-serving"
 NODE = "system:node:worker-1"
@@ -31,13 +36,13 @@ def asked(signer, user=NODE, group="system:nodes", names=(), usage="client auth"
 
 
 @pytest.fixture
-def pki(resolve, core, tmp_path):
+def pki(resolve, tmp_path):
     """What the master makes, with its CSR signer."""
     found = resolve({"pki": {"directory": str(tmp_path)}}, node=None)["pki"]
     (tmp_path / "authorities").mkdir()
     path = tmp_path / "authorities/signer-ca"
-    core["system.pki.issue.make_key"](found, f"{path}.key")
-    path.with_suffix(".crt").write_text(core["system.pki.issue.public_half"](found, "signer", f"{path}.key"))
+    issue.make_key(found, f"{path}.key")
+    path.with_suffix(".crt").write_text(issue.public_half(found, "signer", f"{path}.key"))
     return found
 
 
@@ -51,8 +56,8 @@ def pki(resolve, core, tmp_path):
     ],
     ids=["user", "user for a week", "kubelet that joins", "server of a kubelet"],
 )
-def test_what_kubernetes_would_sign_is_signed_for_that_purpose_alone(core, pki, request_, usage, days):
-    found = x509.load_pem_x509_certificate(core["master.pki.csr.sign"](pki, request_).encode())
+def test_what_kubernetes_would_sign_is_signed_for_that_purpose_alone(pki, request_, usage, days):
+    found = x509.load_pem_x509_certificate(csr.sign(pki, request_).encode())
     own = x509.load_pem_x509_csr(request_["request"].encode())
     assert (found.subject, found.public_key()) == (own.subject, own.public_key())
     assert list(found.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == [usage]
@@ -78,16 +83,16 @@ def test_what_kubernetes_would_sign_is_signed_for_that_purpose_alone(core, pki, 
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_anything_else_is_refused_with_the_reason(core, pki, request_, says):
+def test_anything_else_is_refused_with_the_reason(pki, request_, says):
     with pytest.raises(CommandExecutionError, match=says):
-        core["master.pki.csr.sign"](pki, request_)
+        csr.sign(pki, request_)
 
 
-def test_of_an_answer_only_requests_count(core):
+def test_of_an_answer_only_requests_count():
     good = asked(CLIENT, "jane")
     strange = [None, {}, {**good, "name": "../x"}, {**good, "request": 1}, {**good, "expires_s": "1"}, {**good, "usages": None}]
-    assert core["master.pki.csr.shaped"]([*strange, good]) == [good]
-    assert core["master.pki.csr.shaped"]("no answer") == []
+    assert csr.shaped([*strange, good]) == [good]
+    assert csr.shaped("no answer") == []
 
 
 # -- on a controller ------------------------------------------------------------------------------------------------------
@@ -111,20 +116,19 @@ def api(node):
         found = next((one for one in items if path.endswith(f"/{one['metadata']['name']}")), {"items": items})
         return {"status": 200, "body": json.dumps(found)}
 
-    node.fake("machine.clients.apiserver.request", side_effect=answer)
+    node.fake(apiserver.request, side_effect=answer)
     return told
 
 
-def test_a_controller_tells_what_is_approved_and_waits(node, core, api):
-    assert [one["name"] for one in node.core["machine.cluster.csr.waiting"]({})] == ["waits"]
-    assert core["master.pki.csr.shaped"](node.core["machine.cluster.csr.waiting"]({}))
+def test_a_controller_tells_what_is_approved_and_waits(api):
+    assert [one["name"] for one in cluster_csr.waiting({})] == ["waits"]
+    assert csr.shaped(cluster_csr.waiting({}))
 
 
-def test_an_answer_is_a_certificate_or_a_reason_and_no_request_gets_two(node, api):
-    answer = node.core["machine.cluster.csr.answer"]
-    answer({}, "waits", "PEM", "")
-    answer({}, "waits", "", "why not")
-    answer({}, "signed", "PEM", "")
+def test_an_answer_is_a_certificate_or_a_reason_and_no_request_gets_two(api):
+    cluster_csr.answer({}, "waits", "PEM", "")
+    cluster_csr.answer({}, "waits", "", "why not")
+    cluster_csr.answer({}, "signed", "PEM", "")
     (path, signed), (_, failed) = api
     assert path == "/apis/certificates.k8s.io/v1/certificatesigningrequests/waits/status"
     assert signed["certificate"] == "UEVN"

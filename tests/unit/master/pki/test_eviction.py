@@ -4,7 +4,8 @@ import shutil
 
 import pytest
 
-from k8s_core.master.pki import eviction, material, rotation
+from k8s_core.master.pki import eviction, material, rotation, workers
+from k8s_core.model.keys import review
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
 MARK = {"state": "founded", "nodes": NODES}
@@ -31,28 +32,27 @@ LEFT = {node: address for node, address in NODES.items() if node != "controller-
         ("controller-0", NODES, True, ""),  # it left before, and was found to be taken over since
     ],
 )
-def test_a_machine_is_evicted_that_was_a_controller_and_is_none(core, minion, controllers, known, says):
-    said = core["master.pki.eviction.refusal"](minion, controllers, MARK, known)
+def test_a_machine_is_evicted_that_was_a_controller_and_is_none(minion, controllers, known, says):
+    said = eviction.refusal(minion, controllers, MARK, known)
     assert said.startswith(says) if says else said == ""
 
 
-def test_all_that_a_machine_had_is_exchanged_once(core, resolve, tmp_path):
+def test_all_that_a_machine_had_is_exchanged_once(resolve, tmp_path):
     def master(controllers):
         return resolve({"controllers": controllers}, {"pki": {"directory": str(tmp_path)}}, node=None)
 
-    core["master.pki.material.make"](master({})["pki"])
+    material.make(master({})["pki"])
     cfg = master({"controller-2": None})
-    had, make = core["master.pki.eviction.had"], core["master.pki.material.make"]
-    make(cfg["pki"])  # which takes its share away
+    material.make(cfg["pki"])  # which takes its share away
     every = ["kubernetes", "signer", "etcd", "front-proxy", "service-account"]
-    assert had(cfg["pki"], "controller-2") == (True, every)
-    assert had(cfg["pki"], "controller-9") == (False, every)
-    keys, logins = core["master.pki.eviction.by_hand"](cfg, "controller-2")
+    assert eviction.had(cfg["pki"], "controller-2") == (True, every)
+    assert eviction.had(cfg["pki"], "controller-9") == (False, every)
+    keys, logins = eviction.by_hand(cfg, "controller-2")
     assert keys.startswith("encryption-key1: what etcd stores is encrypted with it.")
     assert "backups:remotes" in logins
-    core["master.pki.rotation.exchange"](cfg["pki"], every)
-    make(cfg["pki"])
-    assert had(cfg["pki"], "controller-2") == (True, [])
+    rotation.exchange(cfg["pki"], every)
+    material.make(cfg["pki"])
+    assert eviction.had(cfg["pki"], "controller-2") == (True, [])
 
 
 @pytest.fixture
@@ -79,30 +79,29 @@ def test_a_machine_whose_copies_are_lost_may_have_had_the_ca(without_controller_
     assert eviction.had(without_controller_2, "controller-2")[1] == rotation.managed(without_controller_2)
 
 
-def test_a_worker_loses_both_cas_that_it_knows_and_gets_nothing_new(core, resolve, tmp_path):
+def test_a_worker_loses_both_cas_that_it_knows_and_gets_nothing_new(resolve, tmp_path):
     """Its files have names of their own, so it counted as a machine that had nothing."""
     cfg = resolve({"pki": {"directory": str(tmp_path)}}, node=None)
-    had, make = core["master.pki.eviction.had"], core["master.pki.material.make"]
-    make(cfg["pki"])
+    material.make(cfg["pki"])
     for name, address in (("worker-1", "10.8.0.201"), ("worker-2", "10.8.0.202")):
-        core["master.pki.material.for_worker"](cfg, name, address)
+        material.for_worker(cfg, name, address)
     for _ in range(2):  # killed in between, the same command goes on
-        assert had(cfg["pki"], "worker-1") == (True, ["kubernetes", "signer"])
-        pods, _ = core["master.pki.eviction.by_hand"](cfg, "worker-1")
+        assert eviction.had(cfg["pki"], "worker-1") == (True, ["kubernetes", "signer"])
+        pods, _ = eviction.by_hand(cfg, "worker-1")
         assert "`kubectl delete node worker-1`" in pods
-        core["master.pki.workers.withdraw"](cfg["pki"], "worker-1")
-    core["master.pki.rotation.exchange"](cfg["pki"], ["kubernetes", "signer"])
-    make(cfg["pki"])
-    assert had(cfg["pki"], "worker-1") == (True, [])
-    assert had(cfg["pki"], "worker-2") == (True, ["kubernetes", "signer"])
-    assert core["master.pki.workers.names"](cfg["pki"]) == ["worker-2"]
+        workers.withdraw(cfg["pki"], "worker-1")
+    rotation.exchange(cfg["pki"], ["kubernetes", "signer"])
+    material.make(cfg["pki"])
+    assert eviction.had(cfg["pki"], "worker-1") == (True, [])
+    assert eviction.had(cfg["pki"], "worker-2") == (True, ["kubernetes", "signer"])
+    assert workers.names(cfg["pki"]) == ["worker-2"]
 
 
 def made(name, **more):
     return {"metadata": {"name": name, "creationTimestamp": "2026-12-17T20:00:00Z"}, **more}
 
 
-def test_a_binding_to_a_role_that_can_do_all_or_give_itself_more_is_listed(core):
+def test_a_binding_to_a_role_that_can_do_all_or_give_itself_more_is_listed():
     roles = [
         made("cluster-admin", rules=[{"verbs": ["*"], "resources": ["*"]}]),
         made("of-roles", rules=[{"verbs": ["escalate"], "resources": ["clusterroles"]}]),
@@ -114,7 +113,7 @@ def test_a_binding_to_a_role_that_can_do_all_or_give_itself_more_is_listed(core)
         made(f"to-{role['metadata']['name']}", roleRef={"kind": "ClusterRole", "name": role["metadata"]["name"]}, subjects=who)
         for role in roles
     ]
-    found = core["model.keys.review.powerful"](roles, bindings)
+    found = review.powerful(roles, bindings)
     assert [(one.name, one.message) for one in found] == [
         ("to-cluster-admin", "cluster-admin for ServiceAccount default/x, User y"),
         ("to-of-roles", "of-roles for ServiceAccount default/x, User y"),
@@ -142,18 +141,18 @@ def rule(verbs, resources, group=""):
         ([{"verbs": ["get"], "nonResourceURLs": ["*"]}], False),
     ],
 )
-def test_what_gives_power_is_found_however_it_is_written(core, rules, counts):
+def test_what_gives_power_is_found_however_it_is_written(rules, counts):
     binding = made("x", roleRef={"kind": "ClusterRole", "name": "x"})
-    assert bool(core["model.keys.review.powerful"]([made("x", rules=rules)], [binding])) is counts
+    assert bool(review.powerful([made("x", rules=rules)], [binding])) is counts
 
 
-def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
+def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role():
     """Who adds himself to an old one is in the list since the break-in, too."""
     role, binding = made("x", rules=[rule("*", "*")]), made("x", roleRef={"kind": "ClusterRole", "name": "x"})
     for one, day in ((binding, "2026-12-18T00:00:00Z"), (role, "2026-12-19T00:00:00Z")):
         changes = [{"time": day}, {"time": "2026-12-20T00:00:00Z", "subresource": "status"}]
         one["metadata"]["managedFields"] = changes
-        assert core["model.keys.review.powerful"]([role], [binding])[0].made == day
+        assert review.powerful([role], [binding])[0].made == day
 
 
 @pytest.mark.parametrize(
@@ -169,5 +168,5 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
         ({"spec": {"signerName": "kubernetes.io/x"}, "status": {}}, None),
     ],
 )
-def test_of_other_objects_those_are_listed_that_give_power(core, item, said):
-    assert [one.message for one in core["model.keys.review.entries"](made("it", **item))] == ([] if said is None else [said])
+def test_of_other_objects_those_are_listed_that_give_power(item, said):
+    assert [one.message for one in review.entries(made("it", **item))] == ([] if said is None else [said])

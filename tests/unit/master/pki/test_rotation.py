@@ -1,6 +1,5 @@
 """The rotation of a CA and of the service-account key on the master: cut off anywhere it goes on, and nothing is lost."""
 
-import functools
 import itertools
 import os
 import shutil
@@ -13,7 +12,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.master.pki import material, rotation
+from k8s_core.master.pki import archive, material, rotation
+from k8s_core.model.pki import pem
+from k8s_core.system.pki import kubeconfig
 
 STEPS = ("trust", "sign", "drop", "end")
 PKI = "kubernetes_controller_pki"
@@ -29,11 +30,8 @@ class Killed(BaseException):
 class Master:
     """The directory of certificates of a cluster of one, as it was after its first rollout."""
 
-    def __init__(self, core, pki, root):
-        self.core, self.pki, self.root = core, pki, root
-
-    def __getattr__(self, name):
-        return functools.partial(getattr(material if name == "make" else rotation, name), self.pki)  # without Salt's loader
+    def __init__(self, pki, root):
+        self.pki, self.root = pki, root
 
     def text(self, name):
         return (self.root / name).read_text()
@@ -43,19 +41,19 @@ class Master:
 
     def run(self, names, until=None):
         """Do what the orchestration does to the master's files, and tell of each step when it is done."""
-        for step in self.plan(names, until=until)["steps"]:
-            self.advance(names, step)
-            self.make()
+        for step in rotation.plan(self.pki, names, until=until)["steps"]:
+            rotation.advance(self.pki, names, step)
+            material.make(self.pki)
             yield step
 
 
 @pytest.fixture(scope="module")
-def _made(core, resolve, tmp_path_factory):
+def _made(resolve, tmp_path_factory):
     root = tmp_path_factory.mktemp("master") / "pki"
     pki = resolve(ONE, {"pki": {"directory": str(root)}}, node=None)["pki"]
-    core["master.pki.material.make"](pki)
+    material.make(pki)
     shutil.copytree(root, root.with_name("fresh"))
-    return Master(core, pki, root)
+    return Master(pki, root)
 
 
 def fresh(master):
@@ -118,7 +116,7 @@ def is_signed(leaf, bundle):
 
 
 def kept(master, name):
-    return [Path(path).read_text() for path in master.core["master.pki.archive.listed"](str(master.root), name)]
+    return [Path(path).read_text() for path in archive.listed(str(master.root), name)]
 
 
 def half(name):
@@ -131,7 +129,7 @@ def assert_right(master, name, before):
     assert public(master.text(f"{base}.key")) == public(master.text(f"{base}.{kind}"))
     bundle = master.share(f"{base.rpartition('/')[2]}.{kind}")
     assert master.text(f"{base}.{kind}") in bundle
-    stands = master.core["master.pki.rotation.status"](str(master.root)).get(name, "")
+    stands = rotation.status(str(master.root)).get(name, "")
     if "trust:" in stands or "sign:" in stands:
         assert before in bundle
         assert len(bundle) > len(before)
@@ -171,7 +169,7 @@ def test_a_rotation_that_is_killed_between_any_two_changes_goes_on_to_its_end(ma
         monkeypatch.undo()
         if done:
             break
-        master.make()  # any rollout in between
+        material.make(master.pki)  # any rollout in between
         assert_right(master, name, before[kind])
         list(master.run([name]))
         assert_rotated(master, name, before["key"], before[kind])
@@ -184,7 +182,7 @@ def test_each_step_hands_out_and_signs_what_it_says(master):
     for step in master.run(["kubernetes"]):
         seen[step] = (certificates(master.share("kubernetes-ca.crt")), master.share("apiserver.crt"))
         assert master.share("kubernetes-ca.crt") == master.text("admin/kubernetes-ca.crt")
-        assert master.make() == {}
+        assert material.make(master.pki) == {}
     new = master.text("authorities/kubernetes-ca.crt")
     assert list(seen) == list(STEPS)
     assert seen["trust"][0] == certificates(old) + certificates(new)
@@ -195,13 +193,13 @@ def test_each_step_hands_out_and_signs_what_it_says(master):
     assert seen["end"][1] == seen["drop"][1] == seen["sign"][1][: len(seen["end"][1])]
 
 
-def test_who_trusts_the_former_one_only_believes_each_certificate_until_it_is_dropped(master, core):
+def test_who_trusts_the_former_one_only_believes_each_certificate_until_it_is_dropped(master):
     old = master.text("authorities/kubernetes-ca.crt")
     for step in master.run(["kubernetes"]):
         for name, usage in (("apiserver", "serverAuth"), ("apiserver-kubelet-client", "clientAuth"), ("scheduler", "clientAuth")):
             leaf, key = master.share(f"{name}.crt"), master.share(f"{name}.key")
             for trusted in (old, master.share("kubernetes-ca.crt")):
-                faults = core["model.pki.pem.problems"](leaf, key=key, authority=trusted, usage=usage)
+                faults = pem.problems(leaf, key=key, authority=trusted, usage=usage)
                 assert bool(faults) == (trusted == old and step in ("drop", "end")), (step, name, faults)
             assert len(certificates(leaf)) == (2 if step == "sign" else 1)
 
@@ -239,14 +237,12 @@ def test_a_kubelet_that_knows_the_former_ca_only_lets_the_api_server_in_until_it
         assert (said == "") is (step in ("trust", "sign")), (step, said)
 
 
-def test_the_operators_kubeconfig_shows_the_former_cas_word_too(master, core):
+def test_the_operators_kubeconfig_shows_the_former_cas_word_too(master):
     list(master.run(["kubernetes"], until="sign"))
     pair = {part: master.text(f"admin/admin.{part}") for part in ("crt", "key")}
-    said = core["system.pki.kubeconfig.render"](
-        "https://x:6443", "c", "u", authority="ca", certificate=pair["crt"], key=pair["key"]
-    )
-    assert list(core["system.pki.kubeconfig.pair"](said)) == [pair["crt"], pair["key"]]
-    assert len(certificates(core["system.pki.kubeconfig.certificate"](said))) == 2
+    said = kubeconfig.render("https://x:6443", "c", "u", authority="ca", certificate=pair["crt"], key=pair["key"])
+    assert list(kubeconfig.pair(said)) == [pair["crt"], pair["key"]]
+    assert len(certificates(kubeconfig.certificate(said))) == 2
 
 
 def test_openssl_finds_its_way_from_the_former_one_to_a_servers_certificate(master, tmp_path):
@@ -267,10 +263,10 @@ def test_the_private_half_of_what_is_next_stays_on_the_master(master):
 
 def test_several_go_together_and_the_one_that_is_ahead_waits(master):
     list(master.run(["signer"], until="sign"))
-    assert master.plan(["signer", "etcd"])["steps"] == list(STEPS)
-    assert master.advance(["signer", "etcd"], "trust") == {"etcd": {"old": None, "new": "trust"}}
+    assert rotation.plan(master.pki, ["signer", "etcd"])["steps"] == list(STEPS)
+    assert rotation.advance(master.pki, ["signer", "etcd"], "trust") == {"etcd": {"old": None, "new": "trust"}}
     list(master.run(["signer", "etcd"]))
-    assert master.core["master.pki.rotation.status"](str(master.root)) == {}
+    assert rotation.status(str(master.root)) == {}
 
 
 @pytest.mark.parametrize(
@@ -284,7 +280,7 @@ def test_several_go_together_and_the_one_that_is_ahead_waits(master):
     ],
 )
 def test_a_plan_has_the_steps_that_are_left(master, authority, until, expected):
-    plan = master.plan(authority, until=until)
+    plan = rotation.plan(master.pki, authority, until=until)
     assert (plan["names"], plan["steps"], plan["fault"], plan["begins"]) == (*expected, "", True)
 
 
@@ -299,32 +295,32 @@ def test_a_plan_has_the_steps_that_are_left(master, authority, until, expected):
 )
 def test_a_plan_goes_on_with_the_rollout_of_the_step_at_which_it_stands(master, stands, until, steps):
     for step in STEPS[: STEPS.index(stands) + 1]:
-        master.advance(["kubernetes"], step)
-    plan = master.plan("kubernetes", until=until)
+        rotation.advance(master.pki, ["kubernetes"], step)
+    plan = rotation.plan(master.pki, "kubernetes", until=until)
     assert (plan["steps"], plan["begins"], plan["waited"]) == (steps, False, stands == "drop")
     assert rotation.signing(str(master.root)) == ({} if stands == "trust" else {"kubernetes": stands})
 
 
 def test_a_plan_remembers_the_wait_and_follows_a_rewind(master):
     for step in STEPS[:2]:
-        master.advance(["signer"], step)
-    master.wait(["signer"])
-    assert master.plan("signer")["waited"] is True
-    assert master.plan("signer", rewound={"signer": "trust"})["steps"] == list(STEPS)
-    assert master.plan("signer", rewound={"etcd": "trust"})["steps"] == list(STEPS[1:])
+        rotation.advance(master.pki, ["signer"], step)
+    rotation.wait(master.pki, ["signer"])
+    assert rotation.plan(master.pki, "signer")["waited"] is True
+    assert rotation.plan(master.pki, "signer", rewound={"signer": "trust"})["steps"] == list(STEPS)
+    assert rotation.plan(master.pki, "signer", rewound={"etcd": "trust"})["steps"] == list(STEPS[1:])
 
 
 def test_a_plan_without_overlap_has_one_step(master):
     expected = {"names": ["signer"], "steps": ["drop", "end"], "fault": ""}
-    assert master.plan("signer", overlap=False) == {**expected, "begins": True}
-    master.exchange(["signer"])
-    assert master.plan("signer", overlap=False) == {**expected, "begins": False}
+    assert rotation.plan(master.pki, "signer", overlap=False) == {**expected, "begins": True}
+    rotation.exchange(master.pki, ["signer"])
+    assert rotation.plan(master.pki, "signer", overlap=False) == {**expected, "begins": False}
     assert rotation.signing(str(master.root)) == {}
 
 
 def test_a_plan_names_a_damaged_mark_of_another_rotation(master):
     (master.root / "authorities/etcd-ca.rotation").write_text("step: none")
-    plan = master.plan("signer")
+    plan = rotation.plan(master.pki, "signer")
     assert ("etcd-ca.rotation" in plan["fault"], plan["steps"], plan["begins"]) == (True, [], False)
 
 
@@ -345,9 +341,9 @@ def test_a_plan_names_a_damaged_mark_of_another_rotation(master):
         ({}, "kubernetes", "drop", "until is 'drop', expected trust or sign"),
     ],
 )
-def test_what_cannot_be_rotated_is_one_sentence(core, resolve, tmp_path, layer, authority, until, says):
+def test_what_cannot_be_rotated_is_one_sentence(resolve, tmp_path, layer, authority, until, says):
     pki = resolve({"pki": {"directory": str(tmp_path), **layer}}, node=None)["pki"]
-    plan = core["master.pki.rotation.plan"](pki, authority, until=until)
+    plan = rotation.plan(pki, authority, until=until)
     assert plan["fault"].startswith(says), plan["fault"]
     assert (plan["names"], plan["steps"]) == ([], [])
 
@@ -356,7 +352,7 @@ def test_a_step_that_is_left_out_is_refused_and_nothing_changes(master, helpers)
     before = helpers.tree(master.root)
     for step in ("sign", "drop"):
         with pytest.raises(CommandExecutionError, match=f"kubernetes: {step} does not follow no rotation"):
-            master.advance(["kubernetes"], step)
+            rotation.advance(master.pki, ["kubernetes"], step)
     after = helpers.tree(master.root)
     after.pop(str(master.root / ".lock"))
     before.pop(str(master.root / ".lock"), None)
@@ -378,7 +374,7 @@ def test_what_is_lost_in_the_middle_is_an_error(master, step, lost, says):
     list(master.run(["kubernetes"], until=step))
     (master.root / "authorities" / lost).unlink()
     with pytest.raises(CommandExecutionError, match=says):
-        master.make()
+        material.make(master.pki)
     assert not (master.root / "authorities" / lost).exists()
 
 
@@ -387,47 +383,47 @@ def test_an_expired_ca_is_rotated_without_its_word_for_the_next(master, new_auth
     old = new_authority("old", days=(-20, -10))
     for kind in ("crt", "key"):
         (master.root / f"authorities/{name}-ca.{kind}").write_text(getattr(old, kind))
-    master.advance([name], "trust")
+    rotation.advance(master.pki, [name], "trust")
     assert not (master.root / f"authorities/{name}-ca.cross.crt").exists()
     kill(2)  # after the mark is written
     with pytest.raises(Killed):
-        master.advance([name], "sign")
-    assert master.chain(name) is None
-    master.settle(name)
+        rotation.advance(master.pki, [name], "sign")
+    assert rotation.chain(master.pki, name) is None
+    rotation.settle(master.pki, name)
     for step in ("sign", "drop", "end"):
-        master.advance([name], step)
-        master.make()
+        rotation.advance(master.pki, [name], step)
+        material.make(master.pki)
     assert public(master.text(f"authorities/{name}-ca.crt")) != public(old.crt)
-    assert master.make() == {}
+    assert material.make(master.pki) == {}
 
 
-def test_a_ca_keeps_its_name_whatever_the_pillar_says_so_that_the_former_one_can_be_dropped(master, core, new_authority):
+def test_a_ca_keeps_its_name_whatever_the_pillar_says_so_that_the_former_one_can_be_dropped(master, new_authority):
     """That of kubeadm is called `kubernetes`."""
     adopted = new_authority("kubernetes")
     for part in ("crt", "key"):
         (master.root / f"authorities/kubernetes-ca.{part}").write_text(getattr(adopted, part))
-    master.make()
+    material.make(master.pki)
     bundles = [master.share("kubernetes-ca.crt") for _ in master.run(["kubernetes"])]
-    assert [core["model.pki.pem.lost_authorities"](*two) for two in itertools.pairwise([adopted.crt, *bundles])] == [[]] * 4
+    assert [pem.lost_authorities(*two) for two in itertools.pairwise([adopted.crt, *bundles])] == [[]] * 4
     assert adopted.crt not in bundles[-1]
-    master.exchange(["kubernetes"])  # there the pillar counts
-    assert "CN=kubernetes-ca" in core["model.pki.pem.describe"](master.text("authorities/kubernetes-ca.crt"))
+    rotation.exchange(master.pki, ["kubernetes"])  # there the pillar counts
+    assert "CN=kubernetes-ca" in pem.describe(master.text("authorities/kubernetes-ca.crt"))
 
 
 @pytest.mark.parametrize(("file", "error"), [("signer-ca.key", "not a usable private key"), ("signer-ca.crt", "")])
 def test_what_cannot_be_made_is_told_before_a_rotation_begins(master, file, error):
     (master.root / "authorities" / file).write_text("damaged")
     with pytest.raises(CommandExecutionError, match=f"{file}: {error}"):
-        master.advance(["signer"], "trust")
+        rotation.advance(master.pki, ["signer"], "trust")
     assert not (master.root / "authorities/signer-ca.rotation").exists()
 
 
 @pytest.mark.parametrize("file", ["signer-ca.next.key", "signer-ca.next.crt"])
 def test_half_a_next_pair_never_signs(master, file):
-    master.advance(["signer"], "trust")
+    rotation.advance(master.pki, ["signer"], "trust")
     (master.root / "authorities" / file).unlink()
     with pytest.raises(CommandExecutionError, match=file):
-        master.advance(["signer"], "sign")
+        rotation.advance(master.pki, ["signer"], "sign")
     assert rotation.marks(str(master.root))["signer"]["step"] == "trust"
 
 
@@ -435,7 +431,7 @@ def test_a_next_pair_that_is_lost_before_it_signs_is_made_once_more(master):
     list(master.run(["kubernetes"], until="trust"))
     for kind in ("key", "crt"):
         (master.root / f"authorities/kubernetes-ca.next.{kind}").unlink()
-    made = master.make()
+    made = material.make(master.pki)
     assert {os.path.basename(path) for path in made} >= {
         "kubernetes-ca.next.key",
         "kubernetes-ca.next.crt",
@@ -455,10 +451,10 @@ def test_below_a_ca_there_may_be_the_next_one_and_below_that_only_what_is_no_ca(
     assert found == {"": 1, ".next": 1, ".cross": 0}
 
 
-def test_before_the_first_rollout_there_is_nothing_to_rotate(core, resolve, tmp_path):
+def test_before_the_first_rollout_there_is_nothing_to_rotate(resolve, tmp_path):
     pki = resolve({"pki": {"directory": str(tmp_path / "none")}}, node=None)["pki"]
     with pytest.raises(CommandExecutionError, match="there is nothing to rotate"):
-        core["master.pki.rotation.advance"](pki, ["kubernetes"], "trust")
+        rotation.advance(pki, ["kubernetes"], "trust")
 
 
 # -- without overlap ----------------------------------------------------------------------------------------------------
@@ -467,7 +463,7 @@ def test_before_the_first_rollout_there_is_nothing_to_rotate(core, resolve, tmp_
 def assert_exchanged(master, name, before):
     base, kind = half(name)
     assert public(master.text(f"{base}.key")) == public(master.text(f"{base}.{kind}")) != before
-    assert master.make() == {}
+    assert material.make(master.pki) == {}
     handed = [path.read_text() for path in (master.root / "hosts").rglob(f"{os.path.basename(base)}.*")]
     assert handed and {public(one) for text in handed for one in parts(text)} == {public(master.text(f"{base}.{kind}"))}
     if name in SIGNS:
@@ -486,14 +482,14 @@ def test_without_overlap_nobody_trusts_what_anybody_had_before(master, name, sta
         list(master.run([name], until=stands) if stands != "drop" else itertools.islice(master.run([name]), 3))
     known = {public(one) for path in (master.root / "hosts").rglob("*") if path.is_file() for one in parts(path.read_text())}
     old = public(master.text(f"{base}.{kind}"))
-    assert master.exchange([name]) == {name: {"old": stands, "new": "drop"}}
-    master.make()
+    assert rotation.exchange(master.pki, [name]) == {name: {"old": stands, "new": "drop"}}
+    material.make(master.pki)
     assert_exchanged(master, name, old)
     if stands != "trust":  # the public half of the next pair was handed out then, and its key never left the master
         assert public(master.text(f"{base}.{kind}")) not in known
-    assert master.exchange([name]) == {}
-    master.advance([name], "end")
-    assert master.core["master.pki.rotation.status"](str(master.root)) == {}
+    assert rotation.exchange(master.pki, [name]) == {}
+    rotation.advance(master.pki, [name], "end")
+    assert rotation.status(str(master.root)) == {}
 
 
 @pytest.mark.parametrize("name", ["kubernetes", "service-account"])
@@ -502,18 +498,18 @@ def test_a_pair_that_is_lost_is_exchanged_without_overlap(master, name, lost):
     base, kind = half(name)
     old = public(master.text(f"{base}.{kind}"))
     (master.root / f"{base}.{'key' if lost == 'key' else kind}").unlink()
-    master.exchange([name])
-    master.make()
+    rotation.exchange(master.pki, [name])
+    material.make(master.pki)
     assert_exchanged(master, name, old)
 
 
 def test_a_stolen_pair_of_an_unfinished_exchange_is_replaced_once_more(master):
     file = "authorities/signer-ca.key"
     first = master.text(file)
-    master.exchange(["signer"], stolen=["signer"])
+    rotation.exchange(master.pki, ["signer"], stolen=["signer"])
     second = master.text(file)
     assert kept(master, file) == [first]
-    assert master.exchange(["signer"], stolen=["signer"]) == {"signer": {"old": "drop", "new": "drop"}}
+    assert rotation.exchange(master.pki, ["signer"], stolen=["signer"]) == {"signer": {"old": "drop", "new": "drop"}}
     assert master.text(file) not in (first, second)
 
 
@@ -523,26 +519,26 @@ def test_an_exchange_without_overlap_that_is_killed_anywhere_goes_on(master, kil
         fresh(master)
         kill(at)
         try:
-            done = master.exchange(["kubernetes"])
+            done = rotation.exchange(master.pki, ["kubernetes"])
         except Killed:
             done = None
         monkeypatch.undo()
         if done:
             break
-        if master.core["master.pki.rotation.exchanged"](str(master.root)):
-            assert master.plan("kubernetes")["fault"].endswith("rotate_ca kubernetes overlap=False confirm=True`.")
-            assert master.plan("signer", overlap=False)["names"] == ["signer", "kubernetes"]
-        master.exchange(["kubernetes"])
-        master.make()
+        if rotation.exchanged(str(master.root)):
+            assert rotation.plan(master.pki, "kubernetes")["fault"].endswith("rotate_ca kubernetes overlap=False confirm=True`.")
+            assert rotation.plan(master.pki, "signer", overlap=False)["names"] == ["signer", "kubernetes"]
+        rotation.exchange(master.pki, ["kubernetes"])
+        material.make(master.pki)
         assert_exchanged(master, "kubernetes", old)
     assert at > 8
 
 
 def test_without_overlap_there_are_no_steps_to_stop_at_and_nothing_to_exchange_before_the_first_rollout(master):
-    assert "leave it out" in master.plan("kubernetes", until="sign", overlap=False)["fault"]
+    assert "leave it out" in rotation.plan(master.pki, "kubernetes", until="sign", overlap=False)["fault"]
     shutil.rmtree(master.root / "authorities")
     with pytest.raises(CommandExecutionError, match="there is nothing to replace"):
-        master.exchange(["kubernetes"])
+        rotation.exchange(master.pki, ["kubernetes"])
 
 
 # -- what is kept, and put back ---------------------------------------------------------------------------------------
@@ -552,10 +548,10 @@ def test_without_overlap_there_are_no_steps_to_stop_at_and_nothing_to_exchange_b
 def test_a_renewed_leaf_is_kept_once(master, kind):
     name = f"hosts/controller-1/{PKI}/scheduler.{kind}"
     old = master.text(name)
-    master.make(force=True)
+    material.make(master.pki, force=True)
     assert master.text(name) != old
     assert kept(master, name) == [old]
-    master.make()
+    material.make(master.pki)
     assert kept(master, name) == [old]
 
 
@@ -574,20 +570,19 @@ def test_a_renewal_that_is_cut_off_anywhere_leaves_pairs_that_the_next_run_makes
     pki = {**master.pki, "certificates": [row], "by_hand": others}
     name = os.path.relpath(row["key"], master.root)
     old = Path(row["key"]).read_text()
-    make = master.core["master.pki.material.make"]
     reasons = set()
     for at in range(1, 50):
         fresh(master)
         kill(at)
         try:
-            done = make(pki, force=True)
+            done = material.make(pki, force=True)
         except Killed:
             done = None
         monkeypatch.undo()
         if done:
             break
         cut = Path(row["key"]).read_text()
-        healed = make(pki)
+        healed = material.make(pki)
         assert set(healed) <= {row["path"]}
         reasons |= {change.why for change in healed.values()}
         assert public(Path(row["key"]).read_text()) == public(Path(row["path"]).read_text())
@@ -597,16 +592,16 @@ def test_a_renewal_that_is_cut_off_anywhere_leaves_pairs_that_the_next_run_makes
     assert set(done) == {row["key"], row["path"]}
 
 
-def test_of_what_is_kept_in_a_bounded_number_the_oldest_goes(core, tmp_path):
+def test_of_what_is_kept_in_a_bounded_number_the_oldest_goes(tmp_path):
     path = tmp_path / "kubeconfig"
     for day in range(1, 8):
         path.write_text(f"of day {day}")
-        core["master.pki.archive.keep"](str(tmp_path), str(path), name="admin/kubeconfig", stamp=f"2026110{day}T000000Z", most=5)
-    found = core["master.pki.archive.listed"](str(tmp_path), "admin/kubeconfig")
+        archive.keep(str(tmp_path), str(path), name="admin/kubeconfig", stamp=f"2026110{day}T000000Z", most=5)
+    found = archive.listed(str(tmp_path), "admin/kubeconfig")
     assert [Path(one).read_text() for one in found] == [f"of day {day}" for day in (7, 6, 5, 4, 3)]
 
 
-def test_what_was_brought_and_is_exchanged_is_kept_from_the_share(core, resolve, tmp_path, authorities):
+def test_what_was_brought_and_is_exchanged_is_kept_from_the_share(resolve, tmp_path, authorities):
     layer = {"pki": {"directory": str(tmp_path / "pki"), "authorities": {"front-proxy": {"managed": False}}}}
     pki = resolve(ONE, layer, node=None)["pki"]
     brought = tmp_path / "pki/brought"
@@ -615,10 +610,10 @@ def test_what_was_brought_and_is_exchanged_is_kept_from_the_share(core, resolve,
     client = first.issue("front-proxy-client")
     for name, text in {"ca.crt": first.crt, "client.crt": client.crt, "client.key": client.key}.items():
         (brought / f"front-proxy-{name}").write_text(text)
-    core["master.pki.material.make"](pki)
+    material.make(pki)
     (brought / "front-proxy-ca.crt").write_text(authorities["etcd"].crt)
-    core["master.pki.material.make"](pki)
-    (path,) = core["master.pki.archive.listed"](str(tmp_path / "pki"))
+    material.make(pki)
+    (path,) = archive.listed(str(tmp_path / "pki"))
     assert path.endswith(f"hosts/controller-1/{PKI}/front-proxy-ca.crt")
     assert Path(path).read_text() == first.crt
 
@@ -629,14 +624,13 @@ def test_a_lost_key_is_restored_from_a_backup_that_fits(master, tmp_path, name):
     shutil.copy(master.root / name, backup)
     (master.root / name).unlink()
     with pytest.raises(CommandExecutionError, match=f"{name} is lost .* k8s_archive.restore {master.root} {name}"):
-        master.make()
+        material.make(master.pki)
     (tmp_path / "wrong").write_text(master.text("authorities/etcd-ca.key"))
-    restore = master.core["master.pki.archive.restore"]
     with pytest.raises(CommandExecutionError, match="not an encryption key|does not belong to"):
-        restore(str(master.root), name, str(tmp_path / "wrong"))
+        archive.restore(str(master.root), name, str(tmp_path / "wrong"))
     assert not (master.root / name).exists()
-    assert restore(str(master.root), name, str(backup)) == f"{master.root}/{name} was restored from {backup}."
-    assert master.make() == {}
+    assert archive.restore(str(master.root), name, str(backup)) == f"{master.root}/{name} was restored from {backup}."
+    assert material.make(master.pki) == {}
     assert (master.root / name).stat().st_mode & 0o777 == 0o600
 
 
@@ -646,10 +640,10 @@ def test_what_a_minion_has_a_share_of_is_restored_without_a_backup(master, name)
     text = place.read_text()
     place.unlink()
     with pytest.raises(CommandExecutionError, match=f"` from {master.root}/hosts/controller-1/{PKI}/{name}"):
-        master.make()
-    master.core["master.pki.archive.restore"](str(master.root), str(place.relative_to(master.root)))
+        material.make(master.pki)
+    archive.restore(str(master.root), str(place.relative_to(master.root)))
     assert place.read_text() == text
-    assert master.make() == {}
+    assert material.make(master.pki) == {}
 
 
 @pytest.mark.parametrize("name", CAS)
@@ -658,54 +652,54 @@ def test_a_lost_certificate_of_a_ca_is_never_signed_anew_and_comes_back_from_a_s
     text = path.read_text()
     path.unlink()
     share = f"{master.root}/hosts/controller-1/{PKI}/{name}-ca.crt"
-    for judge in (master.make, lambda: master.core["master.pki.material.differences"](master.pki)):
+    for judge in (lambda: material.make(master.pki), lambda: material.differences(master.pki)):
         with pytest.raises(CommandExecutionError, match=f"{name}-ca.crt is lost .but {share} exists.* from {share}"):
             judge()
     assert not path.exists()
-    master.core["master.pki.archive.restore"](str(master.root), f"authorities/{name}-ca.crt")
+    archive.restore(str(master.root), f"authorities/{name}-ca.crt")
     assert path.read_text() == text
-    assert master.make() == {}
+    assert material.make(master.pki) == {}
 
 
 def test_a_bundle_of_a_rotation_is_no_source_for_a_lost_certificate(master):
     list(master.run(["kubernetes"], until="trust"))
     (master.root / "authorities/kubernetes-ca.crt").unlink()
     with pytest.raises(CommandExecutionError, match="kubernetes-ca.crt FILE`"):
-        master.make()
+        material.make(master.pki)
 
 
-def test_a_first_run_cut_off_between_a_cas_key_and_its_certificate_goes_on(core, resolve, tmp_path, kill, monkeypatch):
+def test_a_first_run_cut_off_between_a_cas_key_and_its_certificate_goes_on(resolve, tmp_path, kill, monkeypatch):
     pki = resolve(ONE, {"pki": {"directory": str(tmp_path / "pki")}}, node=None)["pki"]
     kill(2)
     with pytest.raises(Killed):
-        core["master.pki.material.make"](pki)
+        material.make(pki)
     monkeypatch.undo()
     assert [path.name for path in (tmp_path / "pki/authorities").glob("k*")] == ["kubernetes-ca.key"]
-    core["master.pki.material.make"](pki)
-    assert core["master.pki.material.differences"](pki) == {}
+    material.make(pki)
+    assert material.differences(pki) == {}
 
 
 @pytest.mark.parametrize("name", ["authorities/signer-ca.key", "authorities/etcd-ca.crt", "shared/encryption-key1"])
 @pytest.mark.parametrize("place", ["hosts", "kept/20260101T000000Z/hosts"])
 def test_a_share_shows_what_is_lost_under_the_name_that_the_pillar_gives_it_and_when_it_is_only_kept(
-    core, resolve, tmp_path, name, place
+    resolve, tmp_path, name, place
 ):
     file = name.rpartition("/")[2]
     layer = {"pki": {"directory": str(tmp_path / "pki"), "files": {file: f"our-{file}"}}}
     pki = resolve(ONE, layer, node=None)["pki"]
-    core["master.pki.material.make"](pki)
+    material.make(pki)
     for lost in (tmp_path / "pki").glob(f"{name.rpartition('.')[0]}.*" if "." in name else name):
         lost.unlink()
     (tmp_path / "pki" / place).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / "pki/hosts").rename(tmp_path / "pki" / place)
     with pytest.raises(CommandExecutionError, match=f"{place}/controller-1/{PKI}/our-.* exists"):
-        core["master.pki.material.make"](pki)
+        material.make(pki)
 
 
 def test_without_anything_that_fits_restore_says_so(master):
     (master.root / "authorities/kubernetes-ca.key").unlink()
     with pytest.raises(CommandExecutionError, match="this master has no matching copy"):
-        master.core["master.pki.archive.restore"](str(master.root), "authorities/kubernetes-ca.key")
+        archive.restore(str(master.root), "authorities/kubernetes-ca.key")
 
 
 def test_a_pair_that_was_mixed_up_is_restored_from_what_is_kept(master):
@@ -714,8 +708,8 @@ def test_a_pair_that_was_mixed_up_is_restored_from_what_is_kept(master):
     new = master.text("authorities/kubernetes-ca.key")
     (master.root / "authorities/kubernetes-ca.crt").write_text(old)  # by a careless hand
     with pytest.raises(CommandExecutionError, match="kubernetes-ca.key is not the key of .* from .*/kept/"):
-        master.make()
-    master.core["master.pki.archive.restore"](str(master.root), "authorities/kubernetes-ca.key")
+        material.make(master.pki)
+    archive.restore(str(master.root), "authorities/kubernetes-ca.key")
     assert new in kept(master, "authorities/kubernetes-ca.key")
     assert_right(master, "signer", master.text("authorities/signer-ca.crt"))
 
@@ -723,7 +717,7 @@ def test_a_pair_that_was_mixed_up_is_restored_from_what_is_kept(master):
 @pytest.mark.parametrize("name", ["hosts/controller-1/x", "../x", "authorities/../../x", "authorities/"])
 def test_only_what_cannot_be_made_again_is_restored(master, name):
     with pytest.raises(Exception, match="expected authorities/NAME or shared/NAME"):
-        master.core["master.pki.archive.restore"](str(master.root), name, "/etc/hostname")
+        archive.restore(str(master.root), name, "/etc/hostname")
 
 
 @pytest.mark.slow
@@ -733,25 +727,25 @@ def test_a_step_that_cannot_be_read_is_one_sentence_with_what_to_write(master, n
     path = master.root / "authorities/signer-ca.rotation"
     path.write_bytes(text)
     said = f"{path}: expected a step (trust, sign, drop). Restore it from a backup, or replace its content by step: trust"
-    assert master.plan("signer")["fault"] == said
-    assert master.core["master.pki.rotation.status"](str(master.root)) == {"signer": said}
+    assert rotation.plan(master.pki, "signer")["fault"] == said
+    assert rotation.status(str(master.root)) == {"signer": said}
     for state, more in (("managed", {}), ("rotated", {"authorities": ["signer"], "step": "sign"})):
         ret = node.state(f"k8s_pki.{state}", str(master.root), pki=master.pki, **more)
         assert (ret.result, ret.comment) == (False, said)
     path.write_text("step: trust")
-    assert master.plan("signer")["steps"] == list(STEPS)
+    assert rotation.plan(master.pki, "signer")["steps"] == list(STEPS)
 
 
 def test_a_directory_that_is_gone_is_made_again_by_a_restore_and_a_line_break_ends_no_key(master, tmp_path):
-    restore, backup = master.core["master.pki.archive.restore"], tmp_path / "backup"
+    backup = tmp_path / "backup"
     backup.write_text(master.text("shared/encryption-key1") + "\n")
     shutil.rmtree(master.root / "shared")
-    restore(str(master.root), "shared/encryption-key1", str(backup))
+    archive.restore(str(master.root), "shared/encryption-key1", str(backup))
     assert master.text("shared/encryption-key1") == backup.read_text()
     assert (master.root / "shared").stat().st_mode & 0o777 == 0o700
     backup.write_text("\n")
     with pytest.raises(CommandExecutionError, match="not an encryption key"):
-        restore(str(master.root), "shared/encryption-key1", str(backup))
+        archive.restore(str(master.root), "shared/encryption-key1", str(backup))
     backup.write_text("c2VjcmV0")
     with pytest.raises(CommandExecutionError, match=f"{tmp_path}/none: there is no such directory. Mount it"):
-        restore(str(tmp_path / "none"), "shared/encryption-key1", str(backup))
+        archive.restore(str(tmp_path / "none"), "shared/encryption-key1", str(backup))

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.machine.generation import cluster_mark
 from k8s_core.master.controllers.steps import RecordCluster
 from k8s_core.master.state import cluster
+from k8s_core.model.etcd import bootstrap
 from k8s_core.system import pillar
 
 NOW = 1_800_000_000
@@ -77,18 +79,18 @@ def test_a_cluster_exists_whoever_says_so(node, rows, told, master, own, state):
     if own:
         Path(row["home"]).mkdir(parents=True, exist_ok=True)
         (Path(row["home"]) / "cluster.json").write_text(json.dumps(own))
-    assert node.core["machine.generation.cluster_mark.mark"](row).get("state") == state
+    assert node.run(cluster_mark.mark, row).get("state") == state
 
 
 def test_a_node_keeps_that_its_cluster_exists_and_whose_data_it_has(node, rows, told):
     row = rows()["etcd"]
     Path(row["home"]).mkdir(parents=True, exist_ok=True)
     told({"state": "founding", "at": 1, "since": "then", "controllers": NODES})
-    assert node.core["machine.generation.cluster_mark.keep"](row, kube_system="uid") is True
+    assert node.run(cluster_mark.keep, row, kube_system="uid") is True
     told(None)
-    kept = node.core["machine.generation.cluster_mark.mark"](row)
+    kept = node.run(cluster_mark.mark, row)
     assert (kept["state"], kept["kube_system"]) == ("founded", "uid")
-    assert node.core["machine.generation.cluster_mark.keep"](row, kube_system="uid") is False
+    assert node.run(cluster_mark.keep, row, kube_system="uid") is False
 
 
 def test_evidence_of_a_cluster_names_live_and_silent_nodes():
@@ -146,45 +148,41 @@ def test_controllers_that_serve_different_data_get_no_mark(record_cluster, tmp_p
 HAD = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-4": "10.8.0.104"}
 
 
-def test_the_master_tells_who_comes_until_a_whole_rollout_has_ended(core):
-    expecting, mark = core["model.etcd.bootstrap.expecting"], {**FOUNDED, "nodes": HAD}
-    assert expecting(mark, HAD) == mark
-    coming = expecting(mark, {**HAD, "controller-3": "10.8.0.103", "controller-2": "10.8.0.112"})
+def test_the_master_tells_who_comes_until_a_whole_rollout_has_ended():
+    mark = {**FOUNDED, "nodes": HAD}
+    assert bootstrap.expecting(mark, HAD) == mark
+    coming = bootstrap.expecting(mark, {**HAD, "controller-3": "10.8.0.103", "controller-2": "10.8.0.112"})
     assert coming["coming"] == {"controller-3": "10.8.0.103", "controller-2": "10.8.0.112"}
-    assert expecting(coming, HAD) == coming, "what was begun is known, whatever is declared since"
-    assert core["model.etcd.bootstrap.traces"]({**coming, "members": {"controller-3": "33"}})["controller-3"] == [
+    assert bootstrap.expecting(coming, HAD) == coming, "what was begun is known, whatever is declared since"
+    assert bootstrap.traces({**coming, "members": {"controller-3": "33"}})["controller-3"] == [
         "10.8.0.103",
         "33",
     ]
-    assert expecting(FOUNDED, HAD) == FOUNDED, "a cluster of an earlier release of the formula"
+    assert bootstrap.expecting(FOUNDED, HAD) == FOUNDED, "a cluster of an earlier release of the formula"
 
 
 def test_a_node_knows_who_is_new_who_moved_and_who_left(node, rows, told):
     row = rows()["etcd"]
     told({**FOUNDED, "nodes": {**HAD, "controller-2": "10.8.0.112"}})
-    assert node.core["machine.generation.cluster_mark.newcomers"](row) == ["controller-3"]
-    assert node.core["machine.generation.cluster_mark.former"](row) == {"controller-4": "10.8.0.104"}
-    assert node.core["machine.generation.cluster_mark.former_address"](row, "controller-2") == "10.8.0.112"
+    assert node.run(cluster_mark.newcomers, row) == ["controller-3"]
+    assert node.run(cluster_mark.former, row) == {"controller-4": "10.8.0.104"}
+    assert node.run(cluster_mark.former_address, row, "controller-2") == "10.8.0.112"
     told({**FOUNDED, "nodes": {**HAD, "another": "10.8.0.103"}})
-    assert node.core["machine.generation.cluster_mark.newcomers"](row) == [], "a machine with another minion id is not new"
-    assert node.core["machine.generation.cluster_mark.former"](row) == {"controller-4": "10.8.0.104"}
-    restored = node.core["model.etcd.bootstrap.restored"](
-        {**FOUNDED, "nodes": HAD, "members": {"controller-4": "44"}}, {"a": "10.8.0.9"}
-    )
+    assert node.run(cluster_mark.newcomers, row) == [], "a machine with another minion id is not new"
+    assert node.run(cluster_mark.former, row) == {"controller-4": "10.8.0.104"}
+    restored = bootstrap.restored({**FOUNDED, "nodes": HAD, "members": {"controller-4": "44"}}, {"a": "10.8.0.9"})
     told(restored)
-    assert node.core["machine.generation.cluster_mark.former"](row) == {}, (
-        "the cluster that was copied runs on there, or a member with former data"
-    )
+    assert node.run(cluster_mark.former, row) == {}, "the cluster that was copied runs on there, or a member with former data"
     assert restored["nodes"] == {**HAD, "a": "10.8.0.9"}
     told({"state": "founding", "nodes": HAD})
-    assert node.core["machine.generation.cluster_mark.newcomers"](row) == [], "all are new, and all are needed"
+    assert node.run(cluster_mark.newcomers, row) == [], "all are new, and all are needed"
 
 
 def test_only_a_machine_that_is_not_declared_is_cleaned(minion, declared):
     def leaving(**more):
         left = minion({"kubernetes_controller": {**declared, **more}}, name="controller-9")
         left.fake("network.interfaces", return_value={"tap0": {"inet": [{"address": "10.8.0.109"}]}})
-        return left.core["system.pillar.leaving"]()
+        return left.run(pillar.leaving)
 
     found = leaving()
     assert "errors" not in found and "kube-scheduler" in found["components"], found

@@ -8,9 +8,13 @@ import salt.utils.secret
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.generation import script
+from k8s_core.model.config import resolve
+from k8s_core.model.config.derive import downloads
 from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.sections import TABLE
+from k8s_core.system import pillar as system_pillar
 
 FAULTS = yaml.safe_load(Path(__file__).with_name("config_faults.yaml").read_text())
 EXTERNAL = {"etcd": {"managed": False, "servers": ["https://etcd-1.example.com:2379"]}}
@@ -92,9 +96,9 @@ def test_all_faults_are_told_at_once(resolve):
     ("node", "who"), [({"id": "web-1", "interfaces": {}}, "minion web-1"), (None, "the master's own minion id, controller-1")]
 )
 @pytest.mark.parametrize("pillar", [None, {}, "", []])
-def test_without_a_pillar_it_is_said_who_lacks_it(core, defaults, node, who, pillar):
+def test_without_a_pillar_it_is_said_who_lacks_it(defaults, node, who, pillar):
     with pytest.raises(CommandExecutionError) as raised:
-        core["model.config.resolve.resolve"](defaults, pillar, node, master_id="controller-1")
+        resolve.resolve(defaults, pillar, node, master_id="controller-1")
     assert f"Pillar has no key `kubernetes_controller` for {who}." in str(raised.value)
     assert "pillar.example" in str(raised.value)
 
@@ -123,8 +127,8 @@ def test_no_default_is_written_twice(defaults_yaml):
     assert list(repeated(TABLE, defaults_yaml)) == []
 
 
-def test_defaults_that_a_caller_passes_replace_the_declared_ones(core, defaults_yaml, declared):
-    rollout = core["model.config.resolve.resolve"](defaults_yaml | {"rollout": {"gate": {"timeout_s": 7}}}, declared)["rollout"]
+def test_defaults_that_a_caller_passes_replace_the_declared_ones(defaults_yaml, declared):
+    rollout = resolve.resolve(defaults_yaml | {"rollout": {"gate": {"timeout_s": 7}}}, declared)["rollout"]
     assert (rollout["gate"]["timeout_s"], rollout["gate"]["consecutive"]) == (7, 3)
 
 
@@ -175,11 +179,11 @@ def test_a_setting_becomes_one_flag(resolve, value, flag):
         ("api-audiences", ["b", "a"], "b,a"),
     ],
 )
-def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(core, resolve, flag, value, given):
+def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(resolve, flag, value, given):
     layer = {"settings": {"authentication-config": None, flag: value}, "files": {"authentication.yaml": None}}
     row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
     assert row["settings"][flag] == given
-    lines = [line for line in core["machine.generation.script.start_script"](row, "abc").splitlines() if f"--{flag}=" in line]
+    lines = [line for line in script.start_script(row, "abc").splitlines() if f"--{flag}=" in line]
     assert len(lines) == (len(given) if isinstance(given, list) else 1)
 
 
@@ -221,19 +225,19 @@ def test_a_flag_may_name_several_files_of_the_generation(resolve, value):
 @pytest.mark.parametrize(
     "value", ["a b", "it's", '"quoted"', "$HOME", "`id`", "a\\b", "*", "#x", "a=b,c", "é", "--x", "", "; exit 1"]
 )
-def test_the_start_script_hands_every_value_to_the_binary_as_it_is(core, resolve, tmp_path, value):
+def test_the_start_script_hands_every_value_to_the_binary_as_it_is(resolve, tmp_path, value):
     row = resolve({"scheduler": {"settings": {"a-odd": value, "z-odd": value}}})["components"]["kube-scheduler"]
     spy = tmp_path / "spy"
     spy.write_text('#!/bin/sh\nfor word; do printf "%s\\0" "$word"; done\n')
     spy.chmod(0o755)
     start = tmp_path / "start"
-    start.write_text(core["machine.generation.script.start_script"]({**row, "binary": str(spy)}, "abc"))
+    start.write_text(script.start_script({**row, "binary": str(spy)}, "abc"))
     seen = subprocess.run(["/bin/sh", str(start)], capture_output=True, check=True).stdout.decode().split("\0")[:-1]
     assert seen == [f"--{flag}={text}" for flag, text in row["settings"].items()]
 
 
-def test_the_start_script_names_release_and_checksum(core, resolve):
-    text = core["machine.generation.script.start_script"](resolve()["components"]["kube-scheduler"], "abc123")
+def test_the_start_script_names_release_and_checksum(resolve):
+    text = script.start_script(resolve()["components"]["kube-scheduler"], "abc123")
     assert text.startswith(
         "#!/bin/sh\n# kube-scheduler 1.37.2 sha256:abc123\n# never shown: kubeconfig\n"
         "exec /opt/kubernetes/1.37.2/bin/kube-scheduler \\\n"
@@ -244,22 +248,22 @@ def test_the_start_script_names_release_and_checksum(core, resolve):
 # -- units ------------------------------------------------------------------------------------------------------------
 
 
-def test_a_components_unit_lies_over_the_common_one(core, resolve):
+def test_a_components_unit_lies_over_the_common_one(resolve):
     layer = {"unit": {"Service": {"Nice": 5}}, "scheduler": {"unit": {"Service": {"Nice": 7, "Environment": ["A=1", "B=2"]}}}}
     components = resolve(layer)["components"]
-    text = core["machine.generation.script.unit_text"](components["kube-scheduler"]["unit"])
+    text = script.unit_text(components["kube-scheduler"]["unit"])
     assert "\nNice=7\n" in text
     assert "\nEnvironment=A=1\nEnvironment=B=2\n" in text
     assert "\nExecStart=/bin/sh /var/lib/kube-scheduler/live/start\n" in text
     assert "\nUser=kube-scheduler\n" in text
     assert "\nNoNewPrivileges=true\n" in text
     assert text.index("[Unit]") < text.index("[Service]") < text.index("[Install]")
-    assert "\nNice=5\n" in core["machine.generation.script.unit_text"](components["kube-apiserver"]["unit"])
+    assert "\nNice=5\n" in script.unit_text(components["kube-apiserver"]["unit"])
 
 
-def test_a_component_may_write_to_its_directories(core, resolve):
+def test_a_component_may_write_to_its_directories(resolve):
     def writable(layer):
-        text = core["machine.generation.script.unit_text"](resolve(layer)["components"]["kube-apiserver"]["unit"])
+        text = script.unit_text(resolve(layer)["components"]["kube-apiserver"]["unit"])
         return [line.partition("=")[2] for line in text.splitlines() if line.startswith("ReadWritePaths=")]
 
     own = "/var/log/kubernetes/kube-apiserver"
@@ -619,7 +623,7 @@ def test_downloads_are_at_the_mirror_for_this_architecture(resolve):
 def test_a_node_fetches_for_its_own_architecture(minion, declared, defaults, machine, arch):
     one = minion({"kubernetes_controller": declared}, grains={"cpuarch": machine})
     one.fake("network.interfaces", return_value={"tap0": {"inet": [{"address": "10.8.0.101"}]}})
-    rows = {row["name"]: row for row in one.core["system.pillar.load"](defaults)["downloads"]}
+    rows = {row["name"]: row for row in one.run(system_pillar.load, defaults)["downloads"]}
     assert rows["kubectl"]["source"] == f"https://dl.k8s.io/v1.37.2/bin/linux/{arch}/kubectl"
     assert rows["etcd"]["source"].endswith(f"/v3.7.3/etcd-v3.7.3-linux-{arch}.tar.gz")
     assert rows["etcd"]["members"]["etcdctl"] == f"etcd-v3.7.3-linux-{arch}/etcdctl"
@@ -652,17 +656,21 @@ def loaded(minion, declared):
         known = {key: value for key, value in declared.items() if key not in drop}
         one = minion({"kubernetes_controller": {**known, **(layer or {})}}, **kw)
         one.fake("network.interfaces", return_value=facts)
-        one.fake("model.config.derive.downloads.notes", return_value=[])  # nothing is installed here
-        return one.core["system.pillar.load"](defaults)
+        one.fake(downloads.notes, return_value=[])  # nothing is installed here
+        return one.run(system_pillar.load, defaults)
 
     return load
 
 
 def test_load_tells_masked_pillars_apart_whatever_their_keys(minion, declared):
-    load = minion({}, master=True).core["system.pillar.load"]
     for name in ("eu", "us"):
         pillar = {**declared, "cluster": {"name": name}, "scheduler": {"config": {9000: "a", "other": "b"}}}
-        assert load(pillar=salt.utils.secret.hide({"kubernetes_controller": pillar}))["cluster"]["name"] == name
+        assert (
+            minion({}, master=True).run(system_pillar.load, pillar=salt.utils.secret.hide({"kubernetes_controller": pillar}))[
+                "cluster"
+            ]["name"]
+            == name
+        )
 
 
 def test_load_reads_the_defaults_from_the_file_server_and_the_nodes_facts(loaded):

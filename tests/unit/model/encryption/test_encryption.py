@@ -5,7 +5,6 @@ import hashlib
 import itertools
 import json
 import os
-import sys
 import time
 import traceback
 from types import SimpleNamespace
@@ -13,6 +12,13 @@ from types import SimpleNamespace
 import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
+
+from k8s_core.machine.clients import apiserver, etcdctl, readiness
+from k8s_core.machine.cluster import encrypted
+from k8s_core.machine.cluster import kms as cluster_kms
+from k8s_core.machine.generation import disk
+from k8s_core.model.keys import configuration
+from k8s_core.system import pillar, run
 
 NODES = ("controller-1", "controller-2", "controller-3")
 
@@ -30,13 +36,10 @@ OLD, NEW, NONE = [entry(box("key1"), PLAIN)], [entry(box("key2"), PLAIN)], [entr
 
 
 @pytest.fixture
-def encryption(core):
+def encryption():
     class Encryption:
-        def __getattr__(self, name):
-            return core[f"model.keys.configuration.{name}" if name in ("parse", "plan") else f"machine.cluster.encrypted.{name}"]
-
         def plan(self, declared, lives):
-            answer = core["model.keys.configuration.plan"](declared, lives)
+            answer = configuration.plan(declared, lives)
             assert answer["fault"] == ""
             return answer["steps"]
 
@@ -91,29 +94,29 @@ def test_a_controller_that_says_it_writes_plain_text_does_not_make_the_others_do
         {"providers": {"secrets": [["identity", ""]]}, "elsewhere": [7]},
     ],
 )  # fmt: skip
-def test_an_answer_that_cannot_be_true_is_named_and_nothing_is_made_of_it(core, encryption, said):
+def test_an_answer_that_cannot_be_true_is_named_and_nothing_is_made_of_it(encryption, said):
     good = {"serves": True, "providers": encryption.flat(OLD), "elsewhere": []}
-    assert core["model.keys.configuration.judged"]({"controller-1": good}, {"key1"}) == []
-    (fault,) = core["model.keys.configuration.judged"]({"controller-1": good, "controller-2": said}, {"key1"})
+    assert configuration.judged({"controller-1": good}, {"key1"}) == []
+    (fault,) = configuration.judged({"controller-1": good, "controller-2": said}, {"key1"})
     assert fault.startswith("controller-2: it reports an encryption key that this master never had.")
 
 
-def test_a_controller_with_another_encryption_in_its_pillar_is_named(core, encryption, etcd, node):
+def test_a_controller_with_another_encryption_in_its_pillar_is_named(etcd, node):
     """Its rollout asked for a rotation, and that said all was as declared: by the master's pillar."""
-    held, differing = etcd("secrets"), core["model.keys.configuration.differing"]
+    held = etcd("secrets")
     components = {"kube-apiserver": {**held.row, "name": "kube-apiserver"}}
-    node.fake("machine.clients.readiness.serves", return_value=True)
-    node.fake("system.pillar.load", return_value={"components": components, "encryption": NEW})
-    answers = {"controller-1": {"providers": {}}, "controller-2": json.loads(json.dumps(encryption.live()))}
-    assert core["model.keys.configuration.judged"]({"controller-2": answers["controller-2"]}, {"key1", "key2"}) == []
-    assert differing(NEW, answers) == []
-    (said,) = differing(OLD, answers)
+    node.fake(readiness.serves, return_value=True)
+    node.fake(pillar.load, return_value={"components": components, "encryption": NEW})
+    answers = {"controller-1": {"providers": {}}, "controller-2": json.loads(json.dumps(node.run(encrypted.live)))}
+    assert configuration.judged({"controller-2": answers["controller-2"]}, {"key1", "key2"}) == []
+    assert configuration.differing(NEW, answers) == []
+    (said,) = configuration.differing(OLD, answers)
     assert said.startswith(
         "controller-2: kubernetes_controller:encryption differs from that in the pillar of the master's own id"
     )
     where = [{**kms("one")[0], "resources": ["secrets"]}]
-    named = core["model.keys.configuration.named"](where)
-    assert differing(kms("one", endpoint="unix:///b"), {"controller-1": {"declared": named}}) == []
+    named = configuration.named(where)
+    assert configuration.differing(kms("one", endpoint="unix:///b"), {"controller-1": {"declared": named}}) == []
 
 
 @pytest.mark.parametrize(
@@ -168,8 +171,8 @@ def test_a_resource_that_joins_is_read_everywhere_before_it_is_encrypted(encrypt
         ),
     ],
 )
-def test_keys_are_not_exchanged_beside_a_wildcard(core, encryption, live, declared, names):
-    plan = core["model.keys.configuration.plan"](declared, encryption.lives(live, live, live))
+def test_keys_are_not_exchanged_beside_a_wildcard(encryption, live, declared, names):
+    plan = configuration.plan(declared, encryption.lives(live, live, live))
     assert plan["steps"] == []
     assert plan["fault"].startswith(f"kubernetes_controller:encryption: {names}")
 
@@ -206,13 +209,13 @@ def test_at_each_moment_each_node_reads_what_any_other_writes(encryption, declar
 
 
 @pytest.mark.parametrize("elsewhere", [["events", "secrets"], ["*."]])
-def test_keys_are_not_exchanged_of_what_lies_in_an_etcd_of_its_own(core, encryption, elsewhere):
+def test_keys_are_not_exchanged_of_what_lies_in_an_etcd_of_its_own(encryption, elsewhere):
     lives = encryption.lives(OLD, OLD, OLD)
-    plan = core["model.keys.configuration.plan"](NEW, lives, elsewhere)
+    plan = configuration.plan(NEW, lives, elsewhere)
     assert plan["steps"] == []
     assert plan["fault"].startswith("kubernetes_controller:encryption: secrets is kept in an etcd of its own")
-    assert core["model.keys.configuration.plan"](OLD, lives, elsewhere) == {"steps": [], "fault": ""}
-    assert core["model.keys.configuration.plan"](NEW, lives, ["events", "*.apps"])["fault"] == ""
+    assert configuration.plan(OLD, lives, elsewhere) == {"steps": [], "fault": ""}
+    assert configuration.plan(NEW, lives, ["events", "*.apps"])["fault"] == ""
 
 
 def kms(name, version="v2", endpoint="unix:///a"):
@@ -252,25 +255,25 @@ def told(*keys, at=4e9):
 
 
 @pytest.mark.parametrize("version", ["v1", "v2"])
-def test_what_a_kms_wrote_begins_with_its_version(encryption, etcd, version):
+def test_what_a_kms_wrote_begins_with_its_version(etcd, version):
     held = etcd("secrets")
     held.metrics = told(("one", b"a"))
     held.config.write_text(yaml.safe_dump({"resources": kms("one", version)}))
     held.held |= {b"/registry/secrets/a/v1": "k8s:enc:kms:v1:one:…".encode(), b"/registry/secrets/a/v2": under(b"a")}
-    assert encryption.left(held.row) == {"secrets": 1}
+    assert encrypted.left(held.row) == {"secrets": 1}
 
 
-def test_what_is_under_a_key_that_a_kms_exchanged_is_left(encryption, etcd):
+def test_what_is_under_a_key_that_a_kms_exchanged_is_left(etcd):
     held = etcd("secrets")
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
     held.held |= {f"/registry/secrets/a/{key}".encode(): under(key.encode()) for key in ("old", "new")}
     held.metrics = told(("one", b"old"), ("one", b"new"), ("two", b"old"))
-    assert encryption.left(held.row) == {"secrets": 1}
-    assert encryption.rewrite(held.row) == {"secrets": 1}
+    assert encrypted.left(held.row) == {"secrets": 1}
+    assert encrypted.rewrite(held.row) == {"secrets": 1}
     assert held.asked[-1] == "PUT /api/v1/namespaces/a/secrets/old"
 
 
-def test_a_key_that_a_kms_told_before_does_not_count(encryption, etcd, monkeypatch):
+def test_a_key_that_a_kms_told_before_does_not_count(etcd, monkeypatch):
     """The API server asks the plugin once a minute: right after an exchange it still named the former key, and all was green."""
     held, now, asked = etcd("secrets"), time.time(), []
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
@@ -284,21 +287,21 @@ def test_a_key_that_a_kms_told_before_does_not_count(encryption, etcd, monkeypat
             held.metrics += "\n" + told(("one", b"new"), at=now + 60)
 
     monkeypatch.setattr(time, "sleep", sleep)
-    assert encryption.left(held.row) == {"secrets": 2}
+    assert encrypted.left(held.row) == {"secrets": 2}
     assert asked == ["GET /readyz"] * 3
     held.metrics = told(("one", b"old"), at=now - 30)
-    monkeypatch.setattr(sys.modules["k8s_core.machine.cluster.kms"], "TIMEOUT_S", -1)
+    monkeypatch.setattr(cluster_kms, "TIMEOUT_S", -1)
     with pytest.raises(CommandExecutionError, match=r"^KMS one has not responded to the API server for 3\d s, so the key"):
-        encryption.left(held.row)
+        encrypted.left(held.row)
 
 
-def test_where_nobody_tells_the_key_of_a_kms_it_is_not_called_done(encryption, etcd):
+def test_where_nobody_tells_the_key_of_a_kms_it_is_not_called_done(etcd):
     held = etcd("secrets")
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
-    assert encryption.left(held.row) == {}
+    assert encrypted.left(held.row) == {}
     held.held[b"/registry/secrets/a/b"] = under(b"a")
     with pytest.raises(CommandExecutionError, match="^the API server's /metrics has no key of KMS one"):
-        encryption.left(held.row)
+        encrypted.left(held.row)
 
 
 # -- what etcd holds ---------------------------------------------------------------------------------------------------
@@ -313,10 +316,10 @@ class Etcd:
         self.config = home / "encryption.yaml"
         providers = [{"secretbox": {"keys": [{"name": "key2", "secret": "x"}, {"name": "key1", "secret": "y"}]}}, PLAIN]
         self.config.write_text(yaml.safe_dump({"resources": [{"resources": resources, "providers": providers}]}))
-        node.fake("machine.generation.disk.flags", return_value={"encryption-provider-config": str(self.config)})
-        node.fake("machine.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ""})
-        node.fake("machine.clients.etcdctl.reach", return_value={"state": "answers"})
-        node.fake("machine.clients.apiserver.request", self.api)
+        node.fake(disk.flags, return_value={"encryption-provider-config": str(self.config)})
+        node.fake(etcdctl.environment, return_value={"ETCDCTL_ENDPOINTS": ""})
+        node.fake(etcdctl.reach, return_value={"state": "answers"})
+        node.fake(apiserver.request, self.api)
         self.row = {"home": str(home), "etcdctl": "etcdctl"}
 
     def run(self, command, *_, **__):
@@ -347,7 +350,7 @@ class Etcd:
 def etcd(node, tmp_path, monkeypatch):
     def made(*resources):
         one = Etcd(node, tmp_path, list(resources))
-        node.fake("system.run.program", one.run)
+        node.fake(run.program, one.run)
         return one
 
     return made
@@ -379,24 +382,22 @@ def etcd(node, tmp_path, monkeypatch):
         ("things.new.k8s.io", "/registry/things/a/b", "/apis/new.k8s.io/v1/namespaces/a/things/b"),  # perhaps compiled in
     ],
 )
-def test_what_is_under_a_former_key_is_found_where_the_api_server_puts_it(encryption, etcd, resource, key, path):
+def test_what_is_under_a_former_key_is_found_where_the_api_server_puts_it(etcd, resource, key, path):
     held = etcd(resource)
     held.put(key)
     held.put(f"{key}2", "key2")
-    assert encryption.left(held.row) == {resource: 1}
-    assert encryption.rewrite(held.row) == {resource: 1}
+    assert encrypted.left(held.row) == {resource: 1}
+    assert encrypted.rewrite(held.row) == {resource: 1}
     assert held.asked[-2:] == [f"GET {path}", f"PUT {path}"]
 
 
 @pytest.mark.parametrize(("prefix", "root"), [("kubernetes.io", "/kubernetes.io"), ("/a/b/", "/a/b"), ("/", "")])
-def test_the_prefix_in_etcd_is_read_as_the_api_server_reads_it(encryption, etcd, node, prefix, root):
+def test_the_prefix_in_etcd_is_read_as_the_api_server_reads_it(etcd, node, prefix, root):
     """It stores /kubernetes.io/secrets/… for kubernetes.io, where nothing was found: all in plain text, and green."""
     held = etcd("secrets")
-    node.fake(
-        "machine.generation.disk.flags", return_value={"encryption-provider-config": str(held.config), "etcd-prefix": prefix}
-    )
+    node.fake(disk.flags, return_value={"encryption-provider-config": str(held.config), "etcd-prefix": prefix})
     held.put(f"{root}/secrets/a/b")
-    assert encryption.left(held.row) == encryption.rewrite(held.row) == {"secrets": 1}
+    assert encrypted.left(held.row) == encrypted.rewrite(held.row) == {"secrets": 1}
 
 
 @pytest.mark.parametrize(
@@ -410,36 +411,36 @@ def test_the_prefix_in_etcd_is_read_as_the_api_server_reads_it(encryption, etcd,
         ("customresourcedefinitions.apiextensions.k8s.io", "/registry/customresourcedefinitions/b"),
     ],
 )
-def test_what_only_has_the_same_plural_is_not_counted(encryption, etcd, resource, key):
+def test_what_only_has_the_same_plural_is_not_counted(etcd, resource, key):
     held = etcd(resource)
     held.put(key)
-    assert encryption.left(held.row) == {}
+    assert encrypted.left(held.row) == {}
 
 
-def test_what_etcd_holds_is_asked_to_the_last_page(encryption, etcd):
+def test_what_etcd_holds_is_asked_to_the_last_page(etcd):
     held = etcd("nodes")
     for number in range(450):
         held.put(f"/registry/minions/node-{number}", "key1" if number % 3 == 0 else "key2")
-    assert encryption.left(held.row) == {"nodes": 150}
+    assert encrypted.left(held.row) == {"nodes": 150}
 
 
-def test_no_name_is_left_out_between_two_pages(encryption, etcd):
+def test_no_name_is_left_out_between_two_pages(etcd):
     """Names of roles may go on with what sorts before all that other names have."""
     held = etcd("clusterroles.rbac.authorization.k8s.io")
     for number in range(199):
         held.put(f"/registry/clusterroles/a{number:03}", "key2")
     for name in ("foo", "foo\x01", "foo bar", "foo!"):
         held.put(f"/registry/clusterroles/{name}")
-    assert encryption.left(held.row) == {"clusterroles.rbac.authorization.k8s.io": 4}
+    assert encrypted.left(held.row) == {"clusterroles.rbac.authorization.k8s.io": 4}
 
 
 @pytest.mark.parametrize(
     ("name", "quoted"), [("who?", "who%3F"), ("a#b", "a%23b"), ("a b", "a%20b"), ("system:x", "system%3Ax"), ("é", "%C3%A9")]
 )
-def test_a_name_is_quoted_where_the_api_server_is_asked_for_it(encryption, etcd, name, quoted):
+def test_a_name_is_quoted_where_the_api_server_is_asked_for_it(etcd, name, quoted):
     held = etcd("roles.rbac.authorization.k8s.io")
     held.put(f"/registry/roles/a/{name}")
-    assert encryption.rewrite(held.row) == {"roles.rbac.authorization.k8s.io": 1}
+    assert encrypted.rewrite(held.row) == {"roles.rbac.authorization.k8s.io": 1}
     assert held.asked[-1] == f"PUT /apis/rbac.authorization.k8s.io/v1/namespaces/a/roles/{quoted}"
 
 
@@ -454,31 +455,31 @@ def test_a_name_is_quoted_where_the_api_server_is_asked_for_it(encryption, etcd,
         ("secrets", "/events#https://a:2379", False),
     ],
 )
-def test_what_lies_in_an_etcd_of_its_own_is_told_and_not_counted_as_none(encryption, etcd, node, resource, flag, elsewhere):
+def test_what_lies_in_an_etcd_of_its_own_is_told_and_not_counted_as_none(etcd, node, resource, flag, elsewhere):
     held = etcd(resource)
     flags = {"encryption-provider-config": str(held.config), "etcd-servers-overrides": flag}
-    node.fake("machine.generation.disk.flags", return_value=flags)
+    node.fake(disk.flags, return_value=flags)
     if not elsewhere:
-        assert encryption.left(held.row) == {}
+        assert encrypted.left(held.row) == {}
         return
     with pytest.raises(CommandExecutionError, match=f"^kubernetes_controller:encryption: {resource} is kept in an etcd of its"):
-        encryption.left(held.row)
+        encrypted.left(held.row)
 
 
 def test_the_row_of_the_pillar_is_the_one_that_is_asked_by_hand(encryption, etcd, node):
     """As docs/security.md has it: salt controller-1 k8s_encryption.left"""
     held = etcd("secrets")
     held.put("/registry/secrets/a/b")
-    node.fake("system.pillar.load", return_value={"components": {"kube-apiserver": held.row}})
+    node.fake(pillar.load, return_value={"components": {"kube-apiserver": held.row}})
     assert node.modules["k8s_encryption.left"]() == node.modules["k8s_encryption.rewrite"]() == {"secrets": 1}
 
 
-def test_what_etcd_holds_and_the_api_has_not_is_named(encryption, etcd):
+def test_what_etcd_holds_and_the_api_has_not_is_named(etcd):
     held = etcd("things.example.com")
     held.put("/registry/example.com/things/a/b")
     held.served = ["others"]
     with pytest.raises(CommandExecutionError, match="^things.example.com: the API server has no such resource"):
-        encryption.rewrite(held.row)
+        encrypted.rewrite(held.row)
 
 
 # -- what is no configuration -------------------------------------------------------------------------------------------
@@ -506,18 +507,18 @@ KEYS = HEAD + "  - secretbox:\n      keys:\n      - name: key1\n"
         ("", ""),
     ],
 )
-def test_what_is_no_configuration_is_one_sentence_that_quotes_nothing(core, text, line):
+def test_what_is_no_configuration_is_one_sentence_that_quotes_nothing(text, line):
     with pytest.raises(CommandExecutionError) as raised:
-        core["model.keys.configuration.parse"](text, "/etc/enc.yaml")
+        configuration.parse(text, "/etc/enc.yaml")
     said = f"/etc/enc.yaml is not an EncryptionConfiguration{line}. Correct it where it is declared; its text is not shown"
     assert str(raised.value).startswith(said)
     assert SECRET[:8] not in "".join(traceback.format_exception(raised.value))
 
 
-def test_what_is_live_and_unreadable_is_told_without_a_key(encryption, etcd, node):
+def test_what_is_live_and_unreadable_is_told_without_a_key(etcd, node):
     held = etcd("secrets")
     held.config.write_text(f"{KEYS}\tsecret: {SECRET}\n")
-    assert encryption.resources(held.row) == []
-    for asked in (encryption.left, encryption.rewrite):
+    assert encrypted.resources(held.row) == []
+    for asked in (encrypted.left, encrypted.rewrite):
         with pytest.raises(CommandExecutionError, match=rf"^{held.config} is not an EncryptionConfiguration \(line 8\)"):
             asked(held.row)

@@ -2,6 +2,9 @@
 
 import pytest
 
+from k8s_core.model.etcd import faults as etcd_faults
+from k8s_core.model.etcd import first_start, transition
+
 CONTROLLERS = {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}
 NOW = 1_800_000_000
 FOUNDING = {"state": "founding", "at": NOW - 60, "since": "then", "controllers": list(CONTROLLERS)}
@@ -48,11 +51,11 @@ ALL = heard([member(1), member(2), member(3)], answer(1), answer(2), answer(3))
 
 
 @pytest.fixture
-def faults(core):
+def faults():
     def all_of(found):
         listed = found["members"]
-        strangers = core["model.etcd.faults.strangers"](CONTROLLERS, listed, {}) if listed is not None else []
-        return core["model.etcd.faults.data_faults"](found) + strangers + [*core["model.etcd.faults.unwell"](CONTROLLERS, found)]
+        strangers = etcd_faults.strangers(CONTROLLERS, listed, {}) if listed is not None else []
+        return etcd_faults.data_faults(found) + strangers + [*etcd_faults.unwell(CONTROLLERS, found)]
 
     return all_of
 
@@ -102,18 +105,18 @@ def test_each_difference_is_one_sentence_with_the_way_out(faults, found, words):
         assert word in said
 
 
-def test_a_member_that_answers_by_a_name_or_on_the_loopback_is_where_etcd_lists_it(core):
+def test_a_member_that_answers_by_a_name_or_on_the_loopback_is_where_etcd_lists_it():
     by_name = {"https://etcd-2.example.com:2379": answer(2)["https://10.8.0.102:2379"]}
     loopback = {"https://127.0.0.1:2379": answer(1)["https://10.8.0.101:2379"]}
     found = heard([member(1), member(2), member(3)], answer(1), loopback, answer(2), by_name, answer(3))
-    assert core["model.etcd.faults.data_faults"](found) == []
+    assert etcd_faults.data_faults(found) == []
 
 
-def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lists_it(core):
+def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lists_it():
     listed = {**member(1), "peer_urls": ["https://[FD00:0:0::1]:2380"], "client_urls": ["https://[FD00:0:0::1]:2379"]}
     away = {"https://[fd00::1]:2379": {"state": "is silent", "reason": "timed out"}}
-    assert core["model.etcd.transition.whose"](listed, {"controller-1": "fd00::1"}, {}) == "controller-1"
-    assert core["model.etcd.transition.heard_of"](listed, away)["reason"] == "timed out"
+    assert transition.whose(listed, {"controller-1": "fd00::1"}, {}) == "controller-1"
+    assert transition.heard_of(listed, away)["reason"] == "timed out"
 
 
 @pytest.mark.parametrize(
@@ -132,12 +135,12 @@ def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lis
         "listed by name",
     ],
 )  # fmt: skip
-def test_data_of_another_member_are_not_started_with(core, data, listed, words):
+def test_data_of_another_member_are_not_started_with(data, listed, words):
     me = {
         "id": "controller-2", "data_dir": "/var/lib/etcd", "peers": ["https://10.8.0.102:2380", "https://etcd-2:2380"],
         "address": "10.8.0.102", "controllers": CONTROLLERS, "known": {},
     }  # fmt: skip
-    said = core["model.etcd.faults.of_another"](me, data, [member(1), listed, member(3)])
+    said = etcd_faults.of_another(me, data, [member(1), listed, member(3)])
     assert (said is None) is (words is None)
     if words:
         assert said.startswith(
@@ -145,9 +148,9 @@ def test_data_of_another_member_are_not_started_with(core, data, listed, words):
         )
         assert words in said
     if data:
-        assert "this controller joins as a new member" in core["model.etcd.faults.of_another"](me, data, [member(1), member(3)])
-        assert "move them away" not in core["model.etcd.faults.of_another"](me, data, [member(7), member(8)]), "it could not join"
-    assert core["model.etcd.faults.of_another"](me, data, None) is None
+        assert "this controller joins as a new member" in etcd_faults.of_another(me, data, [member(1), member(3)])
+        assert "move them away" not in etcd_faults.of_another(me, data, [member(7), member(8)]), "it could not join"
+    assert etcd_faults.of_another(me, data, None) is None
 
 
 def test_a_hash_that_is_not_known_is_no_difference(faults):
@@ -187,36 +190,36 @@ BUSY = look((1, 52, 92), (2, 51, 91), (3, 50, 90))
         "twice in a row", "not told", "one member at two URLs",
     ],
 )  # fmt: skip
-def test_members_that_applied_the_same_log_have_the_same_revision(core, looks, fault, again):
-    found = core["model.etcd.faults.data_faults"]({**ALL, "looks": looks})
+def test_members_that_applied_the_same_log_have_the_same_revision(looks, fault, again):
+    found = etcd_faults.data_faults({**ALL, "looks": looks})
     assert bool(found) is fault
     assert all("applied the same log and hold different data" in said and "Change nothing" in said for said in found)
-    assert core["model.etcd.faults.is_open"](ALL["asked"], looks) is again
+    assert etcd_faults.is_open(ALL["asked"], looks) is again
 
 
 @pytest.mark.parametrize("change", [{"hash": "g"}, {"cluster": "other", "hash": None, "compacted": True, "revision": 60}])
-def test_what_is_decided_needs_no_second_look(core, change):
+def test_what_is_decided_needs_no_second_look(change):
     asked = answer(1, **change) | answer(2, compacted=False, revision=50)
-    assert core["model.etcd.faults.is_open"](asked, [AHEAD]) is False
-    assert core["model.etcd.faults.unwell"](CONTROLLERS, {"members": [member(1), member(2)], "asked": asked}) == {}
+    assert etcd_faults.is_open(asked, [AHEAD]) is False
+    assert etcd_faults.unwell(CONTROLLERS, {"members": [member(1), member(2)], "asked": asked}) == {}
 
 
 FURTHER = {"hash": None, "compacted": True, "revision": 1409}
 BEHIND = {"hash": None, "compacted": False, "revision": 434}
 
 
-def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
+def test_what_could_not_be_compared_is_told_and_may_pass(faults):
     members = [member(1), member(2), member(3)]
     found = heard(members, answer(1, **FURTHER), answer(2, **BEHIND), answer(3, **BEHIND))
     (said,) = faults(found)
     assert "could not be compared: https://10.8.0.101:2379 (revision 1409) compacted beyond what https://10.8.0.102:2379" in said
     assert "catches up by itself. If this stays, they may hold different data. Change nothing" in said
-    assert core["model.etcd.faults.data_faults"](found) == []
-    assert core["model.etcd.faults.is_open"](found["asked"], [BUSY]) is True
+    assert etcd_faults.data_faults(found) == []
+    assert etcd_faults.is_open(found["asked"], [BUSY]) is True
     ill = heard(members, answer(1, **FURTHER), answer(2, **FURTHER), answer(3, healthy=False, reason="no leader", **BEHIND))
     (said,) = faults(ill)
     assert "controller-3 is not healthy" in said
-    assert core["model.etcd.faults.is_open"](ill["asked"], [BUSY]) is False
+    assert etcd_faults.is_open(ill["asked"], [BUSY]) is False
 
 
 # -- the quorum of the members that there really are ------------------------------------------------------------------
@@ -242,13 +245,13 @@ def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
         "one of four", "a learner has no vote", "this one has no vote",
     ],
 )  # fmt: skip
-def test_a_member_is_interrupted_only_if_a_quorum_of_all_voters_is_left(core, found, refused):
-    assert bool(core["model.etcd.transition.interruption_risks"](found, ["1111"])) is refused
+def test_a_member_is_interrupted_only_if_a_quorum_of_all_voters_is_left(found, refused):
+    assert bool(transition.interruption_risks(found, ["1111"])) is refused
 
 
-def test_the_refusal_names_who_is_missing_and_counts(core):
+def test_the_refusal_names_who_is_missing_and_counts():
     found = heard([member(1), member(2), member(3)], answer(1), answer(2), silent(3))
-    (said,) = core["model.etcd.transition.interruption_risks"](found, ["1111"])
+    (said,) = transition.interruption_risks(found, ["1111"])
     assert (
         "etcd has 3 voting members" in said and "controller-3 (timed out)" in said and "1 would be left, and 2 are needed" in said
     )
@@ -258,7 +261,7 @@ def test_the_refusal_names_who_is_missing_and_counts(core):
 
 
 @pytest.fixture
-def start(core):
+def start(node):
     def decide(found, mark, has_master=True, now=NOW, node="controller-2", controllers=CONTROLLERS, confirmed=False, **more):
         me = {
             "known": {},
@@ -273,7 +276,7 @@ def start(core):
             "data_dir": "/var/lib/etcd",
             **more,
         }
-        return core["model.etcd.first_start.decide"](me, mark, found, now, has_master=has_master, confirmed=confirmed)
+        return first_start.decide(me, mark, found, now, has_master=has_master, confirmed=confirmed)
 
     return decide
 
@@ -452,8 +455,8 @@ BEFORE = {"data-dir": "/var/lib/etcd"}
     ],
     ids=["the same", "empty", "empty and ignored", "filled", "filled and overruled", "wal"],
 )
-def test_another_data_directory_never_loses_the_data(core, settings, has_data, ignore, words):
+def test_another_data_directory_never_loses_the_data(settings, has_data, ignore, words):
     row = {"settings": settings, "ignore": ignore}
-    said = core["model.etcd.faults.moved_data"](row, BEFORE, has_data, "ONCE")
+    said = etcd_faults.moved_data(row, BEFORE, has_data, "ONCE")
     assert (words in said[0]) if words else said == []
-    assert core["model.etcd.faults.moved_data"](row, {}, has_data, "ONCE") == []
+    assert etcd_faults.moved_data(row, {}, has_data, "ONCE") == []

@@ -2,6 +2,8 @@
 
 import pytest
 
+from k8s_core.model.etcd import transition
+
 ALL = {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3, 4, 5)}
 SILENT, REFUSES, MUTE = "is silent", "refuses", "does not answer"
 
@@ -93,39 +95,39 @@ WELL = [(1, "well"), (2, "leads"), (3, "well")]
         "a slow one leaves before the leader",
     ],
 )  # fmt: skip
-def test_the_way_from_the_members_to_the_controllers(core, declared, found, lost, expected):
-    changes = core["model.etcd.transition.changes"](declared, heard(*found), known(1, 2, 3, 4, 5), lost)
+def test_the_way_from_the_members_to_the_controllers(declared, found, lost, expected):
+    changes = transition.changes(declared, heard(*found), known(1, 2, 3, 4, 5), lost)
     assert [f"{one.how} {one.minion} {one.member}".strip() for one in changes] == expected
 
 
-def test_a_member_that_the_cluster_never_had_as_a_controller_is_left_alone(core):
-    assert core["model.etcd.transition.changes"](controllers(1, 2), heard(*WELL), known(1, 2)) == []
-    assert core["model.etcd.transition.changes"](controllers(1, 2), heard(*WELL), {"controller-3": ["3333"]})[0].how == "release"
+def test_a_member_that_the_cluster_never_had_as_a_controller_is_left_alone():
+    assert transition.changes(controllers(1, 2), heard(*WELL), known(1, 2)) == []
+    assert transition.changes(controllers(1, 2), heard(*WELL), {"controller-3": ["3333"]})[0].how == "release"
 
 
-def test_member_does_not_move_from_an_address_that_the_cluster_never_had(core):
+def test_member_does_not_move_from_an_address_that_the_cluster_never_had():
     declared = controllers(1, 2, 3, c3="10.8.0.113")
-    assert core["model.etcd.transition.changes"](declared, heard(*WELL), {"controller-3": ["3333"]}) == []
+    assert transition.changes(declared, heard(*WELL), {"controller-3": ["3333"]}) == []
 
 
-def test_member_is_recognized_by_its_id_at_any_url(core):
+def test_member_is_recognized_by_its_id_at_any_url():
     survey = heard((1, "well"))
     (response,) = survey["asked"].values()
-    assert core["model.etcd.transition.heard_of"](survey["members"][0], {"https://127.0.0.1:2379": response}) == response
+    assert transition.heard_of(survey["members"][0], {"https://127.0.0.1:2379": response}) == response
 
 
-def test_hindrance_names_each_unhealthy_voter(core):
+def test_hindrance_names_each_unhealthy_voter():
     survey = heard((1, "leads"), (2, SILENT), (3, "ill"), (4, SILENT))
     del survey["asked"]["https://10.8.0.104:2379"]
     survey["members"][3]["name"] = ""
-    change = core["model.etcd.transition.changes"](controllers(1, 2, 3), survey, known(4))[0]
-    reason = core["model.etcd.transition.hindrance"](change, survey)
+    change = transition.changes(controllers(1, 2, 3), survey, known(4))[0]
+    reason = transition.hindrance(change, survey)
     assert "(controller-2: timed out; controller-3: answers; 4444: no response)" in reason
 
 
-def test_the_operator_reads_what_happens_and_why(core):
+def test_the_operator_reads_what_happens_and_why():
     found = heard(*WELL[:2], (3, SILENT))
-    said = list(map(str, core["model.etcd.transition.changes"](controllers(1, 2, 4), found, known(1, 2, 3))))
+    said = list(map(str, transition.changes(controllers(1, 2, 4), found, known(1, 2, 3))))
     assert said == [
         "member 3333 of controller-3 has to leave (not declared any more, and does not respond)",
         "controller-4 has to join (it is declared)",
@@ -153,8 +155,8 @@ def test_the_operator_reads_what_happens_and_why(core):
         "a learner beside well ones", "one of two is dead",
     ],
 )  # fmt: skip
-def test_a_change_waits_while_it_could_cost_the_quorum(core, declared, found, lost, words):
+def test_a_change_waits_while_it_could_cost_the_quorum(declared, found, lost, words):
     found = heard(*found)
-    first = core["model.etcd.transition.changes"](declared, found, known(1, 2, 3), lost)[0]
-    why = core["model.etcd.transition.hindrance"](first, found)
+    first = transition.changes(declared, found, known(1, 2, 3), lost)[0]
+    why = transition.hindrance(first, found)
     assert why is None if words is None else words in why

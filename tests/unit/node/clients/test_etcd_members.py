@@ -5,7 +5,12 @@ import time
 
 import pytest
 
+from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.clients.etcdctl import EtcdError
+from k8s_core.machine.etcd import members as etcd_members
+from k8s_core.machine.etcd import survey as etcd_survey
+from k8s_core.machine.generation import cluster_mark
+from k8s_core.model.etcd import faults
 from k8s_core.system import waiting
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -55,18 +60,18 @@ class Etcd:
 def survey(node, rows, monkeypatch):
     """A function: what is heard of the members at these looks, and the faults, lasting and passing."""
     row = rows()["etcd"]
-    node.fake("machine.clients.etcdctl.greeting", return_value=("none", "no answer"))
-    node.fake("machine.clients.etcdctl.environment", side_effect=lambda row, directory=None: {"ETCDCTL_ENDPOINTS": URLS[0]})
+    node.fake(etcdctl.greeting, return_value=("none", "no answer"))
+    node.fake(etcdctl.environment, side_effect=lambda row, directory=None: {"ETCDCTL_ENDPOINTS": URLS[0]})
 
     def asked(*looks):
         etcd, naps = Etcd(*looks), []
-        node.fake("machine.clients.etcdctl.ask", side_effect=etcd.run)
-        node.fake("machine.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
+        node.fake(etcdctl.ask, side_effect=etcd.run)
+        node.fake(etcdctl.reach, side_effect=lambda url: {"state": "answers", "reason": ""})
         monkeypatch.setattr(waiting, "pause", naps.append)
-        found = node.core["machine.etcd.survey.survey"](row, hashes=True)
+        found = node.run(etcd_survey.survey, row, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}
-        lasting = node.core["model.etcd.faults.data_faults"](found)
-        return etcd, naps, lasting, [*node.core["model.etcd.faults.unwell"](controllers, found)]
+        lasting = faults.data_faults(found)
+        return etcd, naps, lasting, [*faults.unwell(controllers, found)]
 
     return asked
 
@@ -142,9 +147,9 @@ def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
 def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, rows, state, age_s, asks):
     row = rows()["etcd"]
     node.fake(
-        "machine.generation.cluster_mark.mark",
+        cluster_mark.mark,
         return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]},
     )
-    asked = node.fake("machine.etcd.survey.survey", return_value={"members": None})
-    assert node.core["machine.etcd.members.pending_change"](row, "/prepared") is None
+    asked = node.fake(etcd_survey.survey, return_value={"members": None})
+    assert node.run(etcd_members.pending_change, row, "/prepared") is None
     assert asked.called is asks

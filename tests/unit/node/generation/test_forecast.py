@@ -2,6 +2,9 @@
 
 import pytest
 
+from k8s_core.master.pki import forecast, material
+from k8s_core.model.pki import pem
+
 NAMES = {"pki": {"certificates": {"apiserver": {"sans": ["k8s.example.org", "{address}"]}}}}
 
 
@@ -13,22 +16,20 @@ def pki(resolve, tmp_path):
 
 
 def test_the_names_of_other_certificates_are_told_and_which_former_ones_come_back(node, pki):
-    coming = node.core["master.pki.forecast.coming"]
     node.state("k8s_pki.managed", pki()["directory"], pki=pki())
-    assert coming(pki()) == {}
-    (told,) = coming(pki(NAMES)).values()
+    assert forecast.coming(pki()) == {}
+    (told,) = forecast.coming(pki(NAMES)).values()
     assert set(told) == {"apiserver.crt", "apiserver.key"}
     assert told["apiserver.crt"] == {"sans": ["DNS:k8s.example.org", "IP:10.8.0.101"], "key": ""}
     share = next(row["path"] for row in pki()["certificates"] if row["name"] == "apiserver")
     with open(share, encoding="utf-8") as file:
-        before = node.core["model.pki.pem.public_keys"](file.read())[0]
+        before = pem.public_keys(file.read())[0]
     node.state("k8s_pki.managed", pki()["directory"], pki=pki(NAMES))
-    assert {one["key"] for one in coming(pki())["controller-1"].values()} == {before}
+    assert {one["key"] for one in forecast.coming(pki())["controller-1"].values()} == {before}
 
 
 def test_a_renewal_by_force_makes_all_of_them_and_a_lost_directory_none(node, pki):
-    coming = node.core["master.pki.forecast.coming"]
     node.state("k8s_pki.managed", pki()["directory"], pki=pki())
-    assert len(coming(pki(), force=True)["controller-1"]) > 6
-    node.fake("master.pki.material.differences", side_effect=OSError)
-    assert coming(pki()) == {}
+    assert len(forecast.coming(pki(), force=True)["controller-1"]) > 6
+    node.fake(material.differences, side_effect=OSError)
+    assert forecast.coming(pki()) == {}

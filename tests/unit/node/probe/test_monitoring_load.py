@@ -7,8 +7,16 @@ from dataclasses import dataclass, field
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.machine.backup import scheduled
+from k8s_core.machine.clients import etcdctl, readiness
 from k8s_core.machine.clients.etcdctl import EtcdError
+from k8s_core.machine.cluster import encrypted
+from k8s_core.machine.etcd import datadir, quota
+from k8s_core.machine.generation import disk
+from k8s_core.machine.probe import consensus, damage, extensions, gate, inherited, rbac, space, storage
+from k8s_core.machine.report import health
 from k8s_core.model.controllers.causes import Cause, Check, failed
+from k8s_core.system import processes
 from k8s_core.system.processes import Process
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -77,36 +85,36 @@ def etcd():
 def findings(node, resolve, etcd, monkeypatch):
     """Return a function: what the health check of controller-1 finds, while some of its components fail."""
     monkeypatch.setattr("time.sleep", lambda _: None)
-    for name in ("_machine", "_etcd_disk", "_endpoint", "_clock"):
-        node.fake(f"machine.report.health.{name}", return_value=())
-    node.fake("machine.backup.scheduled.checks", return_value={})
-    for name, value in {
-        "machine.clients.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
-        "machine.clients.etcdctl.complaints": {},
-        "machine.etcd.datadir.has_data": True,
-        "machine.etcd.datadir.member": "1",
-        "machine.generation.disk.links": {"live": "a", "good": "a"},
-        "machine.clients.readiness.serves": True,
-        "machine.probe.space.full": None,
-        "machine.generation.disk.is_installed": True,
-        "machine.probe.rbac.missing_rbac": None,
-        "machine.probe.extensions.blocking_webhook": None,
-        "machine.probe.extensions.unavailable_apis": (),
-        "machine.probe.damage.slow_disk": None,
-        "machine.probe.inherited.environment": {},
-        "system.processes.of_unit": Process("active", 1),
-        "system.processes.last_error": "",
+    for function in (health._machine, health._etcd_disk, health._endpoint, health._clock):
+        node.fake(function, return_value=())
+    node.fake(scheduled.checks, return_value={})
+    for function, value in {
+        etcdctl.environment: {"ETCDCTL_ENDPOINTS": URLS[0]},
+        etcdctl.complaints: {},
+        datadir.has_data: True,
+        datadir.member: "1",
+        disk.links: {"live": "a", "good": "a"},
+        readiness.serves: True,
+        space.full: None,
+        disk.is_installed: True,
+        rbac.missing_rbac: None,
+        extensions.blocking_webhook: None,
+        extensions.unavailable_apis: (),
+        damage.slow_disk: None,
+        inherited.environment: {},
+        processes.of_unit: Process("active", 1),
+        processes.last_error: "",
     }.items():
-        node.fake(name, return_value=value)
-    node.fake("machine.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
-    node.fake("machine.clients.etcdctl.ask", side_effect=etcd.ask)
-    node.fake("machine.cluster.encrypted._stored", side_effect=etcd.range)
-    node.fake("machine.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")
+        node.fake(function, return_value=value)
+    node.fake(etcdctl.reach, side_effect=lambda url: {"state": "answers", "reason": ""})
+    node.fake(etcdctl.ask, side_effect=etcd.ask)
+    node.fake(encrypted._stored, side_effect=etcd.range)
+    node.fake(storage._list_error, side_effect=lambda *_: etcd.range() or "")
 
     def check(failing=(), log=(), may_fail=False, **options):
-        node.fake("machine.probe.gate.probe", side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
-        node.fake("system.processes.journal", return_value=[*log])
-        answers = node.core["machine.report.health.run"](resolve(), **options)
+        node.fake(gate.probe, side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
+        node.fake(processes.journal, return_value=[*log])
+        answers = node.run(health.run, resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]
         assert may_fail or [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
         return results
@@ -161,13 +169,13 @@ def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, comp
 @pytest.mark.parametrize(
     "function",
     [
-        "machine.cluster.encrypted._stored",
-        "machine.probe.storage._stuck_caches",
-        "machine.probe.rbac.missing_rbac",
-        "machine.probe.extensions.blocking_webhook",
-        "machine.probe.extensions.unavailable_apis",
-        "machine.probe.consensus.judge",
-        "machine.etcd.quota.state",
+        encrypted._stored,
+        storage._stuck_caches,
+        rbac.missing_rbac,
+        extensions.blocking_webhook,
+        extensions.unavailable_apis,
+        consensus.judge,
+        quota.state,
     ],
 )
 def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, resolve, function, error):
@@ -176,7 +184,7 @@ def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, re
     (finding,) = findings(may_fail=True, scan_s=9)
     assert finding.cause == (Cause.TIMEOUT if isinstance(error, TimeoutError) else Cause.CHECK_FAILED)
     assert "hunter2" not in finding.detail
-    assert len(node.core["machine.report.health.before_reboot"](resolve())) == 1
+    assert len(node.run(health.before_reboot, resolve())) == 1
 
 
 def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
@@ -186,13 +194,13 @@ def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
 
 
 def test_a_scan_that_is_cut_short_is_unknown(findings, node):
-    node.fake("machine.cluster.encrypted._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
+    node.fake(encrypted._stored, return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
     assert causes(findings(scan_s=-1)) == {Cause.TIMEOUT}
 
 
 @pytest.mark.parametrize("failing", [(), ("kube-apiserver",)])
 def test_the_checks_of_an_api_server_that_is_down_are_quiet_only_beside_that_problem(findings, node, failing):
-    node.fake("machine.clients.readiness.serves", side_effect=lambda row: row["name"] != "kube-apiserver")
+    node.fake(readiness.serves, side_effect=lambda row: row["name"] != "kube-apiserver")
     assert causes(findings(failing, may_fail=True)) == {Cause.NOT_READY if failing else Cause.CHECK_FAILED}
 
 

@@ -4,6 +4,10 @@ import socket
 
 import pytest
 
+from k8s_core.machine.clients import readiness
+from k8s_core.machine.preflight import peers
+from k8s_core.system import link
+
 DECLARED, SOURCE = "10.8.0.101", "10.8.0.7"
 SKIP = {"etcd": {"settings": {"peer-skip-client-san-verification": True}}}
 
@@ -20,13 +24,13 @@ def refusals(node, rows, authorities, tmp_path, monkeypatch):
     monkeypatch.setattr(socket, "gethostname", lambda: "controller-1")
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     monkeypatch.setattr(socket, "gethostbyaddr", lambda _: ("dhcp-7.example.org", [], []))
-    node.fake("system.link.interface_of", return_value="tap0")
+    node.fake(link.interface_of, return_value="tap0")
 
     def run(sans, layer=None, source=SOURCE, serves=False):
-        node.fake("system.link.route", side_effect=lambda address: {"prefsrc": source if address == "10.8.0.103" else DECLARED})
-        node.fake("machine.clients.readiness.serves", return_value=serves)
+        node.fake(link.route, side_effect=lambda address: {"prefsrc": source if address == "10.8.0.103" else DECLARED})
+        node.fake(readiness.serves, return_value=serves)
         (tmp_path / "peer.crt").write_text(authorities["etcd"].issue("peer", sans=sans).crt)
-        return node.core["machine.preflight.peers.refusals"](rows(layer or {}, binaries=False)["etcd"], str(tmp_path))
+        return peers.refusals(rows(layer or {}, binaries=False)["etcd"], str(tmp_path))
 
     return run
 

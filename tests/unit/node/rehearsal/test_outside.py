@@ -6,11 +6,13 @@ from pathlib import Path
 import pytest
 import yaml
 
+from k8s_core.machine.rehearsal import outside
+
 ADMISSION = "admission-control-config-file"
 
 
 @pytest.fixture
-def shut(node, rows, tmp_path):
+def shut(rows, tmp_path):
     """Return a function: the row and the file on the sandbox, of an API server that has this document by this flag."""
 
     def asked(flag, document, within=True):
@@ -22,7 +24,7 @@ def shut(node, rows, tmp_path):
         named = f"{row['home']}/live/x.yaml" if within else str(file)
         (home / "live/start").write_text(f"#!/bin/sh\nexec /bin/kube-apiserver \\\n  --{flag}={named}\n")
         staged = {**row, "home": str(home), "stands_for": row["home"]}
-        return node.core["machine.rehearsal.outside.shut"](staged), Path(file).read_text()
+        return outside.shut(staged), Path(file).read_text()
 
     return asked
 
@@ -93,8 +95,8 @@ def test_what_is_no_such_document_is_left_to_the_api_server(shut, flag, document
     ("mode", "changed"),
     [("blocking", "batch"), ("blocking-strict", "batch"), ("batch", None), (None, None)],
 )
-def test_no_request_waits_for_an_audit_webhook(core, mode, changed):
-    found = core["machine.rehearsal.outside.changed"]({"audit-webhook-mode": mode} if mode else {})
+def test_no_request_waits_for_an_audit_webhook(mode, changed):
+    found = outside.changed({"audit-webhook-mode": mode} if mode else {})
     assert found == ({"audit-webhook-mode": changed} if changed else {})
 
 
@@ -102,7 +104,7 @@ def test_no_request_waits_for_an_audit_webhook(core, mode, changed):
 
 
 @pytest.fixture
-def unreached(node, rows, tmp_path):
+def unreached(rows, tmp_path):
     """Return a function: what is wrong with an API server that has these flags and files and this environment."""
 
     def asked(server, authorizer=None, environment=None, first=(), **flags):
@@ -113,7 +115,7 @@ def unreached(node, rows, tmp_path):
         row = rows(binaries=False)["kube-apiserver"]
         unit = {**row["unit"], "Service": {**row["unit"]["Service"], "Environment": environment or []}}
         settings = {**row["settings"], **{flag.replace("_", "-"): f"{value}" for flag, value in flags.items()}}
-        return node.core["machine.rehearsal.outside.unreached"]({**row, "unit": unit, "settings": settings}, str(tmp_path))
+        return outside.unreached({**row, "unit": unit, "settings": settings}, str(tmp_path))
 
     return asked
 

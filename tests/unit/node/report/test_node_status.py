@@ -6,21 +6,23 @@ import yaml
 from k8s_core.machine.report import health, inspection
 from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.controllers import causes
+from k8s_core.system import pillar as system_pillar
+from k8s_core.system import processes, salt_minion
 from k8s_core.system.processes import Process
 
 
 @pytest.fixture
 def survey(node):
-    node.fake("system.salt_minion.refresh", return_value=node.opts["pillar"])
+    node.fake(salt_minion.refresh, return_value=node.opts["pillar"])
     node.fake("k8s_salt.errors", return_value=[])
     return node.modules["k8s_controller.survey"]
 
 
 def test_files_are_reported_as_fingerprints(survey, node, declared, material, resolve):
     pillar = {"kubernetes_controller": declared, "kubernetes_controller_pki": {**material, "a": {"directory": "in it"}}}
-    node.fake("system.salt_minion.refresh", return_value=pillar)
-    node.fake("system.pillar.load", return_value=resolve())
-    node.fake("system.processes.of_unit", lambda name: Process("active" if name == "etcd" else "inactive"))
+    node.fake(salt_minion.refresh, return_value=pillar)
+    node.fake(system_pillar.load, return_value=resolve())
+    node.fake(processes.of_unit, lambda name: Process("active" if name == "etcd" else "inactive"))
     status = survey()
     assert (status["errors"], status["controllers"]) == ([], declared["controllers"])
     assert (status["runs"], status["live"], status["data"], status["member"]) == (["etcd"], {}, False, {"down": False})
@@ -31,14 +33,14 @@ def test_files_are_reported_as_fingerprints(survey, node, declared, material, re
 
 
 def test_invalid_pillar_is_reported_alone(survey, node):
-    node.fake("system.pillar.load", return_value={"errors": ["kubernetes_controller:a: no such key."]})
+    node.fake(system_pillar.load, return_value={"errors": ["kubernetes_controller:a: no such key."]})
     status = survey()
     assert status["errors"] == ["kubernetes_controller:a: no such key."]
     assert status.keys() == {"formula", "code", "saltenv", "errors", "pillar"}
 
 
 def test_unrendered_pillar_is_marked(survey, node):
-    node.fake("system.salt_minion.refresh", return_value={"_errors": ["Rendering SLS 'own' failed."]})
+    node.fake(salt_minion.refresh, return_value={"_errors": ["Rendering SLS 'own' failed."]})
     status = survey()
     assert (status["unrendered"], len(status["errors"])) == (True, 1)
 

@@ -11,7 +11,10 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.pki import pem
 from k8s_core.system import https
+from k8s_core.system.pki import expiry
+from k8s_core.system.pki import kubeconfig as pki_kubeconfig
 
 SANS = ["controller-1", "10.8.0.101", "fd00::1", "*.example.com"]
 
@@ -70,9 +73,9 @@ def made(authorities, new_authority):
         ("good_key", {}, "it is not a PEM certificate"),
     ],
 )
-def test_a_certificate_is_judged_for_its_use(core, made, certificate, asked, says):
+def test_a_certificate_is_judged_for_its_use(made, certificate, asked, says):
     asked = {name: made[value] if name in ("key", "authority") else value for name, value in asked.items()}
-    found = core["model.pki.pem.problems"](made[certificate], **asked)
+    found = pem.problems(made[certificate], **asked)
     if says is None:
         assert found == []
     else:
@@ -81,16 +84,16 @@ def test_a_certificate_is_judged_for_its_use(core, made, certificate, asked, say
 
 
 @pytest.mark.parametrize(("name", "says"), [("expired", "it expired on "), ("future", "it is not valid before ")])
-def test_dates_are_judged_in_utc_at_the_moment_asked_for(core, made, name, says):
-    (found,) = core["model.pki.pem.problems"](made[name])
+def test_dates_are_judged_in_utc_at_the_moment_asked_for(made, name, says):
+    (found,) = pem.problems(made[name])
     assert says in found
     assert found.removesuffix(" (is the clock right?)").endswith("UTC")
     then = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=-5 if name == "expired" else 5)
-    assert core["model.pki.pem.problems"](made[name], now=then) == []
+    assert pem.problems(made[name], now=then) == []
 
 
-def test_every_fault_of_a_certificate_is_told_at_once(core, made):
-    found = core["model.pki.pem.problems"](
+def test_every_fault_of_a_certificate_is_told_at_once(made):
+    found = pem.problems(
         made["expired"], key=made["good_key"], authority=made["other_ca"], usage="serverAuth", sans=["x", "10.0.0.1"]
     )
     assert len(found) == 6, found
@@ -116,104 +119,101 @@ def names(row):
     return [san.partition(":")[2] for san in row["sans"]]
 
 
-def test_a_key_is_never_part_of_an_answer(core, made):
-    answers = [core["model.pki.pem.problems"](made["good"], key=made[name]) for name in ("plain_key", "cut_key")]
-    answers.append(core["model.pki.pem.key_problem"](made["cut_key"]))
+def test_a_key_is_never_part_of_an_answer(made):
+    answers = [pem.problems(made["good"], key=made[name]) for name in ("plain_key", "cut_key")]
+    answers.append(pem.key_problem(made["cut_key"]))
     body = made["good_key"].splitlines()[1]
     assert body[:12] not in str(answers)
 
 
-def test_an_encrypted_key_is_not_usable(core, made):
+def test_an_encrypted_key_is_not_usable(made):
     from cryptography.hazmat.primitives import serialization as s
 
     key = s.load_pem_private_key(made["good_key"].encode(), None)
     locked = key.private_bytes(s.Encoding.PEM, s.PrivateFormat.PKCS8, s.BestAvailableEncryption(b"x")).decode()
-    assert core["model.pki.pem.key_problem"](locked) == "not a usable private key (TypeError)"
-    assert core["model.pki.pem.key_problem"](made["good_key"]) is None
+    assert pem.key_problem(locked) == "not a usable private key (TypeError)"
+    assert pem.key_problem(made["good_key"]) is None
 
 
-def test_a_key_as_openssl_writes_it_with_its_curve_in_front_is_usable(core, made):
+def test_a_key_as_openssl_writes_it_with_its_curve_in_front_is_usable(made):
     from cryptography.hazmat.primitives import serialization as s
 
     key = s.load_pem_private_key(made["good_key"].encode(), None)
     text = key.private_bytes(s.Encoding.PEM, s.PrivateFormat.TraditionalOpenSSL, s.NoEncryption()).decode()
     text = f"-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n{text}"
-    assert core["model.pki.pem.problems"](made["good"], key=text) == []
-    assert core["model.pki.pem.public_keys"](text) == core["model.pki.pem.public_keys"](made["good"])
+    assert pem.problems(made["good"], key=text) == []
+    assert pem.public_keys(text) == pem.public_keys(made["good"])
 
 
-def test_a_certificate_is_described_in_one_line(core, made):
-    described = core["model.pki.pem.describe"](made["chain"])
+def test_a_certificate_is_described_in_one_line(made):
+    described = pem.describe(made["chain"])
     assert described.startswith("CN=below, serial ")
     assert "\n" not in described
     with pytest.raises(CommandExecutionError, match="not a PEM certificate"):
-        core["model.pki.pem.describe"](made["garbage"])
+        pem.describe(made["garbage"])
 
 
-def test_the_end_of_every_certificate_in_a_directory_is_told(core, made, tmp_path):
+def test_the_end_of_every_certificate_in_a_directory_is_told(made, tmp_path):
     pair = [made["ca"], made["good"], made["good_key"]]
-    kubeconfig = core["system.pki.kubeconfig.render"]("https://10.8.0.101:6443", "kubernetes", "me", *pair)
+    kubeconfig = pki_kubeconfig.render("https://10.8.0.101:6443", "kubernetes", "me", *pair)
     texts = {"tls.crt": made["good"], "bundle.crt": made["both_ca"] + made["expired"], "kubeconfig": kubeconfig}
     for name, text in {**texts, "tls.key": made["good_key"], "start": "#!/bin/sh"}.items():
         (tmp_path / name).write_text(text)
-    found = core["system.pki.expiry.ends"](str(tmp_path))
+    found = expiry.ends(str(tmp_path))
     assert list(found) == ["bundle.crt", "kubeconfig", "tls.crt"]
     assert (found["tls.crt"]["days"], found["tls.crt"]["subject"]) == (364, "CN=good")
-    assert core["system.pki.expiry.describe"](found["tls.crt"]).startswith("364 days, until 20")
+    assert expiry.describe(found["tls.crt"]).startswith("364 days, until 20")
     assert found["kubeconfig"] == found["tls.crt"]
     assert found["bundle.crt"]["days"] < 0
-    assert list(core["system.pki.expiry.ends"](str(tmp_path), within_days=30)) == ["bundle.crt"]
+    assert list(expiry.ends(str(tmp_path), within_days=30)) == ["bundle.crt"]
 
 
 @pytest.mark.parametrize(("left", "days"), [(1.5, 1), (0.5, 0), (-0.1, -1), (-1.5, -1), (-2.5, -2)])
-def test_days_are_whole_ones_and_what_has_ended_is_told_by_its_date(core, authorities, tmp_path, left, days):
+def test_days_are_whole_ones_and_what_has_ended_is_told_by_its_date(authorities, tmp_path, left, days):
     (tmp_path / "tls.crt").write_text(authorities["etcd"].issue("a", days=(-9, left)).crt)
-    (facts,) = core["system.pki.expiry.ends"](str(tmp_path)).values()
+    (facts,) = expiry.ends(str(tmp_path)).values()
     assert facts["days"] == days
-    assert (
-        core["system.pki.expiry.describe"](facts)
-        == (f"{days} days, until " if days >= 0 else "expired on ") + f"{facts['until']} (CN=a)"
-    )
+    assert expiry.describe(facts) == (f"{days} days, until " if days >= 0 else "expired on ") + f"{facts['until']} (CN=a)"
 
 
-def test_a_certificate_inside_a_structured_file_makes_it_no_certificate_file(core, made, tmp_path):
+def test_a_certificate_inside_a_structured_file_makes_it_no_certificate_file(made, tmp_path):
     document = {"jwt": [{"issuer": {"certificateAuthority": made["ca"]}}]}
     for name, text in {"a.yaml": yaml.safe_dump(document), "a.json": json.dumps(document)}.items():
         (tmp_path / name).write_text(text)
     (tmp_path / "b.yaml").write_text("jwt:\n- issuer:\n    certificateAuthority: |\n" + textwrap.indent(made["ca"], " " * 6))
     (tmp_path / "tls.crt").write_text(f"\n# of the provider\nsubject=CN=good\n{made['good']}")
-    assert list(core["system.pki.expiry.ends"](str(tmp_path))) == ["tls.crt"]
+    assert list(expiry.ends(str(tmp_path))) == ["tls.crt"]
 
 
 @pytest.mark.parametrize("within_days", [None, 30])
-def test_a_certificate_that_cannot_be_read_is_told_beside_the_others(core, made, tmp_path, within_days):
+def test_a_certificate_that_cannot_be_read_is_told_beside_the_others(made, tmp_path, within_days):
     (tmp_path / "broken.crt").write_text("-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n")
     (tmp_path / "tls.crt").write_text(made["expired"])
-    found = core["system.pki.expiry.ends"](str(tmp_path), within_days)
+    found = expiry.ends(str(tmp_path), within_days)
     assert list(found) == ["broken.crt", "tls.crt"]
-    assert core["system.pki.expiry.describe"](found["broken.crt"]) == "no certificate that can be read"
+    assert expiry.describe(found["broken.crt"]) == "no certificate that can be read"
 
 
-def test_of_an_expired_and_a_renewed_ca_with_one_key_the_valid_one_counts(core, new_authority, monkeypatch):
+def test_of_an_expired_and_a_renewed_ca_with_one_key_the_valid_one_counts(new_authority, monkeypatch):
     from cryptography.hazmat.primitives.asymmetric import ec
 
     key = ec.generate_private_key(ec.SECP256R1())
     monkeypatch.setattr(ec, "generate_private_key", lambda curve: key)
     expired, renewed = new_authority("ca", days=(-20, -10)), new_authority("ca")
     leaf = renewed.issue("leaf").crt
-    assert core["model.pki.pem.problems"](leaf, authority=expired.crt + renewed.crt) == []
-    (said,) = core["model.pki.pem.problems"](leaf, authority=expired.crt)
+    assert pem.problems(leaf, authority=expired.crt + renewed.crt) == []
+    (said,) = pem.problems(leaf, authority=expired.crt)
     assert said.startswith("the CA that signed it expired on ")
 
 
-def test_a_key_of_a_curve_that_nobody_can_read_is_a_sentence(core, made, tmp_path):
+def test_a_key_of_a_curve_that_nobody_can_read_is_a_sentence(made, tmp_path):
     key, certificate = tmp_path / "x.key", tmp_path / "x.crt"
     words = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp224k1", "-nodes"]
     subprocess.run([*words, "-keyout", key, "-out", certificate, "-subj", "/CN=x"], check=True, capture_output=True)
-    text, ask = certificate.read_text(), core["model.pki.pem.problems"]
-    assert "its key is of a kind that nothing here can read" in ask(text)[0]
-    assert ask(made["good"], key=key.read_text()) == ["its key is not a usable private key (UnsupportedAlgorithm)"]
-    assert len(ask(made["good"], authority=text)) == 1
-    for function in ("public_keys", "authorities"):
-        assert core[f"model.pki.pem.{function}"](text) == []
-    assert core["model.pki.pem.signed_by"](made["good"], [text]) is None
+    text = certificate.read_text()
+    assert "its key is of a kind that nothing here can read" in pem.problems(text)[0]
+    assert pem.problems(made["good"], key=key.read_text()) == ["its key is not a usable private key (UnsupportedAlgorithm)"]
+    assert len(pem.problems(made["good"], authority=text)) == 1
+    for function in (pem.public_keys, pem.authorities):
+        assert function(text) == []
+    assert pem.signed_by(made["good"], [text]) is None

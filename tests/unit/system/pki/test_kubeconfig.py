@@ -9,6 +9,7 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.master.pki import admin
 from k8s_core.system.pki import kubeconfig
 
 SERVER = "https://10.8.0.101:6443"
@@ -19,8 +20,8 @@ def parts(material):
     return [material["kubernetes-ca.crt"], material["admin.crt"], material["admin.key"]]
 
 
-def test_a_kubeconfig_has_its_credentials_inside(core, parts):
-    found = yaml.safe_load(core["system.pki.kubeconfig.render"](SERVER, "kubernetes", "me", *parts))
+def test_a_kubeconfig_has_its_credentials_inside(parts):
+    found = yaml.safe_load(kubeconfig.render(SERVER, "kubernetes", "me", *parts))
     assert found["current-context"] == "kubernetes"
     assert found["contexts"] == [{"name": "kubernetes", "context": {"cluster": "kubernetes", "user": "me"}}]
     cluster, user = found["clusters"][0], found["users"][0]
@@ -44,27 +45,27 @@ def test_a_kubeconfig_has_its_credentials_inside(core, parts):
     ],
 )
 def test_an_operator_who_has_a_kubeconfig_is_not_led_to_a_name_without_an_address(
-    core, resolve, parts, tmp_path, present, endpoint, ignore, refused
+    resolve, parts, tmp_path, present, endpoint, ignore, refused
 ):
     layer = {"endpoint": {"host": endpoint}, "pki": {"directory": str(tmp_path)}, "rollout": {"ignore": ignore}}
     cfg = resolve(layer, node=None)
     if present:
         path = Path(cfg["admin"]["kubeconfig"])
         path.parent.mkdir(parents=True)
-        path.write_text(core["system.pki.kubeconfig.render"](present, "c", "me", *parts))
-    said = core["master.pki.admin.unresolvable_endpoint_error"](cfg)
+        path.write_text(kubeconfig.render(present, "c", "me", *parts))
+    said = admin.unresolvable_endpoint_error(cfg)
     assert said.startswith("kubernetes_controller:endpoint:host: k8s.invalid has no address on this master (") is refused
     assert bool(said) is refused
 
 
-def test_a_kubeconfig_can_name_the_files_instead(core):
-    found = yaml.safe_load(core["system.pki.kubeconfig.render"](SERVER, "c", "me", "/ca", "/crt", "/key", embed=False))
+def test_a_kubeconfig_can_name_the_files_instead():
+    found = yaml.safe_load(kubeconfig.render(SERVER, "c", "me", "/ca", "/crt", "/key", embed=False))
     assert found["clusters"][0]["cluster"] == {"server": SERVER, "certificate-authority": "/ca"}
     assert found["users"][0]["user"] == {"client-certificate": "/crt", "client-key": "/key"}
 
 
-def test_rendering_is_the_same_every_time(core, parts):
-    one, other = (core["system.pki.kubeconfig.render"](SERVER, "c", "me", *parts) for _ in range(2))
+def test_rendering_is_the_same_every_time(parts):
+    one, other = (kubeconfig.render(SERVER, "c", "me", *parts) for _ in range(2))
     assert one == other
 
 
@@ -72,9 +73,9 @@ def test_references_are_paths_or_pillar_keys(node, material, tmp_path):
     path = tmp_path / "ca.crt"
     path.write_text(material["kubernetes-ca.crt"])
     keys = [f"kubernetes_controller_pki:admin.{kind}" for kind in ("crt", "key")]
-    text = node.core["system.pki.kubeconfig.from_references"](SERVER, "c", "me", str(path), *keys, pillar=node.opts["pillar"])
+    text = kubeconfig.from_references(SERVER, "c", "me", str(path), *keys, pillar=node.opts["pillar"])
     expected = [material[name] for name in ("kubernetes-ca.crt", "admin.crt", "admin.key")]
-    assert text == node.core["system.pki.kubeconfig.render"](SERVER, "c", "me", *expected)
+    assert text == kubeconfig.render(SERVER, "c", "me", *expected)
 
 
 @pytest.mark.parametrize(
@@ -88,19 +89,17 @@ def test_references_are_paths_or_pillar_keys(node, material, tmp_path):
 )
 def test_a_missing_reference_is_named(node, references, embed, says):
     with pytest.raises(CommandExecutionError, match=says):
-        node.core["system.pki.kubeconfig.from_references"](
-            SERVER, "c", "me", *references, embed=embed, pillar=node.opts["pillar"]
-        )
+        kubeconfig.from_references(SERVER, "c", "me", *references, embed=embed, pillar=node.opts["pillar"])
 
 
-def test_differences_name_what_changed_and_show_no_secret(core, parts, material, tmp_path):
+def test_differences_name_what_changed_and_show_no_secret(parts, material, tmp_path):
     path = tmp_path / "config"
-    old = core["system.pki.kubeconfig.render"](SERVER, "c", "me", *parts)
+    old = kubeconfig.render(SERVER, "c", "me", *parts)
     new_parts = [parts[0], material["scheduler.crt"], material["scheduler.key"]]
-    new = core["system.pki.kubeconfig.render"]("https://10.8.0.102:6443", "c", "me", *new_parts)
-    core["system.pki.kubeconfig.write"](str(path), old)
-    assert core["system.pki.kubeconfig.differences"](str(path), old) == {}
-    found = core["system.pki.kubeconfig.differences"](str(path), new)
+    new = kubeconfig.render("https://10.8.0.102:6443", "c", "me", *new_parts)
+    kubeconfig.write(str(path), old)
+    assert kubeconfig.differences(str(path), old) == {}
+    found = kubeconfig.differences(str(path), new)
     assert found["server"] == {"old": SERVER, "new": "https://10.8.0.102:6443"}
     assert found["client-certificate"]["new"].startswith("CN=system:kube-scheduler, serial ")
     assert set(found) == {"server", "client-certificate", "key"}
@@ -109,9 +108,9 @@ def test_differences_name_what_changed_and_show_no_secret(core, parts, material,
         assert key not in str(found)
 
 
-def test_a_kubeconfig_is_its_owners_alone_in_a_directory_of_his(core, tmp_path):
+def test_a_kubeconfig_is_its_owners_alone_in_a_directory_of_his(tmp_path):
     path = tmp_path / "new/config"
-    core["system.pki.kubeconfig.write"](str(path), "x")
+    kubeconfig.write(str(path), "x")
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert stat.S_IMODE(path.parent.stat().st_mode) == 0o700
     assert [file.name for file in path.parent.iterdir()] == ["config"]
@@ -120,10 +119,10 @@ def test_a_kubeconfig_is_its_owners_alone_in_a_directory_of_his(core, tmp_path):
 @pytest.mark.parametrize(
     "present", ["", "garbage: [", "[]", "a: 1", "clusters: []", "{clusters: [{cluster: a}], users: [{name: b}]}"]
 )
-def test_an_unreadable_file_is_a_difference_and_no_traceback(core, parts, tmp_path, present):
+def test_an_unreadable_file_is_a_difference_and_no_traceback(parts, tmp_path, present):
     path = tmp_path / "config"
     path.write_text(present)
-    found = core["system.pki.kubeconfig.differences"](str(path), core["system.pki.kubeconfig.render"](SERVER, "c", "me", *parts))
+    found = kubeconfig.differences(str(path), kubeconfig.render(SERVER, "c", "me", *parts))
     assert found["server"] == {"old": "unreadable", "new": SERVER}
 
 
@@ -131,10 +130,10 @@ def test_an_unreadable_file_is_a_difference_and_no_traceback(core, parts, tmp_pa
     ("break_it", "line"),
     [(lambda text: text.replace("    client-key-data", "\tclient-key-data"), " (line 18)"), (lambda text: f"[{text!r}]", "")],
 )
-def test_a_kubeconfig_that_is_none_is_told_without_its_key(core, parts, break_it, line):
-    text = break_it(core["system.pki.kubeconfig.render"](SERVER, "c", "me", *parts))
+def test_a_kubeconfig_that_is_none_is_told_without_its_key(parts, break_it, line):
+    text = break_it(kubeconfig.render(SERVER, "c", "me", *parts))
     with pytest.raises(CommandExecutionError) as raised:
-        core["system.pki.kubeconfig.pair"](text)
+        kubeconfig.pair(text)
     assert str(raised.value) == f"not a kubeconfig with a client's certificate and key{line}"
     assert base64.b64encode(parts[2].encode()).decode()[:20] not in "".join(traceback.format_exception(raised.value))
 
