@@ -333,18 +333,18 @@ def disk(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def rows(resolve, disk):
-    """Return a function: the rows of controller-1's components on ``disk``, each with a binary that knows its flags."""
+def components(resolve, disk):
+    """Return a function: controller-1's components on ``disk``, each with a binary that knows its flags."""
 
     def made(*layers, binaries=True):
-        components = resolve(disk, *layers)["components"]
-        for row in components.values() if binaries else ():
-            path = Path(row["binary"])
+        resolved = resolve(disk, *layers)["components"]
+        for component in resolved.values() if binaries else ():
+            path = Path(component["binary"])
             if not path.exists():
                 path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_text(BINARY.format(known=" ".join(f"--{flag}" for flag in [*row["settings"], "v", "profiling"])))
+                path.write_text(BINARY.format(known=" ".join(f"--{flag}" for flag in [*component["settings"], "v", "profiling"])))
                 path.chmod(0o755)
-        return components
+        return resolved
 
     return made
 

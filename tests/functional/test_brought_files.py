@@ -325,15 +325,15 @@ def test_kubeconfig_has_no_ca_key(master, proxy):
 
 
 @pytest.mark.parametrize("row", [{}, {"ca.crt": {"pki": None, "pillar": "kubernetes_controller_pki:kubernetes-ca.crt"}}])
-def test_generation_drops_key_of_an_old_share(node, rows, authorities, row):
-    manager = rows({"controller_manager": {"files": row}})["kube-controller-manager"]
+def test_generation_drops_key_of_an_old_share(node, components, authorities, row):
+    manager = components({"controller_manager": {"files": row}})["kube-controller-manager"]
     clean = node.run(build.digest, manager)
     node.opts["pillar"]["kubernetes_controller_pki"]["kubernetes-ca.crt"] += authorities["kubernetes"].key
     assert node.run(build.digest, manager) == clean
 
 
-def test_file_of_the_pillar_is_read_however_it_was_saved(node, rows, authorities, saved):
-    row = rows({"apiserver": {"files": {"own": {"pillar": "own"}}}})["kube-apiserver"]
+def test_file_of_the_pillar_is_read_however_it_was_saved(node, components, authorities, saved):
+    component = components({"apiserver": {"files": {"own": {"pillar": "own"}}}})["kube-apiserver"]
     node.opts["pillar"]["own"] = saved(authorities["etcd"].crt + "# für alle\n")
-    text = node.run(build.contents, row)["own"].text
+    text = node.run(build.contents, component)["own"].text
     assert text.replace("\r\n", "\n").startswith(authorities["etcd"].crt)

@@ -34,16 +34,16 @@ from tests.support.component import STATE, Component, Systemd, issue_for_schedul
 
 
 @pytest.fixture
-def scheduler(node, rows, apply):
+def scheduler(node, components, apply):
     """With an API server beside it, without which a scheduler is not rehearsed."""
-    api = rows()["kube-apiserver"]
+    api = components()["kube-apiserver"]
     store.promote(api["home"], node.run(store.prepare, api))
-    return Component(node, rows, apply, "scheduler")
+    return Component(node, components, apply, "scheduler")
 
 
 @pytest.fixture
-def apiserver(node, rows, apply):
-    return Component(node, rows, apply, "apiserver")
+def apiserver(node, components, apply):
+    return Component(node, components, apply, "apiserver")
 
 
 def expected(testmode):
@@ -126,10 +126,10 @@ def test_what_cannot_be_reloaded_is_a_restart(apiserver, material, testmode):
 
 
 def test_a_component_is_left_out_of_a_rollout_only_if_nothing_is_to_do(scheduler):
-    rows = {scheduler.name: scheduler.row}
-    assert scheduler.minion.run(decision.due, rows) == [scheduler.name]
+    components = {scheduler.name: scheduler.component}
+    assert scheduler.minion.run(decision.due, components) == [scheduler.name]
     scheduler.run()
-    assert scheduler.minion.run(decision.due, rows) == []
+    assert scheduler.minion.run(decision.due, components) == []
 
 
 def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in_the_rollout(scheduler, material, resolve):
@@ -139,7 +139,7 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
 
     scheduler.run()
     scheduler.minion.fake("service.status", return_value=True)
-    scheduler.minion.fake(pillar.load, return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
+    scheduler.minion.fake(pillar.load, return_value={**resolve(), "components": {scheduler.name: scheduler.component}})
     scheduler.minion.fake(salt_minion.refresh, hear)
     scheduler.minion.fake("k8s_salt.errors", return_value=[])
     assert scheduler.minion.run(inspection.survey, None, (), None, test=True)["due"] == [scheduler.name]
@@ -163,7 +163,7 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
     apiserver.minion.fake(readiness.serves, return_value=serves)
     apiserver.minion.fake(identity.served, return_value={"kube_system": "uid"})
     apiserver.minion.fake(sandbox.sweep, side_effect=RuntimeError)
-    apiserver.minion.run(housekeeping.run, {apiserver.name: apiserver.row})
+    apiserver.minion.run(housekeeping.run, {apiserver.name: apiserver.component})
     assert not orphan.exists()
     assert (apiserver.home / "identity.json").exists() is serves
     assert apiserver.systemd.published.called is serves
@@ -182,7 +182,9 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
 def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
     scheduler.run()
     stall_s = 2 * https.TIMEOUT_S
-    scheduler.minion.fake(probe_gate.wait, lambda row, timeout_s, **_: (Check if timeout_s > stall_s else failed)("stalled"))
+    scheduler.minion.fake(
+        probe_gate.wait, lambda component, timeout_s, **_: (Check if timeout_s > stall_s else failed)("stalled")
+    )
     scheduler.minion.fake(clients_apiserver.request, return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
@@ -201,9 +203,9 @@ FIRST = {"refusal": None, "before": [], "transient": False}
 
 
 @pytest.mark.parametrize("sick", [None, "no leader"])
-def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows, sick, tmp_path, monkeypatch):
+def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, components, sick, tmp_path, monkeypatch):
     """A failed gate left the permission behind: until the next boot, whatever emptied the directory founded a cluster."""
-    row = rows({"controllers": {"controller-2": None, "controller-3": None}})["etcd"]
+    component = components({"controllers": {"controller-2": None, "controller-3": None}})["etcd"]
     for function, answer in (
         (datadir.unclaimed, None),
         (identity.differs, None),
@@ -216,19 +218,19 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
     file = tmp_path / "first-start.env"
     monkeypatch.setattr(members, "FIRST_START", str(file))
     node.fake(survey.survey, return_value={"members": None, "asked": {}})
-    systemd, seen = Systemd(node, row), []
+    systemd, seen = Systemd(node, component), []
     node.fake(processes.restart, side_effect=lambda name: seen.append(file.read_text()) or systemd.restart(name))
     systemd.sick = sick
-    ret = node.state(STATE, "etcd", component=row)
+    ret = node.state(STATE, "etcd", component=component)
     assert ret.result is (sick is None), ret.comment
     assert "ETCD_INITIAL_CLUSTER_STATE=new\n" in seen[0]
     assert not file.exists()
 
 
 @pytest.mark.parametrize("stopped", [[], ["https://10.8.0.103:2379"]], ids=["others serve", "another one is stopped"])
-def test_a_member_of_etcd_waits_only_for_one_that_does_not_run(node, rows, stopped):
+def test_a_member_of_etcd_waits_only_for_one_that_does_not_run(node, components, stopped):
     node.fake(etcdctl.closed, side_effect=stopped.__contains__)
-    assert promotion._dependency_is_down(rows()["etcd"]) is bool(stopped)
+    assert promotion._dependency_is_down(components()["etcd"]) is bool(stopped)
 
 
 def test_a_component_that_stopped_is_started(scheduler, testmode):
@@ -379,7 +381,7 @@ def test_a_run_killed_between_link_and_rename_leaves_nothing_that_hurts(schedule
 
 
 def test_a_prepared_generation_is_promoted_as_it_is(scheduler, testmode):
-    scheduler.minion.run(store.prepare, scheduler.row)
+    scheduler.minion.run(store.prepare, scheduler.component)
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes["process"]) == (expected(testmode), "start")
     if not testmode:
@@ -404,7 +406,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
     apiserver.systemd.steps.clear()
     apiserver.minion.fake(readiness.serves, return_value=True)
     take = apiserver.gets_turn()
-    changed = apiserver.rows({"release": "1.37.3", "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
+    changed = apiserver.components({"release": "1.37.3", "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     assert apiserver.run(changed).result is True
     assert apiserver.systemd.steps == [
         "prepare", "rehearse", "snapshot", "turn", "promote", "take_up", "gate", "remember", "settle", "done",
@@ -417,7 +419,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
 def test_a_rehearsal_is_told_only_where_something_is_rehearsed(scheduler, why):
     scheduler.run()
     rehearsal = {"rollout": {"rehearsal": {"enabled": why != "switched off"}}}
-    changed = scheduler.rows(rehearsal, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
+    changed = scheduler.components(rehearsal, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
     if why == "passed before":
         new, good = scheduler.digest(changed), scheduler.digest()
         passed = {new: {"generations": {"kube-scheduler": new}, "live": {"kube-scheduler": good}}}
@@ -453,7 +455,7 @@ def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
     assert asked.call_args.kwargs["timeout_s"] > 2 * hangs_s
 
 
-def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
+def test_a_member_that_goes_back_hands_the_lead_over_first(node, components):
     """As one that goes forward: what a leader that stops was to pass on is lost."""
     done = []
     for function in (
@@ -465,10 +467,10 @@ def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
         node.fake(function, lambda *args, _name=function.__name__, **kw: done.append(_name))
     node.fake(processes.restart, lambda name: done.append("restart"))
     node.fake(probe_gate.wait)
-    node.run(promotion._restore_good, rows()["etcd"], "0123", ProcessChange("restart"))
+    node.run(promotion._restore_good, components()["etcd"], "0123", ProcessChange("restart"))
     assert done[-2:] == ["hand_over", "restart"]
     done.clear()
-    node.run(promotion._restore_good, rows()["kube-apiserver"], "0123", ProcessChange("restart"))
+    node.run(promotion._restore_good, components()["kube-apiserver"], "0123", ProcessChange("restart"))
     assert "hand_over" not in done
 
 
@@ -502,9 +504,9 @@ def test_lock_lost_after_the_promotion_prevents_the_restart(scheduler):
 
 def test_manual_mode_prepares_and_rehearses_and_leaves_the_rest_to_the_operator(scheduler, testmode):
     manual = {"rollout": {"mode": "manual"}}
-    assert scheduler.run(scheduler.rows(manual)["kube-scheduler"]).changes["process"] == "start"  # nothing runs yet
+    assert scheduler.run(scheduler.components(manual)["kube-scheduler"]).changes["process"] == "start"  # nothing runs yet
     good = scheduler.digest()
-    changed = scheduler.rows(manual, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
+    changed = scheduler.components(manual, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
     ret = scheduler.try_(testmode, changed)
     assert (ret.result, ret.changes) == (True, {})
     assert "as rollout:mode is manual (restart (flag v))" in ret.comment
@@ -538,7 +540,7 @@ def test_a_scheduled_renewal_promotes_nothing_but_renewed_certificates_in_manual
             files.update({f"{name}.crt": pair.crt, f"{name}.key": pair.key})
 
     issue(days=other.pop("days", (-1, 365)))
-    scheduler.run(scheduler.rows(*layers)["kube-scheduler"])
+    scheduler.run(scheduler.components(*layers)["kube-scheduler"])
     before = scheduler.links()
     issue(**other)
     if "a flag waits, too" in found:
@@ -549,7 +551,7 @@ def test_a_scheduled_renewal_promotes_nothing_but_renewed_certificates_in_manual
         files["kubernetes-ca.crt"] += authorities["etcd"].crt
     if found == "a key that belongs to no certificate":
         files["service-account.key"] = authorities["etcd"].issue("another").key
-    ret = scheduler.try_(testmode, scheduler.rows(*layers)["kube-scheduler"])
+    ret = scheduler.try_(testmode, scheduler.components(*layers)["kube-scheduler"])
     assert ("but not promoted, as rollout:mode is manual" in ret.comment) is waits, ret.comment
     assert ret.result is (True if waits else expected(testmode))
     assert (scheduler.links() == before) is (waits or testmode)
@@ -560,7 +562,7 @@ def test_a_minor_release_that_waits_on_the_whole_node_is_no_failure(scheduler, m
     """The API server waits, too, so the scheduler is refused only if it would be promoted without it."""
     scheduler.run()
     before = scheduler.links()
-    ret = scheduler.run(scheduler.rows({"release": "1.38.0", "rollout": {"mode": mode}})["kube-scheduler"])
+    ret = scheduler.run(scheduler.components({"release": "1.38.0", "rollout": {"mode": mode}})["kube-scheduler"])
     assert scheduler.links() == before
     assert ret.result is (mode != "automatic")
     assert (
@@ -570,9 +572,9 @@ def test_a_minor_release_that_waits_on_the_whole_node_is_no_failure(scheduler, m
 
 def test_manual_mode_starts_what_is_good_where_nothing_runs(scheduler, testmode):
     manual = {"rollout": {"mode": "manual"}}
-    scheduler.run(scheduler.rows(manual)["kube-scheduler"])
+    scheduler.run(scheduler.components(manual)["kube-scheduler"])
     good = scheduler.digest()
-    changed = scheduler.rows(manual, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
+    changed = scheduler.components(manual, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
     scheduler.systemd.pid = 0
     ret = scheduler.try_(testmode, changed, again=False)
     assert (ret.result, ret.changes) == (True, {} if testmode else {"process": "start"})
@@ -584,7 +586,7 @@ def test_manual_mode_starts_what_is_good_where_nothing_runs(scheduler, testmode)
 @pytest.mark.parametrize("pillar_says", ["another", "live", "good"])
 def test_manual_mode_ends_a_run_that_was_cut_off_but_promotes_nothing_that_was_not_released(scheduler, testmode, pillar_says):
     manual = {"rollout": {"mode": "manual"}}
-    wanted = {name: scheduler.rows(manual, {"scheduler": {"settings": {"v": v}}})["kube-scheduler"]
+    wanted = {name: scheduler.components(manual, {"scheduler": {"settings": {"v": v}}})["kube-scheduler"]
               for name, v in {"good": 3, "live": 4, "another": 5}.items()}  # fmt: skip
     scheduler.run(wanted["good"])
     scheduler.promote(wanted["live"])
@@ -688,7 +690,9 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
     apiserver.minion.fake(
         probe_gate.wait, side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
     )
-    changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
+    changed = apiserver.components({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})[
+        "kube-apiserver"
+    ]
     apiserver.systemd.steps.clear()
     assert "which serves: fine" in apiserver.run(changed).comment
     assert apiserver.systemd.steps[-4:] == ["go_back", "settle", "failed", "release"]
@@ -724,7 +728,7 @@ def test_a_failed_gate_after_a_reload_is_a_reload_of_the_good_generation(apiserv
 
 def test_a_gate_that_breaks_is_no_pass_and_no_reason_to_stay(apiserver):
     apiserver.run()
-    good, changed = apiserver.links()["good"], apiserver.rows({"apiserver": {"settings": {"v": 4}}})["kube-apiserver"]
+    good, changed = apiserver.links()["good"], apiserver.components({"apiserver": {"settings": {"v": 4}}})["kube-apiserver"]
     answer = Check("fine", seconds=1.0)
     apiserver.minion.fake(probe_gate.wait, side_effect=[TypeError("no number"), answer])
     ret = apiserver.run(changed)
@@ -740,14 +744,14 @@ def test_a_foreign_process_is_an_error_and_not_touched_until_it_is_adopted(sched
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == scheduler.systemd.stranger
     assert not scheduler.home.exists()
-    adopted = scheduler.rows({"rollout": {"adopt": True}})["kube-scheduler"]
+    adopted = scheduler.components({"rollout": {"adopt": True}})["kube-scheduler"]
     assert scheduler.try_(testmode, adopted).result is expected(testmode)
 
 
 @pytest.mark.parametrize("serves", [True, False])
 def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(scheduler, serves):
     scheduler.systemd.restart("kube-scheduler")  # whatever it is, it was not the formula
-    adopted = scheduler.rows({"rollout": {"adopt": True}})["kube-scheduler"]
+    adopted = scheduler.components({"rollout": {"adopt": True}})["kube-scheduler"]
     staged = f"{scheduler.home}/generations/{scheduler.digest(adopted)}"
     asked = scheduler.minion.fake(readiness.foreign_serves, return_value=serves)
     take = scheduler.gets_turn()
@@ -772,8 +776,8 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
 @pytest.mark.parametrize("missing", ["material", "binary"])
 def test_what_is_not_there_yet_is_an_error_for_real_and_unknowable_in_test_mode(scheduler, testmode, missing):
     if missing == "binary":
-        Path(scheduler.row["binary"]).unlink()
-        what = f"{scheduler.row['binary']}: No such file or directory. Apply kubernetes_controller.binaries first"
+        Path(scheduler.component["binary"]).unlink()
+        what = f"{scheduler.component['binary']}: No such file or directory. Apply kubernetes_controller.binaries first"
         what = "kube-scheduler 1.37.2 has to be downloaded first" if testmode else what
     else:
         del scheduler.minion.opts["pillar"]["kubernetes_controller_pki"]["scheduler.key"]
@@ -785,7 +789,7 @@ def test_what_is_not_there_yet_is_an_error_for_real_and_unknowable_in_test_mode(
 
 
 def test_what_no_step_before_mends_is_an_error_in_test_mode_too(scheduler, testmode):
-    scheduler.row["files"]["extra.yaml"] = {"pillar": "nowhere:at-all"}
+    scheduler.component["files"]["extra.yaml"] = {"pillar": "nowhere:at-all"}
     ret = scheduler.try_(testmode, again=False)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "kube-scheduler: pillar nowhere:at-all: missing, or not a text."
@@ -836,7 +840,7 @@ BIN = {"user": "bin", "group": "bin"}
 def logging(apiserver):
     """An API server that runs, and its audit log."""
     apiserver.run()
-    log = Path(next(iter(apiserver.row["directories"]))) / "audit.log"
+    log = Path(next(iter(apiserver.component["directories"]))) / "audit.log"
     log.write_text("{}")
     log.chmod(0o600)
     shutil.chown(log, "daemon", "daemon")
@@ -868,17 +872,17 @@ def test_owners_and_modes_of_what_is_live_are_mended_without_a_restart(logging, 
 def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, testmode, why):
     apiserver, log = logging
     layers = [{"settings": {"v": 4}}] if why not in ("stopped",) else []
-    row = apiserver.declare(*layers)
+    component = apiserver.declare(*layers)
     if why == "stopped":
         apiserver.systemd.pid = 0
     if why == "manual":
-        row = {**row, "mode": "manual"}
+        component = {**component, "mode": "manual"}
     if why == "failed before":
-        store.record_failure(str(apiserver.home), apiserver.digest(row), "it crashed")
+        store.record_failure(str(apiserver.home), apiserver.digest(component), "it crashed")
     if why == "not rehearsed":
         apiserver.systemd.rehearsal.side_effect = CommandExecutionError("it did not start")
     shutil.chown(log, "games", "games")
-    ret = apiserver.try_(testmode, row, again=False)
+    ret = apiserver.try_(testmode, component, again=False)
     process = {"stopped": "start (unit was inactive)", "another flag": "restart (flag v)", "not rehearsed": "restart (flag v)"}
     if why == "not rehearsed" and not testmode or why in ("manual", "failed before"):
         process = {}
@@ -900,8 +904,8 @@ def test_what_cannot_be_mended_is_a_failure_and_nothing_is_promoted(logging):
 
 def test_another_account_gets_what_the_component_writes_with_the_promotion(logging, testmode):
     apiserver, log = logging
-    row = apiserver.declare(BIN)
-    ret = apiserver.try_(testmode, row)
+    component = apiserver.declare(BIN)
+    ret = apiserver.try_(testmode, component)
     assert ret.changes["process"].startswith("restart (unit, file ")
     assert "owners" not in ret.changes
     assert ret.result is expected(testmode)
@@ -909,7 +913,7 @@ def test_another_account_gets_what_the_component_writes_with_the_promotion(loggi
     assert [(path.owner(), path.group()) for path in (log.parent, log)] == [(owner, owner)] * 2
     assert (apiserver.home / "live/start").group() == owner
     if not testmode:
-        assert apiserver.run(apiserver.row).result is True
+        assert apiserver.run(apiserver.component).result is True
         assert [(path.owner(), path.group()) for path in (log.parent, log)] == [("daemon", "daemon")] * 2
 
 
@@ -918,7 +922,7 @@ def test_they_go_back_with_a_failed_gate(logging):
     good = apiserver.links()["good"]
     given = []
 
-    def gate(row, since=None, **options):
+    def gate(component, since=None, **options):
         given.append(log.owner())
         return (Check if len(given) > 1 else failed)("no answer")._replace(seconds=1.0)
 
@@ -943,9 +947,9 @@ def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generatio
 @pytest.mark.parametrize("pillar", ["as it was killed", "as before"])
 def test_a_run_killed_between_promotion_and_owners_is_finished_or_taken_back(logging, testmode, pillar):
     apiserver, log = logging
-    row = apiserver.declare(BIN)
-    apiserver.promote(row)
-    ret = apiserver.try_(testmode, row if pillar == "as it was killed" else apiserver.row)
+    component = apiserver.declare(BIN)
+    apiserver.promote(component)
+    ret = apiserver.try_(testmode, component if pillar == "as it was killed" else apiserver.component)
     assert "an earlier run was interrupted" in ret.changes["process"]
     assert "owners" not in ret.changes  # the process may still be the former account's
     owner = "bin" if pillar == "as it was killed" and not testmode else "daemon"
@@ -994,7 +998,7 @@ def test_a_test_run_names_the_names_of_a_certificate_that_is_yet_to_be_made(apis
 
 def test_a_test_run_tells_what_an_upgrade_changes_before_the_binaries_are_there(apiserver):
     apiserver.run()
-    upgrade = apiserver.rows({"release": "1.37.9", "apiserver": {"settings": {"v": 4}}}, binaries=False)["kube-apiserver"]
+    upgrade = apiserver.components({"release": "1.37.9", "apiserver": {"settings": {"v": 4}}}, binaries=False)["kube-apiserver"]
     assert not Path(upgrade["binary"]).exists()
     ret = apiserver.try_(True, upgrade)
     assert (ret.result, ret.changes["process"]) == (None, "restart (release, flag v)")
@@ -1005,7 +1009,7 @@ def test_a_test_run_tells_what_an_upgrade_changes_before_the_binaries_are_there(
 def test_a_test_run_judges_an_encryption_key_that_is_yet_to_be_made(apiserver):
     apiserver.run()
     providers = [{"secretbox": {"keys": ["key-9"]}}, {"identity": {}}]
-    declared = apiserver.rows({"encryption": [{"resources": ["secrets"], "providers": providers}]})["kube-apiserver"]
+    declared = apiserver.components({"encryption": [{"resources": ["secrets"], "providers": providers}]})["kube-apiserver"]
     apiserver.minion.opts["pillar"]["kubernetes_controller_coming"] = {"controller-1": {"key-9": {"sans": [], "key": ""}}}
     ret = apiserver.try_(True, declared)
     assert ret.result is None
@@ -1028,9 +1032,9 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
 
 
 @pytest.fixture
-def connected(node, rows, apply):
+def connected(node, components, apply):
     """A running API server. ``error`` returns why it does not reach its only kubelet."""
-    api = Component(node, rows, apply, "apiserver")
+    api = Component(node, components, apply, "apiserver")
     api.run()
     api.changed = api.declare({"settings": {"v": 4}})
     node.fake(clients_apiserver.is_ready, return_value=True)
@@ -1099,10 +1103,10 @@ def test_renewal_completes_an_interrupted_promotion_and_changes_no_member(schedu
 
 
 @pytest.mark.parametrize(("has_data", "error"), [(True, "data of another member"), (False, "only a rollout lets it join")])
-def test_renewal_starts_etcd_only_on_its_own_data(node, rows, has_data, error):
+def test_renewal_starts_etcd_only_on_its_own_data(node, components, has_data, error):
     node.fake(datadir.has_data, return_value=has_data)
     node.fake(members.allow_first_start, side_effect=CommandExecutionError("data of another member"))
     node.fake(members.forbid_first_start)
     plan = promotion.ProcessChange("restart", only_renews=True)
-    with pytest.raises(CommandExecutionError, match=error), promotion._join(rows()["etcd"], plan, "generation"):
+    with pytest.raises(CommandExecutionError, match=error), promotion._join(components()["etcd"], plan, "generation"):
         pass

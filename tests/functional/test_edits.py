@@ -13,22 +13,22 @@ FLAG = "  --v=9 \\\n"
 
 
 @pytest.fixture
-def scheduler(node, rows, apply, authorities, tmp_path, monkeypatch):
+def scheduler(node, components, apply, authorities, tmp_path, monkeypatch):
     """A scheduler that runs as declared, with certificates for 100 days, and with its unit in a directory of the test."""
-    api = rows()["kube-apiserver"]
+    api = components()["kube-apiserver"]
     store.promote(api["home"], node.run(store.prepare, api))
-    component = Component(node, rows, apply, "scheduler")
+    component = Component(node, components, apply, "scheduler")
     node.fake(steps.beside_live)
     component.unit = tmp_path / "units/kube-scheduler.service"
     component.unit.parent.mkdir()
     monkeypatch.setattr(service, "UNITS", str(component.unit.parent))
 
-    def install_unit(row):
+    def install_unit(_):
         component.unit.write_text(component.systemd.live_unit)
         component.systemd.enabled = True
 
     node.fake(service.install_unit, install_unit)
-    node.fake(service.unit_differs, lambda row: read(component.unit) != component.systemd.live_unit)
+    node.fake(service.unit_differs, lambda _: read(component.unit) != component.systemd.live_unit)
     issue_for_scheduler(component, authorities, 100)
     assert component.run().result is True
     component.systemd.log.clear()
@@ -53,7 +53,7 @@ def renewal(scheduler, is_renewal=True):
 
 
 def edited(scheduler):
-    return [*map(Path, scheduler.minion.run(edits.of_component, scheduler.row))]
+    return [*map(Path, scheduler.minion.run(edits.of_component, scheduler.component))]
 
 
 def certificate(scheduler):
@@ -95,7 +95,7 @@ def test_edit_outlasts_the_renewal_after_a_refusal(scheduler, authorities):
     scheduler.run()
     path, text = edit(scheduler, "unit")
     issue_for_scheduler(scheduler, authorities, 365)
-    assert scheduler.minion.state("k8s_component.renewed", "renewal", components={scheduler.name: scheduler.row}).changes
+    assert scheduler.minion.state("k8s_component.renewed", "renewal", components={scheduler.name: scheduler.component}).changes
     renewal(scheduler)
     assert scheduler.run().changes == {}
     assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler))

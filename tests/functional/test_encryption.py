@@ -41,7 +41,7 @@ class Store:
     def objects(self, found):
         self.path.write_text(json.dumps(found))
 
-    def api(self, row, path, method="GET", body=None, content_type="application/json", session=None):
+    def api(self, component, path, method="GET", body=None, content_type="application/json", session=None):
         self.asked.append((method, path))
         *_, namespace, _, name = path.split("/")
         if method == "PUT":
@@ -57,31 +57,31 @@ def store(node, tmp_path):
 
 
 @pytest.fixture
-def live(node, rows, tmp_path):
-    """Return a function: the row of an API server that is live, whose etcdctl answers from the store."""
+def live(node, components, tmp_path):
+    """Return a function: an API server that is live, whose etcdctl answers from the store."""
     etcdctl = Path(tmp_path / "bin/etcdctl")
     etcdctl.parent.mkdir(parents=True, exist_ok=True)
     etcdctl.write_text(ETCDCTL.format(python=sys.executable, store=str(tmp_path / "store.json")))
     etcdctl.chmod(0o755)
 
     def made(*layers):
-        row = rows(*layers)["kube-apiserver"] | {"etcdctl": str(etcdctl)}
-        generation_store.promote(row["home"], node.run(generation_store.prepare, row))
-        return row
+        component = components(*layers)["kube-apiserver"] | {"etcdctl": str(etcdctl)}
+        generation_store.promote(component["home"], node.run(generation_store.prepare, component))
+        return component
 
     return made
 
 
 @pytest.fixture
-def row(live, store):
+def component(live, store):
     """An API server that the store stands in for."""
     return live()
 
 
-def test_objects_under_another_key_are_written_anew_once(node, apply, testmode, row, store):
+def test_objects_under_another_key_are_written_anew_once(node, apply, testmode, component, store):
     stored = {"/registry/secrets/default/old": f"{FORMER}x", "/registry/secrets/default/plain": "k8s\0x"}
     store.objects = stored | {"/registry/secrets/default/right": f"{NOW}x", "/registry/configmaps/default/plain": "k8s\0x"}
-    ret = apply(testmode, node, STATE, "under the present key", api=row)
+    ret = apply(testmode, node, STATE, "under the present key", api=component)
     assert ret.changes == {"secrets": "2 rewritten"}
     assert ret.result is (None if testmode else True)
     put = [path.rpartition("/")[2] for method, path in store.asked if method == "PUT"]
@@ -122,48 +122,48 @@ def test_many_objects_go_over_one_connection_and_one_that_breaks_is_not_the_end(
     assert (len(broken), len(connections)) == (1, 2)
 
 
-def test_nothing_is_written_where_all_is_under_the_present_key(node, apply, testmode, row, store):
+def test_nothing_is_written_where_all_is_under_the_present_key(node, apply, testmode, component, store):
     store.objects = {"/registry/secrets/default/right": f"{NOW}x"}
-    ret = apply(testmode, node, STATE, "under the present key", api=row)
+    ret = apply(testmode, node, STATE, "under the present key", api=component)
     assert (ret.result, ret.changes, store.asked) == (True, {}, [])
     assert ret.comment == "etcd holds no object under another key."
 
 
-def test_what_etcd_still_holds_under_another_key_afterwards_is_a_failure(node, row, store):
+def test_what_etcd_still_holds_under_another_key_afterwards_is_a_failure(node, component, store):
     store.objects = {"/registry/secrets/default/old": f"{FORMER}x"}
     store.writes = FORMER
-    ret = node.state(STATE, "under the present key", api=row)
+    ret = node.state(STATE, "under the present key", api=component)
     assert ret.result is False
     assert ret.comment == "etcd still holds objects under another key: 1 secrets."
 
 
-def test_an_object_that_cannot_be_written_is_named(node, row, store):
+def test_an_object_that_cannot_be_written_is_named(node, component, store):
     store.objects = {"/registry/secrets/default/old": f"{FORMER}x"}
     node.fake(apiserver.request, return_value={"status": 403, "body": "forbidden"})
-    ret = node.state(STATE, "under the present key", api=row)
+    ret = node.state(STATE, "under the present key", api=component)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "secrets default/old cannot be rewritten: 403 forbidden"
 
 
-def test_an_etcd_that_does_not_answer_is_a_failure_in_both_modes(node, apply, testmode, row, store):
+def test_an_etcd_that_does_not_answer_is_a_failure_in_both_modes(node, apply, testmode, component, store):
     store.objects = {"broken": "Error: context deadline exceeded"}
-    ret = apply(testmode, node, STATE, "under the present key", api=row)
+    ret = apply(testmode, node, STATE, "under the present key", api=component)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "Cannot read from etcd: context deadline exceeded"
 
 
-def test_a_live_configuration_that_is_gone_is_a_sentence_in_both_modes(node, apply, testmode, row, store):
-    path = Path(row["home"]) / "live/encryption.yaml"
+def test_a_live_configuration_that_is_gone_is_a_sentence_in_both_modes(node, apply, testmode, component, store):
+    path = Path(component["home"]) / "live/encryption.yaml"
     path.unlink()
-    ret = apply(testmode, node, STATE, "under the present key", api=row)
+    ret = apply(testmode, node, STATE, "under the present key", api=component)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.startswith(f"{path}: No such file or directory. The API server was started with it. Apply ")
 
 
-def test_no_key_is_in_what_is_said(node, apply, testmode, row, store, material):
+def test_no_key_is_in_what_is_said(node, apply, testmode, component, store, material):
     store.objects = {"/registry/secrets/default/old": f"{FORMER}x"}
-    ret = apply(testmode, node, STATE, "under the present key", api=row)
+    ret = apply(testmode, node, STATE, "under the present key", api=component)
     key = material["encryption-key1"]
-    assert key in (Path(row["home"]) / "live/encryption.yaml").read_text()
+    assert key in (Path(component["home"]) / "live/encryption.yaml").read_text()
     for secret in (key, base64.b64decode(key).decode()):
         assert secret not in f"{ret.changes} {ret.comment}"

@@ -31,7 +31,7 @@ SNAPSHOT = gzip.compress(DATABASE + hashlib.sha256(DATABASE).digest())
 
 
 @pytest.fixture
-def cluster(node, minions, resolve, rows, tmp_path):
+def cluster(node, minions, resolve, components, tmp_path):
     """A master, and controllers whose live generations are real. Only Salt's transport and etcd are replaced."""
     root, directory = tmp_path / "pki", tmp_path / "sets"
     this = SimpleNamespace(root=root, layers=[], keys=None, answers={}, faults={}, steps=[])
@@ -61,10 +61,10 @@ def cluster(node, minions, resolve, rows, tmp_path):
         ret = manage()
         assert (ret.result, ret.warnings) == (True, []), ret.comment
         node.opts["pillar"][PKI] = {path.name: path.read_text() for path in (root / f"hosts/controller-1/{PKI}").iterdir()}
-        components = rows(*this.layers)
-        for row in components.values():
-            store.promote(row["home"], node.run(store.prepare, row))
-        this.keys = keys.in_use(components)
+        resolved = components(*this.layers)
+        for component in resolved.values():
+            store.promote(component["home"], node.run(store.prepare, component))
+        this.keys = keys.in_use(resolved)
 
     def go_back(copy):
         shutil.rmtree(root)
@@ -127,8 +127,8 @@ def test_pair_lost_without_trace_is_not_generated(cluster, name):
     assert not list(cluster.root.rglob(f"{name}.*"))
 
 
-def test_masterless_controller_generates_no_live_key(cluster, node, rows):
-    node.fake(pillar.components, return_value=rows())
+def test_masterless_controller_generates_no_live_key(cluster, node, components):
+    node.fake(pillar.components, return_value=components())
     node.compiler.state_con.clear()
     for path in cluster.root.rglob("encryption-key1"):
         path.unlink()
@@ -136,12 +136,12 @@ def test_masterless_controller_generates_no_live_key(cluster, node, rows):
     assert (ret.result, "encryption-key1" in ret.comment) == (False, True)
 
 
-def test_new_signer_is_generated(cluster, rows):
+def test_new_signer_is_generated(cluster, components):
     cluster.deploy({"pki": {"authorities": {"signer": {"enabled": False}}}})
     for path in cluster.root.rglob("signer-ca.*"):
         path.unlink()
     cluster.layers.clear()
-    cluster.keys = keys.in_use(rows())
+    cluster.keys = keys.in_use(components())
     assert cluster.backup().result
     assert str(cluster.root / "authorities/signer-ca.key") in cluster.manage().changes
 

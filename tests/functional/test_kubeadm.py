@@ -82,7 +82,7 @@ def of_kubeadm(tmp_path):
     return place
 
 
-def test_a_cluster_of_kubeadm_passes_the_preflight(node, resolve, rows, helpers, tmp_path, of_kubeadm):
+def test_a_cluster_of_kubeadm_passes_the_preflight(node, resolve, components, helpers, tmp_path, of_kubeadm):
     directory = tmp_path / "pki"
     script = f"pki={directory}\n{IMPORT}"
     subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=of_kubeadm, check=True)
@@ -98,9 +98,11 @@ def test_a_cluster_of_kubeadm_passes_the_preflight(node, resolve, rows, helpers,
 
     share = directory / f"hosts/controller-1/{PKI}"
     node.opts["pillar"][PKI] = {path.name: path.read_text() for path in share.iterdir()}
-    components = {name: {**row, "joined": []} for name, row in rows(*layers).items()}  # what takes lists, only real binaries tell
-    assert list(components) == ["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-    assert {name: node.problems(row) for name, row in components.items()} == {
-        name: {"errors": [], "warnings": []} for name in components
+    resolved = {
+        name: {**component, "joined": []} for name, component in components(*layers).items()
+    }  # what takes lists, only real binaries tell
+    assert list(resolved) == ["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
+    assert {name: node.problems(component) for name, component in resolved.items()} == {
+        name: {"errors": [], "warnings": []} for name in resolved
     }
-    assert Path(components["kube-apiserver"]["home"]).is_relative_to(tmp_path)
+    assert Path(resolved["kube-apiserver"]["home"]).is_relative_to(tmp_path)

@@ -55,21 +55,21 @@ class Stage:
     def leave(self):
         self.up = False
 
-    def restore(self, row, snapshot, member, peer_url=None):
+    def restore(self, component, snapshot, member, peer_url=None):
         return f"{self.place}/data"
 
     def leave_out(self, environment, etcdctl, prefix, leases):
         self.left_out = leases
         return 7
 
-    def adapt(self, row, generation, changed):
-        return {**row, "unit_name": f"rehearsal-{row['name']}", "since": 0.0, "plays": generation}
+    def adapt(self, component, generation, changed):
+        return {**component, "unit_name": f"rehearsal-{component['name']}", "since": 0.0, "plays": generation}
 
-    def start(self, row, data=None, environment=None):
-        self.started.append((row["name"], row["plays"]))
+    def start(self, component, data=None, environment=None):
+        self.started.append((component["name"], component["plays"]))
 
-    def inside(self, function, row, *args, **kwargs):
-        return failed(self.sick[row["name"]]) if row["name"] in self.sick else Check("fine")
+    def inside(self, function, component, *args, **kwargs):
+        return failed(self.sick[component["name"]]) if component["name"] in self.sick else Check("fine")
 
 
 @pytest.fixture
@@ -78,15 +78,15 @@ def stage(node, tmp_path):
 
 
 @pytest.fixture
-def declare(rows):
-    """Return a function: the rows of a node for these layers, rehearsed at once and on empty data."""
+def declare(components):
+    """Return a function: the components of a controller for these layers, rehearsed at once and on empty data."""
     quick = {"rollout": {"rehearsal": {"data": "empty"}}}
 
     def made(*layers):
-        components = rows(quick, *layers)
-        for row in components.values():
-            row["rehearsal"] |= {"window_s": 0, "timeout_s": 5}
-        return components
+        resolved = components(quick, *layers)
+        for component in resolved.values():
+            component["rehearsal"] |= {"window_s": 0, "timeout_s": 5}
+        return resolved
 
     return made
 
@@ -95,10 +95,10 @@ def declare(rows):
 def live(node, declare):
     """All components are live as they are declared."""
     components = declare()
-    for row in components.values():
-        name = node.run(store.prepare, row)
+    for component in components.values():
+        name = node.run(store.prepare, component)
         for link in ("live", "good"):
-            store.promote(row["home"], name, link=link)
+            store.promote(component["home"], name, link=link)
     return components
 
 
@@ -112,19 +112,19 @@ ASK = "This step needs a response from etcd. `salt 'controller-*' k8s_health.sta
 CHANGED = {"scheduler": {"settings": {"v": 4}}}
 
 
-def stamps(row):
-    path = Path(row["home"]) / "rehearsed.json"
+def stamps(component):
+    path = Path(component["home"]) / "rehearsed.json"
     return json.loads(path.read_text()) if path.exists() else {}
 
 
 def test_what_differs_is_rehearsed_once_with_the_others_as_they_are_live(node, apply, testmode, stage, live, declare):
     components = declare(CHANGED)
-    row = components["kube-scheduler"]
-    digest = node.run(build.digest, row)
+    component = components["kube-scheduler"]
+    digest = node.run(build.digest, component)
     ret = apply(testmode, node, STATE, NAME, components=components)
     assert ret.result is (None if testmode else True)
     assert ret.changes == {}
-    assert disk.links(row["home"])["live"] != digest
+    assert disk.links(component["home"])["live"] != digest
     assert not stage.up
     if testmode:
         assert ret.comment == "kube-scheduler would be rehearsed."
@@ -134,8 +134,8 @@ def test_what_differs_is_rehearsed_once_with_the_others_as_they_are_live(node, a
         assert ret.comment.startswith(said)
         assert [name for name, _ in stage.started] == ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
         assert dict(stage.started)["kube-scheduler"] == digest
-        assert list(stamps(row)) == [digest]
-        assert stamps(row)[digest]["data"] == "empty"
+        assert list(stamps(component)) == [digest]
+        assert stamps(component)[digest]["data"] == "empty"
 
 
 def test_the_stage_has_all_addresses_of_the_node_as_a_component_may_listen_at_any(node, stage, live, declare):
@@ -188,8 +188,8 @@ def test_a_pass_on_a_copy_of_the_data_is_remembered_as_one(node, stage, live, de
 
 
 def test_a_member_gives_the_copy_where_the_api_servers_identity_does_not(node, stage, live, declare, snapshot):
-    def save(row, path, max_mib, directory=None):
-        if row["name"] != "etcd":
+    def save(component, path, max_mib, directory=None):
+        if component["name"] != "etcd":
             raise CommandExecutionError("certificate has expired")
         return snapshot
 
@@ -236,12 +236,12 @@ def test_a_lack_of_memory_is_no_fault_of_a_generation(node, stage, live, declare
 
 @pytest.mark.parametrize("error", ["Cannot take a snapshot", "no place"])
 def test_an_upgrade_without_a_snapshot_is_refused_with_the_way(live, tmp_path, error):
-    row = {**live["kube-apiserver"], "snapshots": {"directory": str(tmp_path / "kept"), "keep": 3}}
-    row["etcdctl"] = str(tmp_path / "etcdctl")
+    component = {**live["kube-apiserver"], "snapshots": {"directory": str(tmp_path / "kept"), "keep": 3}}
+    component["etcdctl"] = str(tmp_path / "etcdctl")
     if error == "no place":
         (tmp_path / "kept").touch()
     with pytest.raises(CommandExecutionError) as told:
-        etcd_snapshot.keep(row, "kube-apiserver-1.37.3")
+        etcd_snapshot.keep(component, "kube-apiserver-1.37.3")
     assert error in str(told.value) or "rollout:snapshots:directory)" in str(told.value)
     if error == "no place":
         assert str(told.value).endswith(ONCE + '{"snapshots": {"keep": 0}}}}\'.')

@@ -23,12 +23,12 @@ def simulation(node, monkeypatch, tmp_path):
 
 
 @pytest.fixture
-def rehearse(node, rows, simulation, tmp_path):
+def rehearse(node, components, simulation, tmp_path):
     """Return a function that rehearses a change beside live components, and returns the state's result."""
     snapshots = {"rollout": {"snapshots": {"directory": str(tmp_path / "snapshots")}}}
-    for row in rows(snapshots).values():
-        store.promote(row["home"], node.run(store.prepare, row))
-    return lambda change=CHANGE: node.state("k8s_rehearsal.passed", "passed", components=rows(snapshots, change))
+    for component in components(snapshots).values():
+        store.promote(component["home"], node.run(store.prepare, component))
+    return lambda change=CHANGE: node.state("k8s_rehearsal.passed", "passed", components=components(snapshots, change))
 
 
 def set_free_space(monkeypatch, gib):
@@ -210,9 +210,9 @@ def test_data_of_another_etcd_that_the_pillar_names_are_not_blamed_on_the_cluste
     assert "Correct the pillar" in comment
 
 
-def test_pass_on_the_data_from_before_a_restore_does_not_count(rows, simulation, rehearse):
+def test_pass_on_the_data_from_before_a_restore_does_not_count(components, simulation, rehearse):
     assert rehearse().result and rehearse().comment == "No rehearsal is needed."
-    hold.note(rows()["etcd"], "20270103T120000Z", step="in")
+    hold.note(components()["etcd"], "20270103T120000Z", step="in")
     simulation.admit = rejects_if_declared
     assert is_refused_for(rehearse(), "violates PodSecurity")
     simulation.admit = lambda plane, pod: ""

@@ -394,19 +394,19 @@ def nothing_foreign(node):
     node.fake(etcd_safety.refusals, return_value=[])
 
 
-def test_a_node_whose_declaration_fits_passes(node, apply, testmode, rows):
-    ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=rows())
+def test_a_node_whose_declaration_fits_passes(node, apply, testmode, components):
+    ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components())
     assert (ret.result, ret.changes) == (True, {})
     assert ret.comment == (
         "etcd, kube-apiserver, kube-controller-manager, kube-scheduler: certificates, files and flags fit together."
     )
 
 
-def test_what_does_not_fit_fails_in_both_modes_and_tells_all(node, apply, testmode, rows, material):
+def test_what_does_not_fit_fails_in_both_modes_and_tells_all(node, apply, testmode, components, material):
     node.opts["pillar"][PKI] |= {"scheduler.key": material["admin.key"], "apiserver.crt": material["admin.crt"]}
-    components = rows({"scheduler": {"settings": {"profilling": False}}}, binaries=False)
-    rows()
-    ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
+    resolved = components({"scheduler": {"settings": {"profilling": False}}}, binaries=False)
+    components()
+    ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=resolved)
     assert (ret.result, ret.changes) == (False, {})
     for part in (
         f"{PKI}:scheduler.crt (kube-scheduler, kubeconfig): the key belongs to another certificate.",
@@ -417,9 +417,9 @@ def test_what_does_not_fit_fails_in_both_modes_and_tells_all(node, apply, testmo
     assert ret.comment.endswith("\nNothing was touched.")
 
 
-def test_what_is_missing_fails_for_real_and_is_not_knowable_in_test_mode(node, apply, testmode, rows):
+def test_what_is_missing_fails_for_real_and_is_not_knowable_in_test_mode(node, apply, testmode, components):
     del node.opts["pillar"][PKI]["etcd-ca.crt"]
-    ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=rows())
+    ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components())
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     for name in ("etcd", "kube-apiserver"):
         assert f"pillar {PKI}:etcd-ca.crt is missing, {name} needs it." in ret.comment
@@ -446,21 +446,23 @@ FOREVER = {
 
 
 @pytest.mark.parametrize("fault", FOREVER)
-def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_what_is_to_come(node, testmode, rows, fault):
+def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_what_is_to_come(
+    node, testmode, components, fault
+):
     layer, change, said = FOREVER[fault]
-    components = rows(layer)
-    change(components)
+    resolved = components(layer)
+    change(resolved)
     node.opts["pillar"]["some"] = {"bytes": b"\xfc"}
     del node.opts["pillar"][PKI]["etcd-server.crt"]
-    ret = node.state("k8s_preflight.passed", "fits", test=testmode, components=components)
+    ret = node.state("k8s_preflight.passed", "fits", test=testmode, components=resolved)
     assert ret.result is False
     assert said in ret.comment
     missing = [line for line in ret.comment.splitlines() if f"pillar {PKI}:etcd-server.crt is missing" in line]
     assert [line.startswith("Not known yet: ") for line in missing] == [testmode]
 
 
-def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, rows):
-    row = rows()["kube-apiserver"]
+def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, components):
+    component = components()["kube-apiserver"]
     for part in (
         etcd_safety.access,
         continuity.refusals,
@@ -468,7 +470,7 @@ def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sen
     ):
         node.fake(part, side_effect=CommandExecutionError(f"{part.__name__} cannot go on"))
     node.fake(capacity.free_space, side_effect=OSError(5, "Input/output error", "/var/lib"))
-    ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
+    ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": component})
     assert ret.result is False
     said = (
         "access cannot",
@@ -479,7 +481,7 @@ def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sen
     assert [part for part in said if part not in ret.comment] == []
 
 
-def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, monkeypatch):
+def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, components, monkeypatch):
     real = os.fdopen
 
     def full(handle, mode="r", *args, **kw):
@@ -489,34 +491,34 @@ def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, 
         return real(handle, mode, *args, **kw)
 
     monkeypatch.setattr(os, "fdopen", full)
-    ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": rows()["kube-scheduler"]})
+    ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": components()["kube-scheduler"]})
     assert ret.result is False
     assert "No space left on device. kube-scheduler is drafted there for its checks. Free up space in /run." in ret.comment
     assert not list(Path("/run").glob(f"kubernetes-controller-draft-{os.getpid()}-*"))
 
 
-def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, testmode, rows):
+def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, testmode, components):
     found = "port 10259 is held by process 7 (/usr/bin/kube-scheduler)"
     node.fake(foreign.process, return_value=found)
-    components = {"kube-scheduler": rows()["kube-scheduler"]}
-    ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components)
+    resolved = {"kube-scheduler": components()["kube-scheduler"]}
+    ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=resolved)
     assert (ret.result, ret.changes) == (False, {})
     assert found in ret.comment
 
 
 @pytest.mark.parametrize("edited", [False, True], ids=["as prepared", "prepared again after a hand edit"])
-def test_a_good_component_is_not_asked_again(node, rows, edited):
-    row = rows()["kube-scheduler"]
-    name = node.run(store.prepare, row)
+def test_a_good_component_is_not_asked_again(node, components, edited):
+    component = components()["kube-scheduler"]
+    name = node.run(store.prepare, component)
     if edited:
-        with (Path(row["home"]) / "generations" / name / "start").open("a") as start:
+        with (Path(component["home"]) / "generations" / name / "start").open("a") as start:
             start.write("# by hand\n")
-        name = node.run(store.prepare, row)
+        name = node.run(store.prepare, component)
         assert name.endswith(".2")
     for link in ("live", "good"):
-        store.promote(row["home"], name, link=link)
+        store.promote(component["home"], name, link=link)
     check = node.fake(suite.check)
-    assert node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": row}).result is True
+    assert node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": component}).result is True
     check.assert_not_called()
 
 
@@ -534,18 +536,18 @@ def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_no
     assert (gone.exists(), alive.exists()) == (testmode, True)
 
 
-def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, apply, testmode, rows):
-    components = rows(
+def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, apply, testmode, components):
+    resolved = components(
         {"scheduler": {"settings": {"profilling": 1}}, "controller_manager": {"settings": {"nope": 1}}}, binaries=False
     )
-    rows()
-    components = {name: {**row, "release": "1.37.2"} for name, row in components.items()}
+    components()
+    resolved = {name: {**component, "release": "1.37.2"} for name, component in resolved.items()}
     far = Neighbour("1.35.4", clock=time.time() - 3600, here=time.time(), serves=True)
     node.fake(neighbours.neighbours, return_value={"controller-2": far})
-    node.fake(ports.conflicts, lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
+    node.fake(ports.conflicts, lambda component: [f"port of {component['name']}"] if component["name"] == "etcd" else [])
     node.fake(capacity.free_space, return_value=["no room"])
     node.fake(published.not_accepted, return_value=["a key"])
-    ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
+    ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=resolved)
     assert (ret.result, ret.changes) == (False, {})
     *found, last = ret.comment.splitlines()
     assert last == "Nothing was touched."
@@ -561,29 +563,29 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
     assert len(found) == 7
 
 
-def test_a_machine_without_systemd_is_a_sentence(node, rows):
+def test_a_machine_without_systemd_is_a_sentence(node, components):
     node.fake(processes.systemctl, side_effect=CommandExecutionError("System has not been booted with systemd"))
-    ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": rows()["kube-scheduler"]})
+    ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": components()["kube-scheduler"]})
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "System has not been booted with systemd\nNothing was touched."
 
 
-def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, rows):
-    row = rows()["kube-apiserver"]
-    store.promote(row["home"], node.run(store.prepare, row))
+def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, components):
+    component = components()["kube-apiserver"]
+    store.promote(component["home"], node.run(store.prepare, component))
     node.fake(neighbours.neighbours, return_value={"controller-2": Neighbour(message="timed out")})
     node.fake(accepted.problems, return_value=[Finding(Cause.RISKY, "an old flag")])
-    ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
+    ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": component})
     assert ret.result is True
     assert ret.comment.splitlines()[1:] == ["an old flag", "controller-2 was not asked: timed out"]
 
 
-def test_a_damaged_binary_fails_with_a_sentence(node, rows):
-    row = rows()["kube-scheduler"]
-    Path(row["binary"]).write_bytes(b"\0" * 100)
-    ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": row})
+def test_a_damaged_binary_fails_with_a_sentence(node, components):
+    component = components()["kube-scheduler"]
+    Path(component["binary"]).write_bytes(b"\0" * 100)
+    ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": component})
     assert ret.result is False
-    assert row["binary"] in ret.comment
+    assert component["binary"] in ret.comment
 
 
 # -- k8s_health.ready -------------------------------------------------------------------------------------------------
@@ -591,49 +593,49 @@ def test_a_damaged_binary_fails_with_a_sentence(node, rows):
 
 @pytest.mark.parametrize("mended_before", [False, True])
 @pytest.mark.parametrize("sick", [(), ("kube-scheduler",)])
-def test_readiness_is_a_table_and_changes_nothing(node, testmode, rows, sick, mended_before):
-    def answer(row, since=None, timeout_s=None, consecutive=None):
+def test_readiness_is_a_table_and_changes_nothing(node, testmode, components, sick, mended_before):
+    def answer(component, since=None, timeout_s=None, consecutive=None):
         assert (timeout_s == 0) is testmode
-        return (failed if row["name"] in sick else Check)(f"{row['name']} said so")
+        return (failed if component["name"] in sick else Check)(f"{component['name']} said so")
 
     node.fake(gate.wait, answer)
-    components = rows(binaries=False)
-    ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=mended_before)
+    resolved = components(binaries=False)
+    ret = node.state("k8s_health.ready", "serves", test=testmode, components=resolved, mended_before=mended_before)
     assert ret.changes == {}
     assert ret.result is (True if not sick else None if testmode and mended_before else False)
-    assert ret.comment.splitlines() == [f"{'NOT OK' if name in sick else 'ok    '} {name}  {name} said so" for name in components]
+    assert ret.comment.splitlines() == [f"{'NOT OK' if name in sick else 'ok    '} {name}  {name} said so" for name in resolved]
 
 
-def test_what_was_never_installed_is_not_ready(node, rows):
+def test_what_was_never_installed_is_not_ready(node, components):
     node.fake(processes.of_unit, return_value=Process("inactive"))
     node.fake(processes.complaint, return_value="")
-    components = {"kube-scheduler": rows()["kube-scheduler"]}
-    ret = node.state("k8s_health.ready", "serves", test=True, components=components, mended_before=True)
+    resolved = {"kube-scheduler": components()["kube-scheduler"]}
+    ret = node.state("k8s_health.ready", "serves", test=True, components=resolved, mended_before=True)
     assert ret.result is None
     assert ret.comment == "NOT OK kube-scheduler  not installed: no generation is live"
 
 
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
-def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
+def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, components, testmode, kind, result):
     node.fake(gate.wait, return_value=Check("fine", seconds=0.1))
     node.fake(
         consensus.findings,
         return_value=[Finding(Cause.MEMBERS_DIFFER if kind == "persistent" else Cause.MEMBERS, "a member is a learner")],
     )
-    components = rows(binaries=False)
-    ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=True)
+    resolved = components(binaries=False)
+    ret = node.state("k8s_health.ready", "serves", test=testmode, components=resolved, mended_before=True)
     assert ret.result is (result if testmode else False)
     assert ret.comment.splitlines()[-1] == "NOT OK a member is a learner"
 
 
-def test_what_a_node_remembers_and_cannot_be_read_is_nothing(node, rows):
-    row = rows()["kube-apiserver"]
-    store.promote(row["home"], node.run(store.prepare, row))
+def test_what_a_node_remembers_and_cannot_be_read_is_nothing(node, components):
+    component = components()["kube-apiserver"]
+    store.promote(component["home"], node.run(store.prepare, component))
     for text in ("null", "[]", '{"a": 1'):
         for name in ("failed.json", "rehearsed.json"):
-            (Path(row["home"]) / name).write_text(text)
-        assert store.failures(row["home"]) == {}
-        assert node.run(stamps.needed, row, "x") is True
+            (Path(component["home"]) / name).write_text(text)
+        assert store.failures(component["home"]) == {}
+        assert node.run(stamps.needed, component, "x") is True
 
 
 # -- k8s_object.applied -----------------------------------------------------------------------------------------------
@@ -654,7 +656,7 @@ def api(node):
     class Api:
         objects, refuse, asked, dry_run, convert = {}, None, [], None, dict
 
-        def __call__(self, row, path, method="GET", body=None, content_type="application/json", session=None):
+        def __call__(self, component, path, method="GET", body=None, content_type="application/json", session=None):
             self.asked.append((method, path))
             if self.refuse:
                 return self.refuse
@@ -745,16 +747,16 @@ def test_what_the_api_server_refuses_is_told_in_test_mode_too(node, testmode, ap
     assert says in ret.comment
 
 
-def test_while_the_api_server_is_to_change_a_test_run_does_not_know_what_it_will_refuse(node, testmode, api, rows):
+def test_while_the_api_server_is_to_change_a_test_run_does_not_know_what_it_will_refuse(node, testmode, api, components):
     api.refuse = {"status": 404, "body": "no such group"}
-    node.fake(pillar.load, return_value={"components": rows()})
+    node.fake(pillar.load, return_value={"components": components()})
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=ROLE)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
 
 
-def test_without_an_api_server_an_object_is_not_knowable(node, testmode, rows):
-    row = rows(binaries=False)["kube-apiserver"]
-    ret = node.state("k8s_object.applied", "reader", test=testmode, api=row["api"], document=ROLE)
+def test_without_an_api_server_an_object_is_not_knowable(node, testmode, components):
+    component = components(binaries=False)["kube-apiserver"]
+    ret = node.state("k8s_object.applied", "reader", test=testmode, api=component["api"], document=ROLE)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert "no generation of the API server is live" in ret.comment
 

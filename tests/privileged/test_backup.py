@@ -105,7 +105,7 @@ def controller(node, resolve, disk, tmp_path, monkeypatch):
         os.utime(path, (time.time() - 100 * HOUR,) * 2)
     values, prefix = {}, "/kubernetes_controller/backup"
 
-    def ask(row, arguments, servers=()):
+    def ask(component, arguments, servers=()):
         if arguments[0] == "put":
             values[arguments[1].removeprefix(prefix)] = arguments[2]
         pairs = [[base64.b64encode(text.encode()).decode() for text in (prefix + key, value)] for key, value in values.items()]
@@ -282,10 +282,10 @@ def test_what_is_confirmed_is_what_was_asked(confirm, source, age_s, state, said
 
 
 @pytest.fixture
-def member(node, rows, tmp_path):
-    """The row of a member with data, on a node where ``etcdutl`` makes others."""
-    row = rows()["etcd"]
-    data = Path(row["settings"]["data-dir"])
+def member(node, components, tmp_path):
+    """A member with data, on a node where ``etcdutl`` makes others."""
+    component = components()["etcd"]
+    data = Path(component["settings"]["data-dir"])
     (data / "member/snap").mkdir(parents=True)
     (data / "member/snap/db").write_text("present")
 
@@ -296,7 +296,7 @@ def member(node, rows, tmp_path):
         return True
 
     node.fake(snapshot.restore, side_effect=restore)
-    return row
+    return component
 
 
 @pytest.mark.parametrize("killed_at", [None, 1, 2, 3, 4])
@@ -361,55 +361,55 @@ def test_rollback_puts_the_previous_data_back(member, step):
         )
 
 
-def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
-    components = rows()
-    hold.note(components["etcd"], NAME, step="ready", held=True)
+def test_states_refuse_a_node_that_a_restore_holds(node, components, testmode):
+    resolved = components()
+    hold.note(resolved["etcd"], NAME, step="ready", held=True)
     results = [
-        node.state("k8s_preflight.passed", "preflight", components=components, test=testmode),
-        node.state("k8s_component.running", "etcd", component=components["etcd"], test=testmode),
+        node.state("k8s_preflight.passed", "preflight", components=resolved, test=testmode),
+        node.state("k8s_component.running", "etcd", component=resolved["etcd"], test=testmode),
     ]
     assert [(result.result, NAME in result.comment) for result in results] == [(False, True)] * 2
 
 
 @pytest.mark.parametrize("serves", [True, False])
-def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, rows, serves):
+def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, components, serves):
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
     node.fake(readiness.serves, return_value=serves)
     node.fake(leader.leads, return_value=False)
-    told, components, order = node.fake(processes.systemctl), rows(), {"name": NAME}
-    hold.note(components["etcd"], NAME, step="ready")
-    node.run(restoration.stop, components, order)
+    told, resolved, order = node.fake(processes.systemctl), components(), {"name": NAME}
+    hold.note(resolved["etcd"], NAME, step="ready")
+    node.run(restoration.stop, resolved, order)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
 
 
-def test_leader_stops_after_the_other_members(node, rows, monkeypatch):
+def test_leader_stops_after_the_other_members(node, components, monkeypatch):
     """Otherwise it would wait 7 s for a successor that is stopping, too."""
     monkeypatch.setattr(leader, "FOLLOWERS_S", TIMEOUT_S)
     node.fake(readiness.serves, return_value=True)
     node.fake(leader.leads, return_value=True)
     with socket.create_server(("127.0.0.1", 0)) as follower:
-        components, stops = rows({"etcd": {"peer_port": follower.getsockname()[1]}}), {}
-        components["etcd"]["neighbours"] = {"controller-2": "127.0.0.1"}
+        resolved, stops = components({"etcd": {"peer_port": follower.getsockname()[1]}}), {}
+        resolved["etcd"]["neighbours"] = {"controller-2": "127.0.0.1"}
         node.fake(waiting.pause, lambda seconds: follower.close())
         node.fake(restoration._stop_units, lambda _, names: stops.update({names[-1]: follower.fileno() < 0}))
-        hold.note(components["etcd"], NAME, step="ready")
-        node.run(restoration.stop, components, {"name": NAME})
+        hold.note(resolved["etcd"], NAME, step="ready")
+        node.run(restoration.stop, resolved, {"name": NAME})
     assert stops == {"kube-apiserver": False, "etcd": True}
 
 
-def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(node, rows):
+def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(node, components):
     """With an alarm of corruption in the snapshot, the restored etcd refused all requests."""
-    steps, components = [], rows()
-    for row in components.values():
-        store.promote(row["home"], node.run(store.prepare, row))
+    steps, resolved = [], components()
+    for component in resolved.values():
+        store.promote(component["home"], node.run(store.prepare, component))
 
-    def ask(row, arguments, *_, **__):
+    def ask(component, arguments, *_, **__):
         steps.append(" ".join(arguments))
         return ""
 
-    def wait(row, **_):
-        steps.append(f"{row['name']}{row['probe']['path']}")
+    def wait(component, **_):
+        steps.append(f"{component['name']}{component['probe']['path']}")
         return Check("")
 
     node.fake(etcdctl.ask, side_effect=ask)
@@ -422,8 +422,8 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
         published.publish,
     ):
         node.fake(quiet)
-    hold.note(components["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.run(restoration.start, components, {"name": NAME})["ready"]
+    hold.note(resolved["etcd"], NAME, step="in", backup={"last": "yesterday"})
+    assert node.run(restoration.start, resolved, {"name": NAME})["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
@@ -433,26 +433,26 @@ def test_without_prepared_data_the_present_ones_stay(member):
     assert (Path(member["settings"]["data-dir"]) / "member/snap/db").read_text() == "present"
 
 
-def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
+def test_data_without_a_key_are_no_snapshot(node, components, tmp_path):
     node.fake(transfer.received, return_value="/snapshot.db")
     facts = node.fake(snapshot.facts, return_value={"revision": 0, "totalKey": 0})
-    components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
+    resolved = components({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="the data to restore is empty"):
-        restoration.check(components, {"name": NAME})
+        restoration.check(resolved, {"name": NAME})
     facts.return_value = {"revision": 9, "totalKey": 1}
-    assert restoration.check(components, {"name": NAME})["revision"] == 9
+    assert restoration.check(resolved, {"name": NAME})["revision"] == 9
 
 
-def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, rows, monkeypatch):
+def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, components, monkeypatch):
     """All controllers had moved: the rehearsal could not bind the former address, and so nothing was ever restored."""
-    monkeypatch.setattr(restoration, "_revision", lambda row: 7)
-    components = rows()
-    for row in components.values():
-        store.promote(row["home"], node.run(store.prepare, row))
-    assert restoration.known(components, {"name": NAME})["whole"] is True
-    etcd = components["etcd"]
+    monkeypatch.setattr(restoration, "_revision", lambda component: 7)
+    resolved = components()
+    for component in resolved.values():
+        store.promote(component["home"], node.run(store.prepare, component))
+    assert restoration.known(resolved, {"name": NAME})["whole"] is True
+    etcd = resolved["etcd"]
     moved = {**etcd["settings"], "listen-peer-urls": "https://10.9.0.1:2380"}
-    found = restoration.known({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
+    found = restoration.known({**resolved, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
     assert (found["whole"], "etcd" in found["live"]) == (False, True)
 
 
@@ -470,11 +470,13 @@ def keys(*names):
     ],
     ids=["as live", "with the former key", "the former key alone", "another change that waits"],
 )
-def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_declared(node, rows, tmp_path, layer, joins, lacking):
+def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_declared(
+    node, components, tmp_path, layer, joins, lacking
+):
     """The live API server lacks that key: the rehearsal failed without a way out, and without data no rollout could bring it."""
     tried = []
 
-    def hold(components, generations, names, copy, look):
+    def hold(resolved, generations, names, copy, look):
         tried.append(generations)
         look({})
         return {"seconds": 1}, None
@@ -484,27 +486,27 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     for function, told in {
         sandbox.inside: lambda function, *words: function(*words),
         steps._rehearse: hold,
-        preview.listed: lambda row, access: {"/registry/secrets/a/b": 1},
+        preview.listed: lambda component, access: {"/registry/secrets/a/b": 1},
         run.program: lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
-        transfer.received: lambda components, order: "/snapshot.db",
-        restoration._revision: lambda row: 7,
+        transfer.received: lambda resolved, order: "/snapshot.db",
+        restoration._revision: lambda component: 7,
     }.items():
         node.fake(function, side_effect=told)
     material = node.opts["pillar"]["kubernetes_controller_pki"]
     material |= {f"key{number}": material["encryption-key2"] for number in (1, 2, 3)}
-    before, components = rows(keys("key2")), rows(layer, {"rollout": {"snapshots": {"directory": str(tmp_path)}}})
-    live = {name: node.run(store.prepare, row) for name, row in before.items()}
-    for name, row in before.items():
-        store.promote(row["home"], live[name])
-    said = restoration.known(components, {"name": NAME})
+    before, resolved = components(keys("key2")), components(layer, {"rollout": {"snapshots": {"directory": str(tmp_path)}}})
+    live = {name: node.run(store.prepare, component) for name, component in before.items()}
+    for name, component in before.items():
+        store.promote(component["home"], live[name])
+    said = restoration.known(resolved, {"name": NAME})
     assert (said["whole"], said["joins"]) == (True, joins)
     if lacking:
         with pytest.raises(
             CommandExecutionError, match=f"^the data are encrypted with {lacking}, which the API servers would not"
         ):
-            node.run(restoration.rehearse, components, {"name": NAME})
+            node.run(restoration.rehearse, resolved, {"name": NAME})
     else:
-        assert node.run(restoration.rehearse, components, {"name": NAME})["seconds"] == 1
+        assert node.run(restoration.rehearse, resolved, {"name": NAME})["seconds"] == 1
     assert [name for name in live if tried[0][name] != live[name]] == ["kube-apiserver"] * joins
 
 

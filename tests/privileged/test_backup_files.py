@@ -510,7 +510,7 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
     """Return a function: run a controller's scheduled backup, and return its exit status. ``etcd`` has the records."""
     etcd, in_use, facts = {}, {"encryption": {}, "trusted": {}}, {"cluster": "aa", "etcd_cluster": "e1", "quorum": True}
 
-    def save(row, path, sources):
+    def save(component, path, sources):
         Path(path).write_bytes(SNAPSHOT)
         return {"revision": 7, "totalKey": 5, **facts}
 

@@ -41,33 +41,33 @@ def ignore(*words):
 class Clients:
     """This node, with what was good on it."""
 
-    def __init__(self, minion, rows):
-        self.minion, self.rows, self.stored = minion, rows, {}
+    def __init__(self, minion, components):
+        self.minion, self.components, self.stored = minion, components, {}
         minion.fake(apiserver.request, self.get)
 
-    def get(self, row, path, **_):
+    def get(self, component, path, **_):
         found = self.stored.get("nodes" if "nodes" in path else path.rpartition("/")[0].rpartition("/")[2])
         whole = found if found and {"items", "metadata"} & set(found) else {"spec": found}
         return {"status": 200 if found else 403, "body": json.dumps(whole)}
 
     def good(self, *layers, link="good"):
-        for row in self.rows(*layers).values():
-            name = self.minion.run(store.prepare, row)
+        for component in self.components(*layers).values():
+            name = self.minion.run(store.prepare, component)
             for one in {"live", link}:
-                store.promote(row["home"], name, one)
+                store.promote(component["home"], name, one)
 
     def refused(self, *layers, name=A):
-        row = self.rows(*layers)[name]
-        directory = self.minion.run(build.draft, row)
+        component = self.components(*layers)[name]
+        directory = self.minion.run(build.draft, component)
         try:
-            return preflight_clients.refusals(row, directory)
+            return preflight_clients.refusals(component, directory)
         finally:
             shutil.rmtree(directory)
 
 
 @pytest.fixture
-def clients(node, rows):
-    return Clients(node, rows)
+def clients(node, components):
+    return Clients(node, components)
 
 
 def overrides(sentences):
@@ -332,7 +332,7 @@ def test_a_port_that_clients_ask_at_is_not_left(clients):
 @pytest.mark.parametrize("everywhere", ["0.0.0.0", "::", None])
 def test_addresses_that_nobody_would_hear_at_any_more_are_a_warning(clients, node, everywhere):
     def said(*layers, name=A):
-        found = node.problems(clients.rows(*layers)[name])
+        found = node.problems(clients.components(*layers)[name])
         assert found["errors"] == []
         return found["warnings"]
 
@@ -485,7 +485,7 @@ def test_what_is_adopted_is_protected_by_the_flags_of_its_process(clients, node,
 def records(clients, node):
     """What the others published: a dictionary in the place of etcd."""
     etcd = {}
-    node.fake(etcdctl.get, side_effect=lambda row, prefix, directory=None: etcd)
+    node.fake(etcdctl.get, side_effect=lambda component, prefix, directory=None: etcd)
     node.fake(neighbours.neighbours, return_value=OTHERS)
     of_others = (
         etcd_safety.access,
@@ -504,8 +504,8 @@ def records(clients, node):
     node.fake(skew.version_refusals, return_value=[])
 
     def publish(*layers, minions=OTHERS):
-        components = clients.rows(*layers)
-        drafts = {name: node.run(build.draft, row) for name, row in components.items()}
+        components = clients.components(*layers)
+        drafts = {name: node.run(build.draft, component) for name, component in components.items()}
         text = json.dumps(trust.accepts(components, drafts))
         for directory in drafts.values():
             shutil.rmtree(directory)
@@ -515,7 +515,7 @@ def records(clients, node):
 
 
 def checked(clients, *layers, changing=(A, C)):
-    components = clients.rows(*layers)
+    components = clients.components(*layers)
     return by_severity(clients.minion.run(suite.check, {name: components[name] for name in changing}, components))["errors"]
 
 
@@ -568,7 +568,9 @@ def test_a_record_of_an_older_formula_refuses_nothing(clients, records, node):
 def test_the_preflight_tells_what_would_be_cut_off_also_in_test_mode(clients, node, records, testmode):
     clients.good()
     node.fake(foreign.process, return_value=None)
-    components = clients.rows({"cluster": {"domain": "k8s.local", "service_cidr": "10.96.0.0/16", "pod_cidr": "10.201.0.0/16"}})
+    components = clients.components(
+        {"cluster": {"domain": "k8s.local", "service_cidr": "10.96.0.0/16", "pod_cidr": "10.201.0.0/16"}}
+    )
     ret = node.state("k8s_preflight.passed", "fits together", test=testmode, components=components)
     assert (ret.result, ret.changes) == (False, {})
     lines = ret.comment.splitlines()
@@ -587,7 +589,7 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
     same = [] if lost else ["DNS:controller-1", "IP:10.8.0.101", "IP:10.32.0.1"]
     told = dict.fromkeys(["apiserver.crt", "apiserver.key"], {"sans": [*sans, *same], "key": ""})
     node.opts["pillar"]["kubernetes_controller_coming"] = {"controller-1": told}
-    ret = node.state("k8s_preflight.passed", "fits together", test=True, components=clients.rows())
+    ret = node.state("k8s_preflight.passed", "fits together", test=True, components=clients.components())
     assert ret.result is not bool(lost), ret.comment
     assert f"the declared certificate is not valid for {lost}" in ret.comment or not lost
 
@@ -600,7 +602,7 @@ def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clie
     for told, said in (({}, "not valid for {address}, 10.32.0.1"), (dict.fromkeys(["apiserver.crt", "apiserver.key"], sans), "")):
         coming = {name: {"sans": names, "key": ""} for name, names in told.items()}
         node.opts["pillar"]["kubernetes_controller_coming"] = {"controller-1": coming}
-        ret = node.state("k8s_preflight.passed", "fits together", test=True, components=clients.rows())
+        ret = node.state("k8s_preflight.passed", "fits together", test=True, components=clients.components())
         assert said in ret.comment
         assert ("the declared certificate" in ret.comment) is bool(said), ret.comment
 
@@ -626,8 +628,8 @@ def test_the_port_of_the_shared_address_stays_unless_the_operator_says_so(shared
     assert (shared(6443), shared(8443, ignore=["api-port"]), shared(8443, live=None)) == ([], [], [])
 
 
-def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_certain(node, disk, rows):
-    api = rows({"controllers": {"controller-3": None}}, binaries=False)["kube-apiserver"]
+def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_certain(node, disk, components):
+    api = components({"controllers": {"controller-3": None}}, binaries=False)["kube-apiserver"]
     place = Path(api["home"], "endpoint/live/endpoint.json")
     place.parent.mkdir(parents=True)
 
@@ -656,16 +658,16 @@ def test_a_former_controller_may_have_the_address_still_and_of_a_stranger_the_op
     assert said == [] if free else "`salt MINION state.apply kubernetes_controller.clean`" in said[0]
 
 
-def test_a_new_controller_is_not_unwell_while_it_waits_to_share_the_address(node, rows):
+def test_a_new_controller_is_not_unwell_while_it_waits_to_share_the_address(node, components):
     node.fake(processes.of_unit, return_value=Process("inactive", pid=0, started=0.0))
-    api = rows(binaries=False)["kube-apiserver"]
+    api = components(binaries=False)["kube-apiserver"]
     for place, ok in (("10.8.0.101", False), ("10.8.0.109", True)):
         node.fake(cluster_mark.mark, return_value={"state": "founded", "nodes": {"controller-1": place}})
         assert node.run(vip.probe, {"address": "10.8.0.100", "port": 6443}, api).ok is ok
 
 
 @pytest.mark.parametrize(("ignore", "here", "ok"), [([], False, False), (["api-port"], False, True), (["api-port"], True, False)])
-def test_while_the_port_moves_only_the_node_that_has_the_address_is_asked_there(node, rows, ignore, here, ok):
+def test_while_the_port_moves_only_the_node_that_has_the_address_is_asked_there(node, components, ignore, here, ok):
     node.fake(processes.of_unit, return_value=Process("active", pid=1, started=1.0))
     node.fake(vip.is_here, return_value=here)
 
@@ -675,5 +677,5 @@ def test_while_the_port_moves_only_the_node_that_has_the_address_is_asked_there(
         return {"status": 200}
 
     node.fake(https.request, side_effect=request)
-    api = rows({"rollout": {"ignore": ignore}}, binaries=False)["kube-apiserver"]
+    api = components({"rollout": {"ignore": ignore}}, binaries=False)["kube-apiserver"]
     assert node.run(vip.probe, {"address": "10.8.0.100", "port": 8443}, api).ok is ok

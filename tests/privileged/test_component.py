@@ -18,18 +18,18 @@ S = "kube-scheduler"
 
 
 @pytest.fixture
-def started(node, rows):
-    """Return a function: start the scheduler's binary (with other bytes at its end, where asked for); row and pid."""
+def started(node, components):
+    """Return a function: start the scheduler's binary (with other bytes at its end, where asked for); component and pid."""
     processes = []
 
     def start(strange=b""):
-        row = rows()[S]
-        binary = Path(row["binary"])
+        component = components()[S]
+        binary = Path(component["binary"])
         put(binary)
-        store.promote(row["home"], node.run(store.prepare, row))
+        store.promote(component["home"], node.run(store.prepare, component))
         put(binary, strange)
         processes.append(subprocess.Popen([binary, "60"]))
-        return row, processes[-1].pid
+        return component, processes[-1].pid
 
     yield start
     for process in processes:
@@ -47,26 +47,26 @@ def put(binary, strange=b""):
 
 
 def test_a_process_that_was_started_from_another_binary_is_found_once_the_right_one_is_back(node, started):
-    row, pid = started(b"strange")
-    put(Path(row["binary"]))
-    assert service.replaced(row, pid) is True
-    node.fake(processes.of_unit, return_value=Process("active", pid, 1.0, binary=f"{row['binary']} (deleted)"))
-    answer = node.run(gate.probe, row)
+    component, pid = started(b"strange")
+    put(Path(component["binary"]))
+    assert service.replaced(component, pid) is True
+    node.fake(processes.of_unit, return_value=Process("active", pid, 1.0, binary=f"{component['binary']} (deleted)"))
+    answer = node.run(gate.probe, component)
     said = f"process {pid} was not started from release 1.37.2's binary; the next run restarts it"
     assert (answer.ok, answer.message) == (False, said)
 
 
 def test_a_binary_that_was_fetched_again_as_it_was_is_nothing_to_a_process(started):
-    row, pid = started()
-    put(Path(row["binary"]))
-    assert service.replaced(row, pid) is False
+    component, pid = started()
+    put(Path(component["binary"]))
+    assert service.replaced(component, pid) is False
 
 
 def test_a_binary_that_lies_where_its_process_was_started_from_is_not_read(node, started):
-    row, pid = started()
+    component, pid = started()
     read = node.fake(checksums.checksum)
-    assert service.replaced(row, pid) is False
-    assert service.replaced(row, 0) is False
+    assert service.replaced(component, pid) is False
+    assert service.replaced(component, 0) is False
     read.assert_not_called()
 
 
@@ -108,9 +108,9 @@ def test_who_listens_on_another_address_does_not_hold_the_port(listening, held, 
 
 @pytest.mark.parametrize("component", ["kube-apiserver", "etcd", S])
 def test_a_load_balancer_on_the_port_of_another_address_is_nobody_in_the_place_of_a_component(
-    node, rows, monkeypatch, listening, component
+    node, components, monkeypatch, listening, component
 ):
-    row = {**rows()[component], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
+    row = {**components()[component], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
     node.fake(processes.of_unit, return_value=Process("inactive"))
     for address, found in (("127.0.0.1", False), ("127.0.0.2", True)):
         row |= {"address": address, "settings": {"bind-address": address}}
@@ -119,17 +119,17 @@ def test_a_load_balancer_on_the_port_of_another_address_is_nobody_in_the_place_o
         assert not found or f"port {row['port']} is held by process {os.getpid()}" in said
 
 
-def test_a_static_pod_is_adopted_with_its_flags(node, rows, tmp_path):
+def test_a_static_pod_is_adopted_with_its_flags(node, components, tmp_path):
     binary = tmp_path / "kube-apiserver"
     shutil.copy(os.path.realpath(sys.executable), binary)
     code = "import socket; one = socket.create_server(('127.0.0.1', 0)); print(one.getsockname()[1], flush=True); one.accept()"
     words = [binary, "-c", code, "--service-cluster-ip-range=10.96.0.0/12"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
-        row = {**rows()["kube-apiserver"], "adopt": True, "port": int(process.stdout.readline())}
+        component = {**components()["kube-apiserver"], "adopt": True, "port": int(process.stdout.readline())}
         node.fake(processes.of_unit, return_value=Process("inactive"))  # a kubelet started it
         try:
-            assert adoption.adopted(row)["service-cluster-ip-range"] == "10.96.0.0/12"
-            assert adoption.adopted({**row, "adopt": False}) == {}
+            assert adoption.adopted(component)["service-cluster-ip-range"] == "10.96.0.0/12"
+            assert adoption.adopted({**component, "adopt": False}) == {}
         finally:
             process.kill()
-    assert adoption.adopted(row) == {}
+    assert adoption.adopted(component) == {}

@@ -46,8 +46,8 @@ def varint(value):
 
 
 @pytest.fixture
-def etcd(node, rows, monkeypatch):
-    """Return a function: etcd's row on a node to which the master said this; nobody answers, and nothing runs."""
+def etcd(node, components, monkeypatch):
+    """Return a function: the component etcd on a node to which the master said this; nobody answers, and nothing runs."""
     monkeypatch.setitem(node.opts, "file_client", "remote")
     node.fake(survey.survey, return_value={"members": None, "asked": {}})
     node.fake(system_processes.of_unit, return_value=IDLE)
@@ -57,7 +57,7 @@ def etcd(node, rows, monkeypatch):
         told = {"state": state, "at": time.time(), "since": "now", "controllers": ["controller-1"]}
         node.opts["pillar"][PKI]["cluster.json"] = json.dumps(told)
         alone = {name: None for name in NODES[1:]}
-        return rows({"controllers": alone, "rollout": rollout})["etcd"]
+        return components({"controllers": alone, "rollout": rollout})["etcd"]
 
     yield lay
     node.opts["pillar"][PKI].pop("cluster.json", None)
@@ -69,11 +69,11 @@ def refused(node, monkeypatch, tmp_path):
     file = tmp_path / "first-start.env"
     monkeypatch.setattr(members, "FIRST_START", str(file))
 
-    def of(row):
-        said = node.run(etcd_safety.refusals, row)
+    def of(component):
+        said = node.run(etcd_safety.refusals, component)
         started = None
         try:
-            node.run(members.allow_first_start, row, "/none")
+            node.run(members.allow_first_start, component, "/none")
         except Exception as exc:
             started = str(exc)
             assert not file.exists()
@@ -87,9 +87,9 @@ def refused(node, monkeypatch, tmp_path):
     "place", ["member/wal", "default/member/wal", "wal", "../etcd-old/member/wal", "../etcd/default/member/wal"]
 )
 def test_data_that_this_formula_did_not_make_are_no_place_for_a_new_cluster(etcd, refused, place):
-    row = etcd()
-    directory = log(Path(os.path.normpath(f"{row['settings']['data-dir']}/{place}")))
-    (said,) = refused(row)
+    component = etcd()
+    directory = log(Path(os.path.normpath(f"{component['settings']['data-dir']}/{place}")))
+    (said,) = refused(component)
     where = str(directory).removesuffix("/wal").removesuffix("/member")
     assert f"data of a member that this formula did not create are in {where}." in said
     assert f"kubernetes_controller:etcd:data_dir: {where}, and for one run kubernetes_controller:rollout:adopt: true" in said
@@ -97,16 +97,16 @@ def test_data_that_this_formula_did_not_make_are_no_place_for_a_new_cluster(etcd
 
 @pytest.mark.parametrize("place", ["default/member/wal", "../etcd-old/member/wal"])
 def test_to_adopt_says_nothing_of_data_that_are_elsewhere(etcd, refused, place):
-    row = etcd(adopt=True)
-    log(Path(os.path.normpath(f"{row['settings']['data-dir']}/{place}")))
-    assert "did not create are in" in refused(row)[0]
+    component = etcd(adopt=True)
+    log(Path(os.path.normpath(f"{component['settings']['data-dir']}/{place}")))
+    assert "did not create are in" in refused(component)[0]
 
 
 def test_what_is_adopted_where_it_lies_starts_with_its_data(etcd, refused):
-    row = etcd(adopt=True)
-    log(Path(row["settings"]["data-dir"]) / "member/wal")
-    log(Path(row["settings"]["data-dir"]).parent / "etcd-old/member/wal")
-    assert refused(row) == []
+    component = etcd(adopt=True)
+    log(Path(component["settings"]["data-dir"]) / "member/wal")
+    log(Path(component["settings"]["data-dir"]).parent / "etcd-old/member/wal")
+    assert refused(component) == []
 
 
 def test_a_founding_that_was_cut_off_and_a_restored_snapshot_go_on(etcd, refused, node):
@@ -119,10 +119,10 @@ def test_a_founding_that_was_cut_off_and_a_restored_snapshot_go_on(etcd, refused
 
 
 def test_bare_nodes_and_what_was_moved_away_as_the_docs_say_are_in_nobodys_way(etcd, refused):
-    row = etcd()
-    assert refused(row) == []
-    log(Path(row["settings"]["data-dir"]).parent / "etcd.before-1800000000/wal")
-    assert refused(row) == []
+    component = etcd()
+    assert refused(component) == []
+    log(Path(component["settings"]["data-dir"]).parent / "etcd.before-1800000000/wal")
+    assert refused(component) == []
 
 
 # -- an etcd that somebody else started -------------------------------------------------------------------------------
@@ -172,10 +172,10 @@ def relative(running, place):
 def test_data_that_another_etcd_has_elsewhere_are_not_left_behind(etcd, refused, running, tmp_path, how):
     log(tmp_path / "srv/etcd/member/wal")
     how(running, tmp_path / "srv/etcd")
-    row = etcd(adopt=True)
-    log(Path(row["settings"]["data-dir"]) / "member/wal")  # of whatever else: the one that runs serves other data
-    assert f"did not create are in {tmp_path}/srv/etcd." in refused(row)[0]
-    declared = {**row, "settings": {**row["settings"], "data-dir": f"{tmp_path}/srv/etcd"}}
+    component = etcd(adopt=True)
+    log(Path(component["settings"]["data-dir"]) / "member/wal")  # of whatever else: the one that runs serves other data
+    assert f"did not create are in {tmp_path}/srv/etcd." in refused(component)[0]
+    declared = {**component, "settings": {**component["settings"], "data-dir": f"{tmp_path}/srv/etcd"}}
     assert refused(declared) == []
 
 
@@ -195,10 +195,10 @@ def test_an_etcd_that_is_stopped_is_known_by_its_unit(etcd, refused, node, tmp_p
 @pytest.mark.parametrize("same", [False, True], ids=["another directory", "declared"])
 def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_alone(etcd, running, tmp_path, monkeypatch, same):
     by_flag(running, tmp_path / "srv/etcd")
-    row = etcd()
+    component = etcd()
     if same:
-        row = {**row, "settings": {**row["settings"], "data-dir": f"{tmp_path}/srv/etcd"}}
-    said = foreign.process(row)
+        component = {**component, "settings": {**component["settings"], "data-dir": f"{tmp_path}/srv/etcd"}}
+    said = foreign.process(component)
     assert ("stop it yourself" in said) is same
     assert (f"Declare kubernetes_controller:etcd:data_dir: {tmp_path}/srv/etcd first" in said) is not same
 
@@ -214,15 +214,15 @@ def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_
     ],
     ids=["all", "all, and each has both", "all, and restored", "one of them", "one alone"],
 )
-def test_members_that_all_moved_at_once_are_told_the_way_back(node, rows, monkeypatch, had, data, healthy, parted):
+def test_members_that_all_moved_at_once_are_told_the_way_back(node, components, monkeypatch, had, data, healthy, parted):
     """Each knew the others at their former addresses, and nothing named the reason."""
     mark = {"state": "founded", "since": "then", "nodes": had, "members": {"controller-1": "1f2e", "controller-2": "2f2e"}}
     monkeypatch.setitem(node.opts["pillar"][PKI], "cluster.json", json.dumps(mark))
-    row = rows()["etcd"]
-    log(Path(row["settings"]["data-dir"]) / "member/wal", data)
+    component = components()["etcd"]
+    log(Path(component["settings"]["data-dir"]) / "member/wal", data)
     asked = {"https://10.9.0.1:2379": {"state": "answers", "healthy": healthy}}
     node.fake(survey.survey, return_value={"members": None, "asked": asked})
-    said = node.run(etcd_safety.refusals, row)
+    said = node.run(etcd_safety.refusals, component)
     assert ["`salt-run k8s_rollout.restore from=controller-1`" in one for one in said] == [True] * parted
 
 
@@ -230,25 +230,25 @@ def test_members_that_all_moved_at_once_are_told_the_way_back(node, rows, monkey
 
 
 def test_the_log_says_which_member_wrote_it(etcd):
-    row = etcd()
-    assert datadir.member(row) is None
-    directory = log(Path(row["settings"]["data-dir"]) / "member/wal")
-    assert datadir.member(row) == "cc4ac920d46ff089"
+    component = etcd()
+    assert datadir.member(component) is None
+    directory = log(Path(component["settings"]["data-dir"]) / "member/wal")
+    assert datadir.member(component) == "cc4ac920d46ff089"
     # The metadata is a number; the id is a text; the metadata is cut off.
     records = (b"\x08\x01\x18\x00", b"\x08\x01\x1a\x03\x0a\x01x", b"\x08\x01\x1a\x09\x08\x01")
     for text in (b"", b"\x04", b"\xff" * 64, bytes(64), *(struct.pack("<Q", len(record)) + record for record in records)):
         (directory / "0000000000000001-0000000000000009.wal").write_bytes(text)
-        assert datadir.member(row) is None
+        assert datadir.member(component) is None
 
 
 @pytest.mark.parametrize("ours", [True, False], ids=["its own", "another's"])
 def test_a_member_does_not_start_with_the_data_of_another(etcd, refused, node, monkeypatch, ours):
     """It was removed and added again while its machine was off: etcd ended, or two processes were one member."""
-    row = etcd("founded")
-    log(Path(row["settings"]["data-dir"]) / "member/wal", 0x1F2E if ours else 0xABCD)
-    url = f"https://{row['address']}:2380"
+    component = etcd("founded")
+    log(Path(component["settings"]["data-dir"]) / "member/wal", 0x1F2E if ours else 0xABCD)
+    url = f"https://{component['address']}:2380"
     one = {"id": "1f2e", "name": "", "peer_urls": [url], "client_urls": [], "learner": False, "started": False}
     found = {"members": [one], "asked": {}}
     node.fake(survey.survey, return_value=found)
-    said = refused(row)
+    said = refused(component)
     assert said == [] if ours else "belong to member abcd, not to this controller's member (1f2e, which etcd lists" in said[0]

@@ -31,10 +31,10 @@ def test_override():
 @pytest.mark.parametrize(
     ("live", "other", "refused"), [("3.6.4", "3.6.16", True), ("3.6.16", "3.6.4", True), ("3.6.16", "3.6.11", False)]
 )
-def test_preflight_counts_all_members(node, rows, live, other, refused):
-    row = rows({"etcd": {"release": live}})["etcd"]
-    store.promote(row["home"], node.run(store.prepare, row))
+def test_preflight_counts_all_members(node, components, live, other, refused):
+    component = components({"etcd": {"release": live}})["etcd"]
+    store.promote(component["home"], node.run(store.prepare, component))
     node.fake(etcdctl.closed, return_value=None)
-    node.fake(etcdctl.statuses, side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
-    errors = node.run(versions.refusals, rows({"etcd": {"release": "3.7.3"}}), {})
+    node.fake(etcdctl.statuses, side_effect=lambda component, access, urls: {url: {"version": other} for url in urls})
+    errors = node.run(versions.refusals, components({"etcd": {"release": "3.7.3"}}), {})
     assert ["3.6.11" in error for error in errors] == [True] * refused

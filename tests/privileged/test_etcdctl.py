@@ -22,9 +22,9 @@ SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuse
 
 
 @pytest.mark.parametrize(("leader", "leads"), [(7, True), (8, False), (None, False)])
-def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
-    row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    store.promote(row["home"], node.run(store.prepare, row))
+def test_a_member_says_whether_it_leads(node, components, tmp_path, leader, leads):
+    component = {**components()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
+    store.promote(component["home"], node.run(store.prepare, component))
     said = (
         json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": {"header": {"member_id": 7}, "leader": leader}}])
         if leader
@@ -32,7 +32,7 @@ def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     )
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{said}'\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    assert etcd_leader.leads(row) is leads
+    assert etcd_leader.leads(component) is leads
 
 
 def test_an_etcdctl_that_is_not_there_is_named_without_what_it_was_to_do():
@@ -130,49 +130,49 @@ echo ]
     [(10, 0, ["b"]), (10, 1, ["b", "c"]), (11, 0, [])],
     ids=["the next best takes over", "it does not, so another one", "this one does not lead"],
 )
-def test_a_leader_hands_over_to_the_member_that_lags_least(node, rows, tmp_path, leader, b_refuses, asked):
-    row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    store.promote(row["home"], node.run(store.prepare, row))
+def test_a_leader_hands_over_to_the_member_that_lags_least(node, components, tmp_path, leader, b_refuses, asked):
+    component = {**components()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
+    store.promote(component["home"], node.run(store.prepare, component))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=leader, b_refuses=b_refuses))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert etcd_leader.hand_over(row) == (asked[-1] if asked else None)
+    assert etcd_leader.hand_over(component) == (asked[-1] if asked else None)
     said = (tmp_path / "log").read_text().splitlines()
-    own = etcdctl.environment(row)["ETCDCTL_ENDPOINTS"]
+    own = etcdctl.environment(component)["ETCDCTL_ENDPOINTS"]
     moved = [line.split() for line in said if "move-leader" in line]
     assert [(line[0], line[-1]) for line in moved] == [(own, member) for member in asked]
 
 
-def test_a_leader_that_listens_at_several_urls_hands_over_to_another_member_all_the_same(node, rows, tmp_path):
+def test_a_leader_that_listens_at_several_urls_hands_over_to_another_member_all_the_same(node, components, tmp_path):
     urls = ["https://10.8.0.101:2379", "https://127.0.0.1:2379"]
-    row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    store.promote(row["home"], node.run(store.prepare, row))
+    component = {**components({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
+    store.promote(component["home"], node.run(store.prepare, component))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=1))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert etcd_leader.hand_over(row) == "c"
+    assert etcd_leader.hand_over(component) == "c"
     said = (tmp_path / "log").read_text()
     assert "move-leader a" not in said, said
 
 
 @pytest.mark.parametrize("does", ["hand_over", "leads"])
-def test_a_member_is_asked_where_it_listens_already(node, rows, tmp_path, does):
+def test_a_member_is_asked_where_it_listens_already(node, components, tmp_path, does):
     """A port is moved with both URLs listed: the new flags are live, and the member that runs has the former ones."""
     urls = ["https://10.8.0.101:12379", "https://10.8.0.101:2379"]
-    row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
-    store.promote(row["home"], node.run(store.prepare, row))
+    component = {**components({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
+    store.promote(component["home"], node.run(store.prepare, component))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=0))
     (tmp_path / "etcdctl").chmod(0o755)
     if does == "leads":
-        assert etcd_leader.leads(row) is True
+        assert etcd_leader.leads(component) is True
     else:
-        assert etcd_leader.hand_over(row) == "b"
+        assert etcd_leader.hand_over(component) == "b"
         said = (tmp_path / "log").read_text().splitlines()
         assert [line.split()[0] for line in said if "move-leader" in line] == [urls[1]]
 
 
-def test_a_member_that_does_not_answer_hands_nothing_over(node, rows, tmp_path):
-    row = {**rows()["etcd"], "etcdctl": str(tmp_path / "none")}
-    store.promote(row["home"], node.run(store.prepare, row))
-    assert etcd_leader.hand_over(row) is None
+def test_a_member_that_does_not_answer_hands_nothing_over(node, components, tmp_path):
+    component = {**components()["etcd"], "etcdctl": str(tmp_path / "none")}
+    store.promote(component["home"], node.run(store.prepare, component))
+    assert etcd_leader.hand_over(component) is None
 
 
 # -- who listens at a URL ---------------------------------------------------------------------------------------------
@@ -237,9 +237,9 @@ def listener(tmp_path, authorities, new_authority):
     ],
     ids=["ours", "who does not know our CA", "whose CA we do not know", "no TLS", "who is not ready"],
 )
-def test_who_refuses_an_identity_is_told_from_who_is_not_ready(node, rows, monkeypatch, listener, who, how):
+def test_who_refuses_an_identity_is_told_from_who_is_not_ready(node, components, monkeypatch, listener, who, how):
     """Members that wait for the others to found a cluster listen and say nothing, not even a handshake."""
     url, access = listener(**who)
     assert etcdctl.greeting(url, access, 0.5)[0] == how
     state = {"taken": "does not answer", "refused": "does not know this node", "none": "waits for the others"}[how]
-    assert node.modules.run(survey._ask, {**rows()["etcd"], "etcdctl": "/none"}, access, [url])[url]["state"] == state
+    assert node.modules.run(survey._ask, {**components()["etcd"], "etcdctl": "/none"}, access, [url])[url]["state"] == state

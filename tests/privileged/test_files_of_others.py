@@ -46,8 +46,8 @@ def promote(node, component):
 
 
 @pytest.mark.parametrize("name", [API, "etcd"])
-def test_promotion_takes_only_the_components_files(node, rows, name):
-    component = rows()[name]
+def test_promotion_takes_only_the_components_files(node, components, name):
+    component = components()[name]
     directory = Path(*component["directories"])
     paths = [write(directory / "web/access.log", "games"), write(directory / "snapshot.db"), write(Path(component["home"], "ca"))]
     before = access(*paths)
@@ -64,29 +64,29 @@ def test_promotion_takes_only_the_components_files(node, rows, name):
         ("audit.log.1", "games", 0o600, False),
     ],
 )
-def test_directory_that_others_use_is_refused(rows, name, owner, mode, is_refused):
-    api = rows()[API]
+def test_directory_that_others_use_is_refused(components, name, owner, mode, is_refused):
+    api = components()[API]
     path = write(Path(*api["directories"], name), owner, mode)
     assert (str(path) in "".join(directories.refusals(api))) is is_refused
 
 
-def test_directory_that_others_use_is_refused_before_a_restore(node, rows):
-    components = {API: rows()[API]}
-    path = write(Path(*components[API]["directories"], "web.log"), "games")
+def test_directory_that_others_use_is_refused_before_a_restore(node, components):
+    resolved = {API: components()[API]}
+    path = write(Path(*resolved[API]["directories"], "web.log"), "games")
     node.fake(host.unfit, return_value=[])
     node.fake(triage.find_outages, return_value={})
-    assert str(path) in "".join(node.run(early.refusals, components, components, False))
+    assert str(path) in "".join(node.run(early.refusals, resolved, resolved, False))
 
 
-def test_open_parent_of_a_home_is_refused_without_a_change(node, rows, tmp_path):
+def test_open_parent_of_a_home_is_refused_without_a_change(node, components, tmp_path):
     parent = give(write(tmp_path / "open/file").parent, "games", 0o755)
     node.fake(suite.compare, return_value=({}, [], []))
-    result = node.state("k8s_preflight.passed", "preflight", components=rows({"conf_dir": f"{parent}/kubernetes"}))
+    result = node.state("k8s_preflight.passed", "preflight", components=components({"conf_dir": f"{parent}/kubernetes"}))
     assert result.result is False and f"chown root {parent} " in result.comment
 
 
-def test_pillar_that_would_delete_audit_logs_is_refused(node, rows):
-    api = rows()[API]
+def test_pillar_that_would_delete_audit_logs_is_refused(node, components):
+    api = components()[API]
     flags = {"audit-log-path": str(write(Path(api["settings"]["audit-log-path"]))), "audit-log-maxbackup": "5"}
     node.fake(adoption.adopted, return_value=flags)
     (error,) = way_back.lost_audit_logs(api)
@@ -106,8 +106,8 @@ def records(node, tmp_path, monkeypatch):
         node.fake(function)
 
 
-def test_abandon_puts_back_owners_and_modes(node, rows, records):
-    api = rows()[API]
+def test_abandon_puts_back_owners_and_modes(node, components, records):
+    api = components()[API]
     directory, home = Path(*api["directories"]), Path(api["home"])
     paths = [write(directory / "audit.log", "bin"), write(directory / "audit-1.log", "games", 0o400), write(directory / "note")]
     paths += [write(home / "ca.pem"), *(give(path, "bin", 0o770) for path in (home, directory, directory.parent))]
@@ -121,8 +121,8 @@ def test_abandon_puts_back_owners_and_modes(node, rows, records):
     assert access(*paths) == before and rotated.owner() == "bin"
 
 
-def test_abandon_works_with_a_record_of_release_1_1(node, rows, records):
-    api = rows()[API]
+def test_abandon_works_with_a_record_of_release_1_1(node, components, records):
+    api = components()[API]
     directory = Path(*api["directories"])
     log, other = write(directory / "audit.log"), write(directory / "web/access.log", "games")
     adoption.save(API, {"unit": "", "sources": {}, "owners": {str(directory): [0, 0, 0o755]}, "finishing": False})
@@ -140,24 +140,26 @@ def test_manifests_come_back_with_their_owners_and_links(tmp_path):
     assert access(manifest) == [("games", "games", 0o640)] and link.is_symlink()
 
 
-def test_copy_of_a_generation_is_not_pruned(node, rows):
-    api = rows()[API]
+def test_copy_of_a_generation_is_not_pruned(node, components):
+    api = components()[API]
     promote(node, api)
     copy = write(Path(api["home"], "generations/before-upgrade/start"))
     store.prune(api["home"], 0)
     assert copy.exists()
 
 
-def test_removal_deletes_only_the_write_ahead_log(node, rows, records, tmp_path):
-    etcd = rows({"etcd": {"settings": {"wal-dir": str(tmp_path / "wal")}}, "rollout": {"delete_data": True}})["etcd"]
+def test_removal_deletes_only_the_write_ahead_log(node, components, records, tmp_path):
+    etcd = components({"etcd": {"settings": {"wal-dir": str(tmp_path / "wal")}}, "rollout": {"delete_data": True}})["etcd"]
     promote(node, etcd)
     log, other = write(tmp_path / "wal/0-0.wal"), write(tmp_path / "wal/snapshot.db")
     departure.remove(etcd)
     assert other.exists() and not log.exists()
 
 
-def test_rehearsal_gets_no_live_directory_of_systemd(node, rows):
-    scheduler = rows({"scheduler": {"unit": {"Service": {"LogsDirectory": "a b", "RuntimeDirectory": "c"}}}})["kube-scheduler"]
+def test_rehearsal_gets_no_live_directory_of_systemd(node, components):
+    scheduler = components({"scheduler": {"unit": {"Service": {"LogsDirectory": "a b", "RuntimeDirectory": "c"}}}})[
+        "kube-scheduler"
+    ]
     node.fake(sandbox._start_unit, lambda name, text: text)
     unit = sandbox.start({**scheduler, "stands_for": scheduler["home"], "unit_name": "rehearsal"})
     assert "LogsDirectory" not in unit and "RuntimeDirectory" not in unit

@@ -42,7 +42,7 @@ class World:
     def sleep(self, seconds):
         self.now += seconds
 
-    def probe(self, row, since=None, thorough=False):
+    def probe(self, component, since=None, thorough=False):
         self.probed += 1
         ok = bool(self.answers(self.second))
         return Check("served") if ok else failed("connection refused")
@@ -56,14 +56,20 @@ def world(node, monkeypatch):
     monkeypatch.setattr(probe_gate, "time", clock)
     monkeypatch.setattr(probe_gate, "probe", world.probe)
     monkeypatch.setattr(waiting, "time", clock)
-    node.fake(readiness.serves, side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
+    node.fake(readiness.serves, side_effect=lambda component, timeout_s=0: bool(world.answers(world.second)))
     node.fake(processes.of_unit, side_effect=lambda name: world.units(world.second))
     node.fake(processes.complaint, return_value="panic: no such host")
-    row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
+    component = {
+        "name": "kube-scheduler",
+        "home": "/nowhere",
+        "address": "127.0.0.1",
+        "port": 1,
+        "directories": {"/var/lib/x": "0700"},
+    }
     node.fake(processes.last_error, return_value="")
-    row["minion"] = "controller-1"
+    component["minion"] = "controller-1"
     world.wait = lambda tell=None, since=None, **gate: node.run(
-        probe_gate.wait, {**row, "gate": {**GATE, **gate}}, since=since, tell=tell
+        probe_gate.wait, {**component, "gate": {**GATE, **gate}}, since=since, tell=tell
     )
     return world
 
@@ -207,19 +213,19 @@ def test_a_late_start_passes_and_the_time_without_an_answer_is_told(world):
 
 
 @pytest.fixture
-def probe(node, rows, monkeypatch, new_authority):
+def probe(node, components, monkeypatch, new_authority):
     """Return a function: what the probe of a scheduler finds for this answer, process and moment."""
-    row = rows()["kube-scheduler"]
-    store.promote(row["home"], node.run(store.prepare, row))
-    own = probe_gate._first_certificate(f"{row['home']}/live/tls.crt")
+    component = components()["kube-scheduler"]
+    store.promote(component["home"], node.run(store.prepare, component))
+    own = probe_gate._first_certificate(f"{component['home']}/live/tls.crt")
     node.fake(service.replaced, return_value=False)
-    monkeypatch.setattr(probe_gate, "_leader", lambda row: "leader controller-2")
+    monkeypatch.setattr(probe_gate, "_leader", lambda component: "leader controller-2")
 
     def ask(status=200, certificate=own, since=None, **process):
         node.fake(processes.of_unit, return_value=UNIT._replace(**{"started": 50.0, **process}))
         answer = {"status": status, "body": "[+]ping ok\n[-]leaderElection failed", "certificate": certificate}
         node.fake(https.request, return_value=answer)
-        return node.run(probe_gate.probe, row, since=since)
+        return node.run(probe_gate.probe, component, since=since)
 
     return ask
 
@@ -241,22 +247,22 @@ def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
     assert (found.ok, "[-]leaderElection failed" in found.message) == (False, True)
 
 
-def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, rows):
+def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, components):
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
     node.fake(readiness.probe, return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
     reason = node.fake(apiserver.request, return_value={"status": 500, "body": f"internal server error: {why}\n"})
     node.fake(live.flags, return_value={"secure-port": "6443"})
     node.fake(probe_gate._process_error, return_value="")
-    row = rows()["kube-apiserver"]
-    finding = node.run(probe_gate.probe, row).finding
+    component = components()["kube-apiserver"]
+    finding = node.run(probe_gate.probe, component).finding
     assert finding.detail.endswith(
         f"/readyz returned 500 [-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld"
     )
     assert finding.needs == (), "etcd does not explain it"
-    reason.assert_called_once_with(row, "/readyz/kms-providers", probe=True)
+    reason.assert_called_once_with(component, "/readyz/kms-providers", probe=True)
     reason.side_effect = OSError("timed out")
-    assert "[-]kms-providers failed: reason withheld" in node.run(probe_gate.probe, row).message
+    assert "[-]kms-providers failed: reason withheld" in node.run(probe_gate.probe, component).message
 
 
 def test_another_program_in_the_components_place_does_not_count(probe):
@@ -292,18 +298,18 @@ def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_th
         (11, "", "by nobody"),
     ],
 )
-def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have_taken_it(node, rows, age_s, holder, said):
+def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have_taken_it(node, components, age_s, holder, said):
     """CI met the moment between two leaders: the former one had been restarted 15 s before."""
-    row = rows()["kube-scheduler"]
+    component = components()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
     node.fake(apiserver.request, return_value={"status": 200, "body": json.dumps({"spec": spec})})
     leader = probe_gate._leader
     if not said:
-        assert leader(row) == "controller-3"
+        assert leader(component) == "controller-3"
         return
     with pytest.raises(FormulaError, match=said):
-        leader(row)
+        leader(component)
 
 
 @pytest.mark.parametrize(

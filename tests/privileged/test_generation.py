@@ -19,32 +19,32 @@ from k8s_core.model.controllers import change as controllers_change
 class Generations:
     """The generations of one component."""
 
-    def __init__(self, minion, row):
-        self.minion, self.row = minion, row
+    def __init__(self, minion, component):
+        self.minion, self.component = minion, component
 
     @property
     def home(self):
-        return Path(self.row["home"])
+        return Path(self.component["home"])
 
     def intact(self, name):
         """Tell whether a generation has the digest that it is named after."""
         return disk.digest_of(disk.read(str(self.home / "generations" / name))) == name.partition(".")[0]
 
     def live(self):
-        """Prepare and promote what the row declares."""
-        name = self.minion.run(store.prepare, self.row)
+        """Prepare and promote the declared generation."""
+        name = self.minion.run(store.prepare, self.component)
         store.promote(str(self.home), name)
         return name
 
 
 @pytest.fixture
-def scheduler(node, rows):
-    return Generations(node, rows()["kube-scheduler"])
+def scheduler(node, components):
+    return Generations(node, components()["kube-scheduler"])
 
 
 @pytest.fixture
-def apiserver(node, rows):
-    return Generations(node, rows()["kube-apiserver"])
+def apiserver(node, components):
+    return Generations(node, components()["kube-apiserver"])
 
 
 def set_pillar(minion, name, text):
@@ -54,9 +54,11 @@ def set_pillar(minion, name, text):
 # -- digest -----------------------------------------------------------------------------------------------------------
 
 
-def test_the_same_declaration_is_the_same_generation(scheduler, rows):
-    assert re.fullmatch(r"[0-9a-f]{16}", scheduler.minion.run(build.digest, scheduler.row))
-    assert scheduler.minion.run(build.digest, scheduler.row) == scheduler.minion.run(build.digest, rows()["kube-scheduler"])
+def test_the_same_declaration_is_the_same_generation(scheduler, components):
+    assert re.fullmatch(r"[0-9a-f]{16}", scheduler.minion.run(build.digest, scheduler.component))
+    assert scheduler.minion.run(build.digest, scheduler.component) == scheduler.minion.run(
+        build.digest, components()["kube-scheduler"]
+    )
 
 
 @pytest.mark.parametrize(
@@ -73,25 +75,25 @@ def test_the_same_declaration_is_the_same_generation(scheduler, rows):
     ],
     ids=str,
 )
-def test_the_digest_covers_flags_files_modes_owners_and_unit(scheduler, rows, change):
-    assert scheduler.minion.run(build.digest, rows({"scheduler": change})["kube-scheduler"]) != scheduler.minion.run(
-        build.digest, scheduler.row
+def test_the_digest_covers_flags_files_modes_owners_and_unit(scheduler, components, change):
+    assert scheduler.minion.run(build.digest, components({"scheduler": change})["kube-scheduler"]) != scheduler.minion.run(
+        build.digest, scheduler.component
     )
 
 
 def test_the_digest_covers_the_content_of_secrets_and_of_the_binary(scheduler, material):
-    before = scheduler.minion.run(build.digest, scheduler.row)
+    before = scheduler.minion.run(build.digest, scheduler.component)
     set_pillar(scheduler.minion, "scheduler-server.key", material["scheduler.key"])
-    other_key = scheduler.minion.run(build.digest, scheduler.row)
-    Path(scheduler.row["binary"]).write_text("#!/bin/sh\n")
-    assert len({before, other_key, scheduler.minion.run(build.digest, scheduler.row)}) == 3
+    other_key = scheduler.minion.run(build.digest, scheduler.component)
+    Path(scheduler.component["binary"]).write_text("#!/bin/sh\n")
+    assert len({before, other_key, scheduler.minion.run(build.digest, scheduler.component)}) == 3
 
 
-def test_a_missing_binary_or_certificate_is_named(scheduler, rows, monkeypatch):
-    with pytest.raises(CommandExecutionError, match=re.escape(scheduler.row["binary"])):
-        Path(scheduler.row["binary"]).unlink()
-        scheduler.minion.run(build.digest, scheduler.row)
-    renamed = rows({"pki": {"files": {"kubernetes-ca.crt": "ca.pem"}}})["kube-scheduler"]
+def test_a_missing_binary_or_certificate_is_named(scheduler, components, monkeypatch):
+    with pytest.raises(CommandExecutionError, match=re.escape(scheduler.component["binary"])):
+        Path(scheduler.component["binary"]).unlink()
+        scheduler.minion.run(build.digest, scheduler.component)
+    renamed = components({"pki": {"files": {"kubernetes-ca.crt": "ca.pem"}}})["kube-scheduler"]
     ways = {
         "remote": "On the master, run `salt-run state.orchestrate kubernetes_controller.orchestrate.pki`.",
         "local": "Run `salt-call --local state.apply kubernetes_controller.certificates`.",
@@ -114,10 +116,10 @@ def test_a_missing_binary_or_certificate_is_named(scheduler, rows, monkeypatch):
 def test_a_prepared_generation_is_whole_and_owned_by_root_and_the_group(apiserver, material):
     import grp
 
-    name = apiserver.minion.run(store.prepare, apiserver.row)
+    name = apiserver.minion.run(store.prepare, apiserver.component)
     directory = apiserver.home / "generations" / name
-    assert {path.name for path in directory.iterdir()} == {"start", "unit", *apiserver.row["files"]}
-    assert name == apiserver.minion.run(build.digest, apiserver.row)
+    assert {path.name for path in directory.iterdir()} == {"start", "unit", *apiserver.component["files"]}
+    assert name == apiserver.minion.run(build.digest, apiserver.component)
     for path in [directory.parent, apiserver.home]:
         assert (path.stat().st_uid, path.stat().st_gid, path.stat().st_mode & 0o7777) == (0, 0, 0o711), path
     for path in [directory, *directory.iterdir()]:
@@ -130,14 +132,14 @@ def test_a_prepared_generation_is_whole_and_owned_by_root_and_the_group(apiserve
 
 
 def test_preparing_again_writes_nothing(apiserver, helpers):
-    name = apiserver.minion.run(store.prepare, apiserver.row)
+    name = apiserver.minion.run(store.prepare, apiserver.component)
     before = helpers.tree(apiserver.home)
-    assert apiserver.minion.run(store.prepare, apiserver.row) == name
+    assert apiserver.minion.run(store.prepare, apiserver.component) == name
     assert helpers.tree(apiserver.home) == before
 
 
 def test_preparing_moves_no_link(scheduler):
-    scheduler.minion.run(store.prepare, scheduler.row)
+    scheduler.minion.run(store.prepare, scheduler.component)
     assert disk.links(str(scheduler.home)) == {"live": None, "good": None}
 
 
@@ -159,15 +161,15 @@ def test_a_damaged_generation_is_left_alone_and_a_new_one_gets_a_number(schedule
     damage(directory)
     before = helpers.tree(directory)
     assert not scheduler.intact(name)
-    changes = scheduler.minion.run(difference.differences, scheduler.row)
+    changes = scheduler.minion.run(difference.differences, scheduler.component)
     assert changes
-    assert controllers_change.for_changes(scheduler.row, changes).action == "restart"
-    assert scheduler.minion.run(store.prepare, scheduler.row) == f"{name}.2"
-    assert scheduler.minion.run(store.prepare, scheduler.row) == f"{name}.2"
+    assert controllers_change.for_changes(scheduler.component, changes).action == "restart"
+    assert scheduler.minion.run(store.prepare, scheduler.component) == f"{name}.2"
+    assert scheduler.minion.run(store.prepare, scheduler.component) == f"{name}.2"
     assert helpers.tree(directory) == before
     assert scheduler.intact(f"{name}.2")
     store.promote(str(scheduler.home), f"{name}.2")
-    assert scheduler.minion.run(difference.differences, scheduler.row) == {}
+    assert scheduler.minion.run(difference.differences, scheduler.component) == {}
 
 
 @pytest.mark.parametrize(
@@ -180,23 +182,23 @@ def test_a_generation_that_has_only_other_owners_or_modes_gets_its_own_again(sch
     directory = scheduler.home / "generations" / name
     before = helpers.tree(scheduler.home)
     damage(directory)
-    assert scheduler.minion.run(difference.differences, scheduler.row) == {}
-    assert scheduler.minion.run(store.prepare, scheduler.row) == name
+    assert scheduler.minion.run(difference.differences, scheduler.component) == {}
+    assert scheduler.minion.run(store.prepare, scheduler.component) == name
     assert scheduler.intact(name)
     assert helpers.tree(scheduler.home) == before
 
 
-def test_a_file_whose_declared_mode_changes_is_a_new_generation(scheduler, rows):
+def test_a_file_whose_declared_mode_changes_is_a_new_generation(scheduler, components):
     scheduler.live()
-    changed = rows({"scheduler": {"files": {"scheduler.yaml": {"mode": "0600"}}}})["kube-scheduler"]
+    changed = components({"scheduler": {"files": {"scheduler.yaml": {"mode": "0600"}}}})["kube-scheduler"]
     assert scheduler.minion.run(difference.differences, changed)["files"] == {
         "scheduler.yaml": "root:daemon 0640 to root:daemon 0600"
     }
 
 
-def test_another_group_is_a_new_generation_that_no_look_at_owners_hides(scheduler, rows):
+def test_another_group_is_a_new_generation_that_no_look_at_owners_hides(scheduler, components):
     scheduler.live()
-    changed = rows({"scheduler": {"user": "bin", "group": "bin"}})["kube-scheduler"]
+    changed = components({"scheduler": {"user": "bin", "group": "bin"}})["kube-scheduler"]
     found = scheduler.minion.run(difference.differences, changed)
     assert "+User=bin" in found["unit"]
     assert set(found["files"].values()) == {"root:daemon 0640 to root:bin 0640"}
@@ -208,19 +210,19 @@ def test_what_a_killed_run_left_half_written_is_removed(scheduler):
     leftover = parent / ".prepare-killed"
     leftover.mkdir(parents=True)
     (leftover / "start").write_text("half")
-    name = scheduler.minion.run(store.prepare, scheduler.row)
+    name = scheduler.minion.run(store.prepare, scheduler.component)
     assert [path.name for path in parent.iterdir()] == [name]
 
 
 def test_a_disk_that_is_full_leaves_nothing_behind(scheduler, helpers):
     scheduler.live()
     before = helpers.tree(scheduler.home)
-    scheduler.row = {**scheduler.row, "files": {**scheduler.row["files"], "big": {"text": "x" * 100_000}}}
+    scheduler.component = {**scheduler.component, "files": {**scheduler.component["files"], "big": {"text": "x" * 100_000}}}
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (50_000, limits[1]))
     try:
         with pytest.raises(CommandExecutionError, match=r"\.prepare-.*: File too large\. Nothing was promoted\."):
-            scheduler.minion.run(store.prepare, scheduler.row)
+            scheduler.minion.run(store.prepare, scheduler.component)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     assert helpers.tree(scheduler.home) == before
@@ -232,20 +234,20 @@ def test_a_place_that_cannot_be_written_is_a_sentence(scheduler, blocked):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("a file")
     with pytest.raises(CommandExecutionError, match=re.escape(str(path))):
-        scheduler.minion.run(store.prepare, scheduler.row)
+        scheduler.minion.run(store.prepare, scheduler.component)
 
 
 def test_a_missing_group_names_the_sls_that_makes_it(scheduler):
     with pytest.raises(CommandExecutionError, match="group nobodys does not exist; apply kubernetes_controller.prepare first"):
-        scheduler.minion.run(store.prepare, {**scheduler.row, "group": "nobodys"})
+        scheduler.minion.run(store.prepare, {**scheduler.component, "group": "nobodys"})
 
 
 # -- promote ----------------------------------------------------------------------------------------------------------
 
 
-def test_promoting_is_one_rename_of_one_link(scheduler, rows, helpers, monkeypatch):
+def test_promoting_is_one_rename_of_one_link(scheduler, components, helpers, monkeypatch):
     first = scheduler.live()
-    second = scheduler.minion.run(store.prepare, rows({"scheduler": {"settings": {"v": 3}}})["kube-scheduler"])
+    second = scheduler.minion.run(store.prepare, components({"scheduler": {"settings": {"v": 3}}})["kube-scheduler"])
     before, renames, rename = helpers.tree(scheduler.home), [], os.rename
 
     def seen(source, target):
@@ -283,26 +285,28 @@ def test_oldest_generations_are_pruned_but_never_live_or_good(tmp_path, keep, ke
 # -- flags, differences, action ---------------------------------------------------------------------------------------
 
 
-def test_flags_are_read_back_from_the_start_script_as_declared(node, rows):
+def test_flags_are_read_back_from_the_start_script_as_declared(node, components):
     odd = {"a-space": "a b", "quote": 'it\'s "x"', "dollar": "$HOME", "dashes": "a --b=c", "empty": "", "equals": "a=b,c=d"}
-    one = Generations(node, rows({"scheduler": {"settings": odd}})["kube-scheduler"])
+    one = Generations(node, components({"scheduler": {"settings": odd}})["kube-scheduler"])
     assert disk.flags(str(one.home)) == {}
     assert disk.release(str(one.home)) is None
     one.live()
-    assert disk.flags(str(one.home)) == one.row["settings"]
+    assert disk.flags(str(one.home)) == one.component["settings"]
     assert disk.release(str(one.home)) == "1.37.2"
 
 
-def test_a_repeated_flag_is_read_back_compared_and_exchanged_as_a_whole(node, rows):
+def test_a_repeated_flag_is_read_back_compared_and_exchanged_as_a_whole(node, components):
     two = {"service-account-issuer": ["https://b", "it's a"], "service-account-key-file": ["{live}/service-account.pub", "/x"]}
-    one = Generations(node, rows({"apiserver": {"settings": two}})["kube-apiserver"])
+    one = Generations(node, components({"apiserver": {"settings": two}})["kube-apiserver"])
     one.live()
-    assert disk.flags(str(one.home)) == one.row["settings"]
+    assert disk.flags(str(one.home)) == one.component["settings"]
     start = (one.home / "live/start").read_text()
     assert start.index("--service-account-issuer=https://b") < start.index("--service-account-issuer=it")
-    staged = disk.staged_flags(one.row, "/run/x")
+    staged = disk.staged_flags(one.component, "/run/x")
     assert staged["service-account-key-file"] == ["/run/x/service-account.pub", "/x"]
-    swapped = rows({"apiserver": {"settings": {**two, "service-account-issuer": ["it's a", "https://b"]}}})["kube-apiserver"]
+    swapped = components({"apiserver": {"settings": {**two, "service-account-issuer": ["it's a", "https://b"]}}})[
+        "kube-apiserver"
+    ]
     changes = one.minion.run(difference.differences, swapped)["flags"]
     assert changes == {"service-account-issuer": {"old": ["https://b", "it's a"], "new": ["it's a", "https://b"]}}
     assert disk.with_flags(start, {}) == start
@@ -313,15 +317,15 @@ def test_a_repeated_flag_is_read_back_compared_and_exchanged_as_a_whole(node, ro
 
 def test_nothing_differs_from_what_was_promoted(apiserver):
     apiserver.live()
-    assert apiserver.minion.run(difference.differences, apiserver.row) == {}
+    assert apiserver.minion.run(difference.differences, apiserver.component) == {}
 
 
 @pytest.mark.parametrize("first", ["plain", "a b"])
 @pytest.mark.parametrize("after", ["other", "c d"])
-def test_a_changed_flag_is_that_flag_and_nothing_else(node, rows, first, after):
-    one = Generations(node, rows({"scheduler": {"settings": {"a-first": first}}})["kube-scheduler"])
+def test_a_changed_flag_is_that_flag_and_nothing_else(node, components, first, after):
+    one = Generations(node, components({"scheduler": {"settings": {"a-first": first}}})["kube-scheduler"])
     name = one.live()
-    changed = rows({"scheduler": {"settings": {"a-first": after, "profiling": None, "v": 2}}})["kube-scheduler"]
+    changed = components({"scheduler": {"settings": {"a-first": after, "profiling": None, "v": 2}}})["kube-scheduler"]
     found = one.minion.run(difference.differences, changed)
     assert found.pop("generation") == {"old": name, "new": one.minion.run(build.digest, changed)}
     assert found == {
@@ -336,17 +340,17 @@ def test_a_changed_flag_is_that_flag_and_nothing_else(node, rows, first, after):
 
 def test_a_binary_exchanged_under_the_same_release_is_a_release_change(scheduler):
     scheduler.live()
-    with Path(scheduler.row["binary"]).open("a") as binary:
+    with Path(scheduler.component["binary"]).open("a") as binary:
         binary.write("# patched\n")
-    found = scheduler.minion.run(difference.differences, scheduler.row)
+    found = scheduler.minion.run(difference.differences, scheduler.component)
     assert set(found) == {"generation", "release"}
-    assert controllers_change.for_changes(scheduler.row, found).action == "restart"
+    assert controllers_change.for_changes(scheduler.component, found).action == "restart"
 
 
-def test_differences_never_show_a_secret(node, rows, material):
+def test_differences_never_show_a_secret(node, components, material):
     files = {"token.csv": {"pillar": "kubernetes_controller_pki:token"}, "note.txt": {"text": "password-of-old"}}
     set_pillar(node, "token", "password-of-old,me,1")
-    one = Generations(node, rows({"apiserver": {"files": files}})["kube-apiserver"])
+    one = Generations(node, components({"apiserver": {"files": files}})["kube-apiserver"])
     one.live()
     for name in material:
         if name.endswith(".key"):
@@ -355,21 +359,21 @@ def test_differences_never_show_a_secret(node, rows, material):
             set_pillar(node, name, material["encryption-key2"])
     set_pillar(node, "token", "password-of-new,me,1")
     files = {**files, "note.txt": {"text": "password-of-new"}}
-    found = one.minion.run(difference.differences, rows({"apiserver": {"files": files}})["kube-apiserver"])
+    found = one.minion.run(difference.differences, components({"apiserver": {"files": files}})["kube-apiserver"])
     assert {"tls.key", "encryption.yaml", "token.csv", "note.txt"} <= set(found["files"])
     assert found["files"]["tls.key"] == "changed (secret, not shown)"
     assert found["files"]["note.txt"] == "changed (secret, not shown)"
     assert_no_secrets(str(found), {**material, "a": "password-of-old", "b": "password-of-new"})
 
 
-def test_a_secret_that_becomes_a_plain_text_is_not_shown_either(node, rows, material):
+def test_a_secret_that_becomes_a_plain_text_is_not_shown_either(node, components, material):
     set_pillar(node, "token", "password-of-old,me,1")
     one = Generations(
-        node, rows({"apiserver": {"files": {"token.csv": {"pillar": "kubernetes_controller_pki:token"}}}})["kube-apiserver"]
+        node, components({"apiserver": {"files": {"token.csv": {"pillar": "kubernetes_controller_pki:token"}}}})["kube-apiserver"]
     )
     one.live()
     found = one.minion.run(
-        difference.differences, rows({"apiserver": {"files": {"token.csv": {"text": "nothing"}}}})["kube-apiserver"]
+        difference.differences, components({"apiserver": {"files": {"token.csv": {"text": "nothing"}}}})["kube-apiserver"]
     )
     assert "password-of-old" not in str(found)
 
@@ -387,14 +391,14 @@ WEBHOOK = "apiVersion: v1\nkind: Config\nusers:\n- name: a\n  user: {token: TOKE
         {"unit": {"Service": {"Environment": ["PROXY=https://me:TOKEN@proxy", "A=TOKEN"]}}},
     ],
 )
-def test_what_is_no_pem_can_be_a_secret_too(node, rows, layer):
+def test_what_is_no_pem_can_be_a_secret_too(node, components, layer):
     """Whatever kind of row it comes by, a diff would put it into the job cache, events and the terminal."""
     found = []
     for token in ("TOKEN-OF-BEFORE", "TOKEN-OF-NOW"):
         set_pillar(node, "brought", WEBHOOK.replace("TOKEN", token))
-        row = rows({"apiserver": json.loads(json.dumps(layer).replace("TOKEN", token))})["kube-apiserver"]
-        one = Generations(node, row)
-        found.append(one.minion.run(difference.differences, row))
+        component = components({"apiserver": json.loads(json.dumps(layer).replace("TOKEN", token))})["kube-apiserver"]
+        one = Generations(node, component)
+        found.append(one.minion.run(difference.differences, component))
         one.live()
     (what,) = found[1]["files"].values() if "files" in found[1] else [found[1]["unit"]]
     assert "not shown" in what
@@ -413,7 +417,7 @@ def test_a_certificate_change_is_told_by_subject_serial_and_date(apiserver, auth
     apiserver.live()
     new = authorities["kubernetes"].issue("new-one", ["serverAuth"], ["10.8.0.101"])
     set_pillar(apiserver.minion, "apiserver.crt", new.crt)
-    found = apiserver.minion.run(difference.differences, apiserver.row)["files"]
+    found = apiserver.minion.run(difference.differences, apiserver.component)["files"]
     assert set(found) == {"tls.crt"}
     assert found["tls.crt"]["old"].startswith("CN=kube-apiserver, serial ")
     assert found["tls.crt"]["new"].startswith("CN=new-one, serial ")
@@ -422,17 +426,17 @@ def test_a_certificate_change_is_told_by_subject_serial_and_date(apiserver, auth
 def test_a_second_certificate_of_a_bundle_is_told_too(apiserver, new_authority):
     apiserver.live()
     set_pillar(apiserver.minion, "signer-ca.crt", new_authority("new-signer").crt)
-    found = apiserver.minion.run(difference.differences, apiserver.row)["files"]["client-ca.crt"]
+    found = apiserver.minion.run(difference.differences, apiserver.component)["files"]["client-ca.crt"]
     assert found["old"] != found["new"]
 
 
-def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_it(node, rows, authorities):
+def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_it(node, components, authorities):
     def declared(url):
         document = {
             "kind": "AuthenticationConfiguration",
             "jwt": [{"issuer": {"certificateAuthority": authorities["kubernetes"].crt, "url": url}}],
         }
-        return rows({"apiserver": {"files": {"authentication.yaml": {"yaml": document}}}})["kube-apiserver"]
+        return components({"apiserver": {"files": {"authentication.yaml": {"yaml": document}}}})["kube-apiserver"]
 
     one = Generations(node, declared("https://old"))
     one.live()
@@ -454,8 +458,8 @@ def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_
     ],
 )
 def test_only_what_the_component_takes_up_by_itself_is_a_reload(resolve, change, how, why):
-    row = resolve()["components"]["kube-apiserver"]
-    assert controllers_change.for_changes(row, {"generation": {}, **change}) == (how, why, False, False, False)
+    component = resolve()["components"]["kube-apiserver"]
+    assert controllers_change.for_changes(component, {"generation": {}, **change}) == (how, why, False, False, False)
 
 
 def test_touching_changes_times_and_no_content(apiserver, helpers):
@@ -475,4 +479,4 @@ def test_the_home_may_vanish_between_runs(scheduler):
     scheduler.live()
     shutil.rmtree(scheduler.home)
     assert disk.links(str(scheduler.home)) == {"live": None, "good": None}
-    assert scheduler.minion.run(difference.differences, scheduler.row)["release"] == {"old": None, "new": "1.37.2"}
+    assert scheduler.minion.run(difference.differences, scheduler.component)["release"] == {"old": None, "new": "1.37.2"}

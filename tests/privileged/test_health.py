@@ -25,28 +25,30 @@ from k8s_core.system.processes import Process
 ALONE = {"controllers": {"controller-2": None, "controller-3": None}}  # several need a leader
 
 
-def live(node, row):
-    store.promote(row["home"], node.run(store.prepare, row))
-    return row
+def live(node, component):
+    store.promote(component["home"], node.run(store.prepare, component))
+    return component
 
 
 @pytest.mark.parametrize("section", ["controller_manager", "scheduler"])
-def test_a_generation_that_is_taken_back_to_is_asked_for_the_lease_that_it_takes_itself(node, rows, section):
+def test_a_generation_that_is_taken_back_to_is_asked_for_the_lease_that_it_takes_itself(node, components, section):
     name = section.replace("_", "-")
-    live(node, rows({section: {"settings": {"leader-elect-resource-name": "mine"}}})[f"kube-{name}"])
-    declared = rows({section: {"settings": {"leader-elect": False}}, **ALONE})[f"kube-{name}"]
+    live(node, components({section: {"settings": {"leader-elect-resource-name": "mine"}}})[f"kube-{name}"])
+    declared = components({section: {"settings": {"leader-elect": False}}, **ALONE})[f"kube-{name}"]
     assert generation_live.lease(declared) == "kube-system/mine"
     live(node, declared)
     assert generation_live.lease(declared) == ""
 
 
-def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(node, rows):
-    row = live(node, rows({"scheduler": {"config": {"leaderElection": {"leaderElect": False}}}, **ALONE})["kube-scheduler"])
-    declared = rows()["kube-scheduler"]
+def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(node, components):
+    component = live(
+        node, components({"scheduler": {"config": {"leaderElection": {"leaderElect": False}}}, **ALONE})["kube-scheduler"]
+    )
+    declared = components()["kube-scheduler"]
     assert generation_live.lease(declared) == ""
     generation = node.run(store.prepare, declared)
-    assert generation_live.lease(row, f"generations/{generation}") == "kube-system/kube-scheduler"
-    staged = {**declared, "home": row["home"], "stands_for": "/var/lib/kube-scheduler"}
+    assert generation_live.lease(component, f"generations/{generation}") == "kube-system/kube-scheduler"
+    staged = {**declared, "home": component["home"], "stands_for": "/var/lib/kube-scheduler"}
     assert generation_live.lease(staged) == ""
     assert generation_live.lease({**declared, "probe": {"lease": "a/mine"}}) == "a/mine"
 
@@ -61,27 +63,27 @@ def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(n
         ("https://0.0.0.0:2379,https://[::]:2379", "10.8.0.101", ["https://10.8.0.101:2379"]),
     ],
 )
-def test_a_member_that_listens_at_all_addresses_is_asked_at_the_nodes_own(node, rows, urls, address, asked):
-    declared = rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"]
-    row = live(node, {**declared, "address": address})
-    assert etcdctl.environment(row)["ETCDCTL_ENDPOINTS"] == ",".join(asked)
+def test_a_member_that_listens_at_all_addresses_is_asked_at_the_nodes_own(node, components, urls, address, asked):
+    declared = components({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"]
+    component = live(node, {**declared, "address": address})
+    assert etcdctl.environment(component)["ETCDCTL_ENDPOINTS"] == ",".join(asked)
     node.fake(processes.of_unit, return_value=Process("active", pid=1, started=1.0))
     node.fake(service.replaced, return_value=False)
-    answer = node.run(gate.probe, row)
+    answer = node.run(gate.probe, component)
     assert answer.message.startswith(f"{asked[0]}: "), answer
 
 
-def test_an_api_server_that_cannot_be_told_from_others_is_sent_nothing(node, rows):
+def test_an_api_server_that_cannot_be_told_from_others_is_sent_nothing(node, components):
     """Secrets that are written anew are sent in clear: whoever held the port would get them."""
-    row = live(node, rows()["kube-apiserver"])
-    flags = {flag: value for flag, value in generation_live.flags(row).items() if flag != "tls-cert-file"}
+    component = live(node, components()["kube-apiserver"])
+    flags = {flag: value for flag, value in generation_live.flags(component).items() if flag != "tls-cert-file"}
     node.fake(generation_live.flags, return_value=flags)
     with pytest.raises(CommandExecutionError, match="cannot verify the API server"):
-        apiserver.request(row, "/version")
+        apiserver.request(component, "/version")
 
 
 @pytest.mark.parametrize(("days", "serves"), [((-9, 9), True), ((-9, -1), False)])
-def test_an_api_server_whose_certificate_has_ended_serves_nobody(node, rows, https_server, authorities, days, serves):
+def test_an_api_server_whose_certificate_has_ended_serves_nobody(node, components, https_server, authorities, days, serves):
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)
@@ -90,7 +92,7 @@ def test_an_api_server_whose_certificate_has_ended_serves_nobody(node, rows, htt
 
     pair = authorities["kubernetes"].issue("server", ["serverAuth"], ["127.0.0.1"], days)
     port = https_server(Handler, pair, authorities["kubernetes"], required=False)
-    declared = rows({"apiserver": {"port": port, "settings": {"bind-address": "127.0.0.1"}}})
+    declared = components({"apiserver": {"port": port, "settings": {"bind-address": "127.0.0.1"}}})
     assert readiness.serves(live(node, declared["kube-apiserver"])) is serves
 
 
@@ -101,20 +103,20 @@ PARTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
 
 @pytest.fixture
-def status(node, rows, resolve, monkeypatch):
+def status(node, components, resolve, monkeypatch):
     """Return a function: (exit status, table) of the health command, where these say NOT OK and are asked in this order."""
     context = node.modules.pack["__context__"]
 
-    def probe(row, sick):
-        context["retcode"] = int(row["name"] in sick)  # as each command that Salt itself runs does
-        return (failed if row["name"] in sick else Check)("as said")
+    def probe(component, sick):
+        context["retcode"] = int(component["name"] in sick)  # as each command that Salt itself runs does
+        return (failed if component["name"] in sick else Check)("as said")
 
-    def asked(sick=(), order=PARTS, ending=None, members=(), components=None):
-        components = components or rows(binaries=False)
-        cfg = {**resolve(), "components": {name: components[name] for name in order}, "pki": {"days_warning": 60}}
+    def asked(sick=(), order=PARTS, ending=None, members=(), resolved=None):
+        resolved = resolved or components(binaries=False)
+        cfg = {**resolve(), "components": {name: resolved[name] for name in order}, "pki": {"days_warning": 60}}
         node.fake(pillar.load, return_value=cfg)
         node.fake(expiry.expiry, return_value=ending or {})
-        node.fake(gate.probe, side_effect=lambda row: probe(row, sick))
+        node.fake(gate.probe, side_effect=lambda component: probe(component, sick))
         node.fake(
             consensus.findings,
             lambda *_, **__: context.update(retcode=0) or [Finding(Cause.MEMBERS, fault) for fault in members],
@@ -191,19 +193,19 @@ def test_a_clock_that_is_wrong_is_told_although_nothing_is_to_change(status, nod
     ("clusters", "fault"),
     [([1, 1, 1], False), ([1, 1, 2], True), ([1, 2, None], True), ([1, None, None], False), ([None] * 3, False)],
 )
-def test_servers_of_an_external_etcd_that_are_several_clusters_are_a_fault(node, rows, tmp_path, clusters, fault):
+def test_servers_of_an_external_etcd_that_are_several_clusters_are_a_fault(node, components, tmp_path, clusters, fault):
     """Each of three servers was a cluster of its own: all was green, and clients got one answer or the other."""
     servers = [socket.create_server(("127.0.0.1", 0)) for _ in clusters]
     urls = [f"https://127.0.0.1:{one.getsockname()[1]}" for one in servers]
-    row = rows({"etcd": {"managed": False, "servers": urls}})["kube-apiserver"]
+    component = components({"etcd": {"managed": False, "servers": urls}})["kube-apiserver"]
     said = [{"Endpoint": url, "Status": {"header": {"cluster_id": id_}}} for url, id_ in zip(urls, clusters, strict=True) if id_]
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{json.dumps(said)}'\nexit 1\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    row["etcdctl"] = str(tmp_path / "etcdctl")
-    assert node.run(consensus.findings, {"kube-apiserver": row}) == [], "no API server is live"
+    component["etcdctl"] = str(tmp_path / "etcdctl")
+    assert node.run(consensus.findings, {"kube-apiserver": component}) == [], "no API server is live"
     found = [
         finding.detail
-        for finding in node.run(consensus.findings, {"kube-apiserver": live(node, row)})
+        for finding in node.run(consensus.findings, {"kube-apiserver": live(node, component)})
         if finding.cause is Cause.MEMBERS_DIFFER
     ]
     for one in servers:
@@ -227,11 +229,11 @@ def leave_free(monkeypatch):
 
 
 @pytest.mark.parametrize(("free_mib", "code"), [(0, 1), (199, 1), (200, 0)])
-def test_a_full_disk_is_told_while_etcd_still_answers(status, leave_free, rows, free_mib, code):
+def test_a_full_disk_is_told_while_etcd_still_answers(status, leave_free, components, free_mib, code):
     """All was green at 0 bytes free; etcd ended when it needed the next file of its log."""
     leave_free(free_mib)
-    declared = rows({"rollout": {"preflight": {"min_free_mib": 200}}}, binaries=False)
-    found, table = status(components=declared)
+    declared = components({"rollout": {"preflight": {"min_free_mib": 200}}}, binaries=False)
+    found, table = status(resolved=declared)
     assert found == code
     assert table["etcd"].startswith("ok")
     assert table.get("disk", "").startswith("NOT OK") is bool(code)

@@ -25,15 +25,21 @@ def place():
 
 
 @pytest.fixture
-def scheduler(rows, place):
-    """Return a function: the scheduler's row with its files at ``place``."""
+def scheduler(components, place):
+    """Return a function: the scheduler with its files at ``place``."""
 
     def made(**layer):
-        row = rows(binaries=False)["kube-scheduler"]
+        component = components(binaries=False)["kube-scheduler"]
         bins = f"{place}/opt/1.37.2/bin"
         moved = {"binary": f"{bins}/kube-scheduler", "etcdctl": f"{bins}/etcdctl", "home": f"{place}/lib/scheduler"}
         return {
-            "kube-scheduler": {**row, **moved, "log_dir": f"{place}/log", "directories": {f"{place}/log/own": "0750"}, **layer}
+            "kube-scheduler": {
+                **component,
+                **moved,
+                "log_dir": f"{place}/log",
+                "directories": {f"{place}/log/own": "0750"},
+                **layer,
+            }
         }
 
     return made
@@ -161,16 +167,16 @@ def units(node):
     ],
     ids=["plain", "first start", "of all services", "masked", "own"],
 )
-def test_what_systemd_would_add_to_a_unit_is_refused(units, rows, shown, says):
-    components = {"kube-scheduler": rows(binaries=False)["kube-scheduler"]}
-    found = units(components, shown)
+def test_what_systemd_would_add_to_a_unit_is_refused(units, components, shown, says):
+    resolved = {"kube-scheduler": components(binaries=False)["kube-scheduler"]}
+    found = units(resolved, shown)
     assert len(found) == bool(says), found
     if says:
         assert found[0].startswith(says)
     if says and "adds" in says:
         assert "kubernetes_controller:scheduler:unit" in found[0]
         assert found[0].endswith('{"ignore": ["drop-ins"]}}}\'.')
-        ignored = rows({"rollout": {"ignore": ["drop-ins"]}}, binaries=False)["kube-scheduler"]
+        ignored = components({"rollout": {"ignore": ["drop-ins"]}}, binaries=False)["kube-scheduler"]
         assert units({"kube-scheduler": ignored}, shown) == []
 
 
@@ -184,12 +190,12 @@ def test_what_systemd_would_add_to_a_unit_is_refused(units, rows, shown, says):
     ],
 )
 @pytest.mark.parametrize("common", [False, True])
-def test_an_option_that_systemd_would_pass_over_is_refused(rows, tmp_path, unit, place, says, common):
+def test_an_option_that_systemd_would_pass_over_is_refused(components, tmp_path, unit, place, says, common):
     """It says so in its journal alone, and starts the component without it."""
-    components = rows({"unit": unit} if common else {"scheduler": {"unit": unit}}, binaries=False)
+    resolved = components({"unit": unit} if common else {"scheduler": {"unit": unit}}, binaries=False)
     if common and place and "Timeout" in place:  # the component's own lies over it
         place = None
-    found = preflight_units.misread(components["kube-scheduler"], str(tmp_path))
+    found = preflight_units.misread(resolved["kube-scheduler"], str(tmp_path))
     assert len(found) == bool(place), found
     for line in found:
         assert line.startswith(f"kubernetes_controller:{place.replace('scheduler:', '' if common else 'scheduler:')}: ")
@@ -197,13 +203,13 @@ def test_an_option_that_systemd_would_pass_over_is_refused(rows, tmp_path, unit,
     assert list(tmp_path.iterdir()) == []
 
 
-def test_variables_of_systemd_that_etcd_takes_for_flags_are_refused(units, rows):
-    components = rows(binaries=False)
+def test_variables_of_systemd_that_etcd_takes_for_flags_are_refused(units, components):
+    resolved = components(binaries=False)
     said = "PATH=/bin\nETCD_FORCE_NEW_CLUSTER=true\nETCD_NAME=x\n"
-    (line,) = units(components, variables=said)
+    (line,) = units(resolved, variables=said)
     assert line.startswith("etcd: systemd gives ETCD_FORCE_NEW_CLUSTER, ETCD_NAME to each process")
     assert "`systemctl unset-environment ETCD_FORCE_NEW_CLUSTER ETCD_NAME`" in line
-    assert units({"kube-scheduler": components["kube-scheduler"]}, variables=said) == []
+    assert units({"kube-scheduler": resolved["kube-scheduler"]}, variables=said) == []
 
 
 @pytest.mark.parametrize(
@@ -222,10 +228,10 @@ def test_variables_of_systemd_that_etcd_takes_for_flags_are_refused(units, rows)
     ids=str,
 )
 def test_a_file_that_a_component_cannot_write_to_is_told_with_the_directory_to_declare(resolve, layer, says, monkeypatch):
-    row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
+    component = resolve({"apiserver": layer})["components"]["kube-apiserver"]
     monkeypatch.setattr(preflight_units, "_is_open", lambda path: path == "/run/pipe")
-    row["settings"]["audit-log-path"] = row["settings"]["audit-log-path"].replace("PIPE", "/run/pipe")
-    found = preflight_units.unwritable(row)
+    component["settings"]["audit-log-path"] = component["settings"]["audit-log-path"].replace("PIPE", "/run/pipe")
+    found = preflight_units.unwritable(component)
     assert len(found) == bool(says)
     if says:
         assert found[0].startswith("kubernetes_controller:apiserver:settings:audit-log-path: kube-apiserver may not write to ")

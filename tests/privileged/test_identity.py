@@ -89,14 +89,14 @@ SAME = {OLD: (1, {"/registry": 1}), NEW: (1, {"/registry": 1})}
 
 
 @pytest.fixture
-def adopted(node, rows, tmp_path):
+def adopted(node, components, tmp_path):
     """Return a function: what is refused where a process with these flags is to be adopted, and etcd has this."""
 
     def refused(stored, *words, settings=None, ignore=()):
         binary = tmp_path / API
         shutil.copy(os.path.realpath(sys.executable), binary)
 
-        def run(row, arguments, access, partly=False):
+        def run(component, arguments, access, partly=False):
             cluster, data = stored[access["ETCDCTL_ENDPOINTS"]]
             prefix = arguments[1].removesuffix("/namespaces/kube-system")
             said = {"header": {"cluster_id": cluster, "member_id": 6}}
@@ -111,13 +111,13 @@ def adopted(node, rows, tmp_path):
         with subprocess.Popen([binary, *code], stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
             process.stdout.readline()
             node.fake(processes.of_unit, return_value=Process("active", process.pid, binary=str(binary)))
-            row = rows(
+            component = components(
                 {"etcd": {"managed": False, "servers": [NEW]}, "apiserver": {"settings": settings or {}}},
                 {"rollout": {"adopt": True, "ignore": list(ignore)}},
             )[API]
-            draft = node.run(build.draft, row)
+            draft = node.run(build.draft, component)
             try:
-                return node.run(continuity.refusals, {API: row}, {API: draft})
+                return node.run(continuity.refusals, {API: component}, {API: draft})
             finally:
                 process.kill()
                 shutil.rmtree(draft)
@@ -165,10 +165,10 @@ def test_what_is_adopted_goes_on_with_its_data(adopted, stored, words, settings,
     ],
     ids=["another name of the same", "a copy", "data that moved", "the former etcd is lost"],
 )
-def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, stored, serves, refused):
+def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, components, stored, serves, refused):
     """The UID of kube-system is the same in a restored snapshot, and all was green on old data."""
 
-    def ask(row, arguments, access, partly=False):
+    def ask(component, arguments, access, partly=False):
         cluster, _ = stored[access["ETCDCTL_ENDPOINTS"]]
         kvs = [{"key": "", "value": base64.b64encode(UID.format(1).encode()).decode()}]
         return json.dumps({"header": {"cluster_id": cluster, "member_id": 6}, "kvs": kvs})
@@ -176,11 +176,11 @@ def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, 
     node.fake(etcdctl.ask, side_effect=ask)
     node.fake(etcdctl.closed, side_effect=lambda server: None if server in stored else "Connection refused")
     node.fake(readiness.serves, return_value=serves)
-    live, row = (rows({"etcd": {"managed": False, "servers": [server]}})[API] for server in (OLD, NEW))
+    live, component = (components({"etcd": {"managed": False, "servers": [server]}})[API] for server in (OLD, NEW))
     store.promote(live["home"], node.run(store.prepare, live))
     Path(live["home"], "identity.json").write_text(json.dumps({"kube_system": UID.format(1), "etcd_cluster": "1"}))
-    draft = node.run(build.draft, row)
-    said = node.run(continuity.refusals, {API: row}, {API: draft})
+    draft = node.run(build.draft, component)
+    said = node.run(continuity.refusals, {API: component}, {API: draft})
     shutil.rmtree(draft)
     assert ["So they have a copy" in one for one in said] == [True] * refused
 
@@ -189,21 +189,21 @@ def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, 
 
 
 @pytest.fixture
-def member(node, rows, monkeypatch):
+def member(node, components, monkeypatch):
     """Return a function: how a member differs that answers reads of these consistencies, with data or without."""
 
     def differs(stored, answers, empty=True, api=True, told=None):
-        components = rows()
+        resolved = components()
         for name in ("etcd", API) if api else ("etcd",):
-            generation = node.run(store.prepare, components[name])
-            store.promote(components[name]["home"], generation)
-        row = components["etcd"]
+            generation = node.run(store.prepare, resolved[name])
+            store.promote(resolved[name]["home"], generation)
+        component = resolved["etcd"]
         if stored is not None:
-            Path(row["home"], "identity.json").write_text(json.dumps(stored))
+            Path(component["home"], "identity.json").write_text(json.dumps(stored))
         node.fake(cluster_mark.mark, return_value=told or {})
         node.fake(etcdctl.closed, return_value=None)
 
-        def run(row, arguments, access, partly=False):
+        def run(component, arguments, access, partly=False):
             consistency = next(word for word in arguments if word.startswith("--consistency="))[-1]
             if consistency not in answers:
                 raise CommandExecutionError("etcdserver: rpc not supported for learner")
@@ -211,7 +211,7 @@ def member(node, rows, monkeypatch):
             return json.dumps({"header": {"cluster_id": 1, "member_id": 6}, "kvs": kvs})
 
         node.fake(etcdctl.ask, side_effect=run)
-        return node.run(identity.differs, row)
+        return node.run(identity.differs, component)
 
     return differs
 

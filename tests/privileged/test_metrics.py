@@ -40,8 +40,8 @@ def of_component(found):
     return {name: found[f'{name}{{component="{NAME}"}}'] for name in ("pending", "failed", "cut_off")}
 
 
-def test_a_component_that_runs_as_declared(node, rows, told):
-    row = rows()[NAME]
+def test_a_component_that_runs_as_declared(node, components, told):
+    row = components()[NAME]
     promoted(node, row)
     found = told({NAME: row})
     assert of_component(found) == {"pending": 0, "failed": 0, "cut_off": 0}
@@ -52,23 +52,23 @@ def test_a_component_that_runs_as_declared(node, rows, told):
     assert any(name.startswith(f'release_info{{component="{NAME}",release="1') for name in found)
 
 
-def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, rows, told):
-    promoted(node, rows()[NAME])
-    declared = rows({"scheduler": {"settings": {"v": 9}}})[NAME]
+def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, components, told):
+    promoted(node, components()[NAME])
+    declared = components({"scheduler": {"settings": {"v": 9}}})[NAME]
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 0, "cut_off": 0}
     store.record_failure(declared["home"], node.run(store.prepare, declared), "no answer")
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 1, "cut_off": 0}
 
 
-def test_a_change_that_was_cut_off_and_one_that_cannot_be_built(node, rows, told):
-    row = rows()[NAME]
+def test_a_change_that_was_cut_off_and_one_that_cannot_be_built(node, components, told):
+    row = components()[NAME]
     promoted(node, row, good=False)
     assert of_component(told({NAME: row}))["cut_off"] == 1
     assert of_component(told({NAME: {**row, "binary": "/none"}}))["pending"] == 1
 
 
-def test_the_free_space_of_what_etcd_writes_to(node, rows, told):
-    row = rows()["etcd"]
+def test_the_free_space_of_what_etcd_writes_to(node, components, told):
+    row = components()["etcd"]
     (directory,) = row["directories"]
     assert told({"etcd": row})[f'free_bytes{{component="etcd",directory="{directory}"}}'] >= 0
 

@@ -12,17 +12,17 @@ from k8s_core.machine.generation import difference, owners, store
 
 
 class Place:
-    """A component's row on disk, with what its process would have written; ``of`` tells owner and mode of a path."""
+    """A component on disk, with what its process would have written; ``of`` tells owner and mode of a path."""
 
-    def __init__(self, minion, row):
-        self.minion, self.row, self.home = minion, row, Path(row["home"])
-        self.directory = Path(next(iter(row["directories"])))
-        self.log = self.directory / ("audit.log" if row["name"] == "kube-apiserver" else "member/wal/0.wal")
+    def __init__(self, minion, component):
+        self.minion, self.component, self.home = minion, component, Path(component["home"])
+        self.directory = Path(next(iter(component["directories"])))
+        self.log = self.directory / ("audit.log" if component["name"] == "kube-apiserver" else "member/wal/0.wal")
 
-    def live(self, row=None):
-        """Prepare and promote what a row declares; return its generation's directory."""
-        generation = self.minion.run(store.prepare, row or self.row)
-        store.promote(row["home"] if row else self.row["home"], generation)
+    def live(self, component=None):
+        """Prepare and promote a component's generation, and return its directory."""
+        generation = self.minion.run(store.prepare, component or self.component)
+        store.promote(component["home"] if component else self.component["home"], generation)
         return self.home / "generations" / generation
 
     def write(self, path=None, owner="daemon"):
@@ -46,13 +46,13 @@ def of(path):
 
 
 @pytest.fixture
-def api(node, rows):
-    return Place(node, rows()["kube-apiserver"])
+def api(node, components):
+    return Place(node, components()["kube-apiserver"])
 
 
 @pytest.fixture
-def etcd(node, rows):
-    return Place(node, rows()["etcd"])
+def etcd(node, components):
+    return Place(node, components()["etcd"])
 
 
 @pytest.fixture(params=[0o022, 0o027, 0o077], ids=oct)
@@ -63,8 +63,8 @@ def umask(request):
 
 
 def test_whatever_the_umask_is_a_component_can_pass_to_its_files(api, umask, tmp_path):
-    api.row["home"] = str(tmp_path / "deep/er/kubernetes")
-    api.home = Path(api.row["home"])
+    api.component["home"] = str(tmp_path / "deep/er/kubernetes")
+    api.home = Path(api.component["home"])
     directory = api.live()
     assert [of(path) for path in (api.home.parent, api.home, directory.parent)] == [
         "root:root 0755", "root:root 0711", "root:root 0711"
@@ -73,32 +73,32 @@ def test_whatever_the_umask_is_a_component_can_pass_to_its_files(api, umask, tmp
     assert of(directory / "start") == "root:daemon 0750"
     assert of(api.directory) == "daemon:daemon 0750"
     assert of(api.directory.parent) == "root:root 0755"
-    assert owners.drift_of(api.row) == {}
+    assert owners.drift_of(api.component) == {}
 
 
-def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api, rows, helpers):
+def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api, components, helpers):
     api.live()
     api.write()
     os.chown(api.home, *ids("games"))  # as an earlier release of the formula left it
     before = helpers.tree(api.home.parent) | helpers.tree(api.directory)
-    other = rows({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
+    other = components({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
     name = api.minion.run(store.prepare, other)
     after = helpers.tree(api.home.parent) | helpers.tree(api.directory)
     assert of(api.home / "generations" / name / "start") == "root:bin 0750"
     assert {path: after[path] for path in before} == before
 
 
-def test_what_a_component_writes_goes_over_with_the_promotion_and_back(api, rows):
+def test_what_a_component_writes_goes_over_with_the_promotion_and_back(api, components):
     api.live()
     rotated = api.write(api.directory / "audit-1.log")
-    former, other = api.home / "live", rows({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
+    former, other = api.home / "live", components({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
     former, written = os.path.basename(former.readlink()), [api.directory, api.write(), rotated]
     api.live(other)
     owners.fix_ownership(other)
     assert [of(path) for path in written] == ["bin:bin 0750", "bin:bin 0600", "bin:bin 0600"]
     assert owners.drift_of(other) == {}
     store.promote(str(api.home), former)
-    owners.fix_ownership(other)  # the row is still the declared one, on the way back
+    owners.fix_ownership(other)  # the component is still the declared one, on the way back
     assert [of(path) for path in written] == ["daemon:daemon 0750", "daemon:daemon 0600", "daemon:daemon 0600"]
 
 
@@ -126,17 +126,17 @@ def test_what_is_astray_is_told_and_mended_where_it_is(api, damage, helpers):
     places = {"home": api.home, "live": directory, "directory": api.directory, "log": api.write()}
     path, owner, mode = DAMAGE[damage]
     path = Path(path.format(**places))
-    assert owners.drift_of(api.row) == {}
+    assert owners.drift_of(api.component) == {}
     before, inode = of(path), path.stat().st_ino
     content = {one: one.read_bytes() for one in directory.iterdir()}
     os.chown(path, ids(owner[0])[0], ids(owner[1])[1])
     path.chmod(mode)
-    assert api.minion.run(difference.differences, api.row) == {}  # nothing that a process must be restarted for
-    assert owners.drift_of(api.row) == {str(path): {"old": of(path), "new": before}}
-    assert owners.fix_ownership(api.row) == [str(path)]
+    assert api.minion.run(difference.differences, api.component) == {}  # nothing that a process must be restarted for
+    assert owners.drift_of(api.component) == {str(path): {"old": of(path), "new": before}}
+    assert owners.fix_ownership(api.component) == [str(path)]
     assert (of(path), path.stat().st_ino) == (before, inode)
     assert {one: one.read_bytes() for one in directory.iterdir()} == content
-    assert owners.drift_of(api.row) == {}
+    assert owners.drift_of(api.component) == {}
 
 
 @pytest.mark.parametrize("astray", [".", "member", "member/wal", "member/snap", "member/snap/db", "member/wal/0.wal"])
@@ -145,8 +145,8 @@ def test_data_of_etcd_that_root_restored_are_given_to_the_member(etcd, astray):
     etcd.write(etcd.directory / "member/snap/db")
     path = etcd.write() and etcd.directory / astray
     os.chown(path, 0, 0)
-    assert list(owners.drift_of(etcd.row)) == [str(path)]
-    owners.fix_ownership(etcd.row)
+    assert list(owners.drift_of(etcd.component)) == [str(path)]
+    owners.fix_ownership(etcd.component)
     assert of(path).startswith("daemon:daemon ")
 
 
@@ -159,7 +159,7 @@ def test_what_is_not_the_components_is_left(api, tmp_path, helpers):
     (api.directory / "lost+found").mkdir()
     api.write(api.directory / "compressed-by-root.gz", "root")
     before = helpers.tree(tmp_path)
-    assert (owners.drift_of(api.row), owners.fix_ownership(api.row)) == ({}, [])
+    assert (owners.drift_of(api.component), owners.fix_ownership(api.component)) == ({}, [])
     assert helpers.tree(tmp_path) == before
 
 
@@ -169,18 +169,23 @@ def test_a_link_that_a_component_may_have_laid_is_not_followed(api, tmp_path):
     os.rmdir(api.directory)
     api.directory.symlink_to(tmp_path / "etc")
     os.chown(api.directory, *ids("daemon"), follow_symlinks=False)
-    assert owners.drift_of(api.row) == {str(api.directory): {"old": "a link that root does not own", "new": "daemon:daemon 0750"}}
+    assert owners.drift_of(api.component) == {
+        str(api.directory): {"old": "a link that root does not own", "new": "daemon:daemon 0750"}
+    }
     with pytest.raises(CommandExecutionError, match="this link does not belong to root"):
-        owners.fix_ownership(api.row)
+        owners.fix_ownership(api.component)
     assert of(tmp_path / "etc") == "root:root 0755"
     os.chown(api.directory, 0, 0, follow_symlinks=False)
-    owners.fix_ownership(api.row)
+    owners.fix_ownership(api.component)
     assert of(tmp_path / "etc") == "daemon:daemon 0750"
 
 
 def test_what_cannot_be_mended_is_told_after_all_that_can(api):
     api.live()
-    other = {**api.row, "directories": {f"/proc/sys/kernel/{number}": "0750" for number in (1, 2)} | api.row["directories"]}
+    other = {
+        **api.component,
+        "directories": {f"/proc/sys/kernel/{number}": "0750" for number in (1, 2)} | api.component["directories"],
+    }
     os.chown(api.directory, *ids("games"))
     with pytest.raises(CommandExecutionError, match=r"/proc/sys/kernel/1: .*; it is missing, and has to be daemon.*1 more"):
         owners.fix_ownership(other)
@@ -190,18 +195,18 @@ def test_what_cannot_be_mended_is_told_after_all_that_can(api):
 def test_an_account_that_is_gone_is_a_sentence_and_nothing_to_compare_with(api):
     unit = api.live() / "unit"
     unit.write_text(unit.read_text().replace("User=daemon", "User=renamed"))
-    assert owners.drift_of(api.row) == {}
+    assert owners.drift_of(api.component) == {}
     with pytest.raises(CommandExecutionError, match=r"user renamed does not exist; apply kubernetes_controller\.prepare first"):
-        owners.fix_ownership(api.row)
+        owners.fix_ownership(api.component)
 
 
 def test_much_that_is_astray_is_told_in_short_and_mended_in_whole(api):
     api.live()
     for number in range(50):
         api.write(api.directory / f"audit-{number}.log", "games")
-    found = owners.drift_of(api.row)
+    found = owners.drift_of(api.component)
     assert (len(found), found["more"]) == (21, 30)
-    assert len(owners.fix_ownership(api.row)) == 50
+    assert len(owners.fix_ownership(api.component)) == 50
 
 
 def test_what_lay_in_a_closed_home_is_closed_by_itself_before_all_may_pass(api):
@@ -209,12 +214,12 @@ def test_what_lay_in_a_closed_home_is_closed_by_itself_before_all_may_pass(api):
     (api.home / "ca.key").write_text("of another tool")
     (api.home / "ca.key").chmod(0o644)
     api.home.chmod(0o750)
-    owners.fix_ownership(api.row)
+    owners.fix_ownership(api.component)
     assert [of(path) for path in (api.home, api.home / "ca.key")] == ["root:root 0711", "root:root 0640"]
 
 
 def test_nothing_is_asked_where_nothing_is_live(api):
-    assert (owners.drift_of(api.row), owners.fix_ownership(api.row)) == ({}, [])
+    assert (owners.drift_of(api.component), owners.fix_ownership(api.component)) == ({}, [])
 
 
 def test_what_is_made_is_on_disk_before_anything_is_put_there(tmp_path, monkeypatch):

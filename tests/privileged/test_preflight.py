@@ -29,15 +29,15 @@ from tests.support.minion import by_severity
 PKI = "kubernetes_controller_pki"
 
 
-def live(minion, row):
-    """Do what a run does that prepared and promoted the row's generation."""
-    name = minion.run(store.prepare, row)
-    store.promote(row["home"], name)
-    return Path(row["home"]) / "live"
+def live(minion, component):
+    """Do what a run does that prepared and promoted the component's generation."""
+    name = minion.run(store.prepare, component)
+    store.promote(component["home"], name)
+    return Path(component["home"]) / "live"
 
 
-def problems(minion, row):
-    answer = minion.problems(row)
+def problems(minion, component):
+    answer = minion.problems(component)
     assert answer["warnings"] == []
     return answer["errors"]
 
@@ -64,17 +64,17 @@ def nothing_is_left_on_run():
 # -- certificates and keys --------------------------------------------------------------------------------------------
 
 
-def test_a_declaration_that_fits_has_no_problems(node, rows):
-    for row in rows().values():
-        assert node.problems(row) == {"errors": [], "warnings": []}
+def test_a_declaration_that_fits_has_no_problems(node, components):
+    for component in components().values():
+        assert node.problems(component) == {"errors": [], "warnings": []}
 
 
-def test_each_problem_names_pillar_key_and_file(node, rows, material, authorities):
+def test_each_problem_names_pillar_key_and_file(node, components, material, authorities):
     set_pillar(node, "apiserver.key", material["admin.key"])
     set_pillar(node, "apiserver-etcd-client.crt", authorities["kubernetes"].issue("x").crt)
-    rows()
-    row = rows({"apiserver": {"settings": {"audit-log-maxage": None, "aduit-log-maxage": 40}}})["kube-apiserver"]
-    found = problems(node, row)
+    components()
+    component = components({"apiserver": {"settings": {"audit-log-maxage": None, "aduit-log-maxage": 40}}})["kube-apiserver"]
+    found = problems(node, component)
     assert "kubernetes_controller_pki:apiserver.crt (kube-apiserver, tls.crt): the key belongs to another certificate." in found
     assert any(
         line.startswith("kubernetes_controller_pki:apiserver-etcd-client.crt (kube-apiserver, etcd-client.crt): no CA ")
@@ -85,57 +85,57 @@ def test_each_problem_names_pillar_key_and_file(node, rows, material, authoritie
     assert any(line.startswith(flag + said) for line in found), found
 
 
-def test_keys_may_come_from_any_other_key_of_the_pillar(node, rows, resolve, material):
+def test_keys_may_come_from_any_other_key_of_the_pillar(node, components, resolve, material):
     """As Salt's external pillars for Vault and the like have them: the master neither makes nor needs such a file."""
     node.opts["pillar"]["vault"] = {"crt": material["apiserver.crt"], "key": material["apiserver.key"]}
     files = {f"tls.{part}": {"pki": None, "pillar": f"vault:{part}"} for part in ("crt", "key")}
     layer = {"apiserver": {"files": files}}
-    assert problems(node, rows(layer)["kube-apiserver"]) == []
+    assert problems(node, components(layer)["kube-apiserver"]) == []
     pki = resolve(layer, node=None)["pki"]
     assert "apiserver" not in {row["name"] for row in pki["certificates"]} | {row["name"] for row in pki["deliveries"]}
     node.opts["pillar"]["vault"]["key"] = material["admin.key"]
-    (said,) = problems(node, rows(layer)["kube-apiserver"])
+    (said,) = problems(node, components(layer)["kube-apiserver"])
     where = "kubernetes_controller:apiserver:files:tls.crt (kube-apiserver, tls.crt)"
     assert said == f"{where}: the key belongs to another certificate."
 
 
-def test_a_brought_pair_that_passes_as_the_api_servers_is_warned_of(node, rows, authorities):
-    row = rows()["kube-scheduler"]
-    pair = authorities["kubernetes"].issue("kube-scheduler", ["serverAuth"], [row["address"]])
+def test_a_brought_pair_that_passes_as_the_api_servers_is_warned_of(node, components, authorities):
+    component = components()["kube-scheduler"]
+    pair = authorities["kubernetes"].issue("kube-scheduler", ["serverAuth"], [component["address"]])
     set_pillar(node, "scheduler-server.crt", pair.crt)
     set_pillar(node, "scheduler-server.key", pair.key)
-    found = node.problems(row)
+    found = node.problems(component)
     (said,) = found["warnings"]
     assert (found["errors"], "kube-scheduler could pass as the API server of this controller" in said) == ([], True)
 
 
-def test_the_certificate_inside_a_kubeconfig_is_checked(node, rows, authorities):
+def test_the_certificate_inside_a_kubeconfig_is_checked(node, components, authorities):
     set_pillar(node, "scheduler.crt", authorities["kubernetes"].issue("x", days=(-5, -1)).crt)
-    (key, dates) = sorted(problems(node, rows()["kube-scheduler"]), key=len, reverse=True)
+    (key, dates) = sorted(problems(node, components()["kube-scheduler"]), key=len, reverse=True)
     for line in (key, dates):
         assert line.startswith("kubernetes_controller_pki:scheduler.crt (kube-scheduler, kubeconfig): ")
 
 
-def test_a_kubeconfig_can_name_files_beside_it(node, rows, material):
-    row = rows({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
-    directory = live(node, row)
+def test_a_kubeconfig_can_name_files_beside_it(node, components, material):
+    component = components({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
+    directory = live(node, component)
     assert (directory / "kubeconfig.key").read_text() == material["scheduler.key"]
-    assert f"client-key: {row['home']}/live/kubeconfig.key" in (directory / "kubeconfig").read_text()
-    assert problems(node, row) == []
+    assert f"client-key: {component['home']}/live/kubeconfig.key" in (directory / "kubeconfig").read_text()
+    assert problems(node, component) == []
 
 
-def test_pods_that_get_an_intermediate_alone_are_warned_of(node, rows, new_authority):
+def test_pods_that_get_an_intermediate_alone_are_warned_of(node, components, new_authority):
     root = new_authority("company-root")
     middle = new_authority("company-k8s", root)
     set_pillar(node, "kubernetes-ca.crt", middle.crt)
-    (said,) = node.problems(rows()["kube-controller-manager"])["warnings"]
+    (said,) = node.problems(components()["kube-controller-manager"])["warnings"]
     key = "kubernetes_controller_pki:kubernetes-ca.crt (kube-controller-manager, ca.crt)"
     assert said.startswith(f"{key}: CN=company-k8s is an intermediate.")
     assert (
         "brought/root-ca.pem, and add root-ca.pem to the end of kubernetes_controller:controller_manager:files:ca.crt:pki" in said
     )
     set_pillar(node, "kubernetes-ca.crt", middle.crt + root.crt)
-    assert node.problems(rows()["kube-controller-manager"])["warnings"] == []
+    assert node.problems(components()["kube-controller-manager"])["warnings"] == []
 
 
 @pytest.mark.parametrize(
@@ -154,18 +154,18 @@ def test_pods_that_get_an_intermediate_alone_are_warned_of(node, rows, new_autho
     ],
     ids=["other key", "identity only", "no encryption at all", "same name, other key"],
 )
-def test_an_encryption_key_in_use_is_not_lost_by_a_declaration(node, rows, material, layer, says):
-    live(node, rows()["kube-apiserver"])
+def test_an_encryption_key_in_use_is_not_lost_by_a_declaration(node, components, material, layer, says):
+    live(node, components()["kube-apiserver"])
     if not layer:
         set_pillar(node, "encryption-key1", material["encryption-key2"])
-    found = [line for line in problems(node, rows(layer)["kube-apiserver"]) if "encryption" in line]
+    found = [line for line in problems(node, components(layer)["kube-apiserver"]) if "encryption" in line]
     assert len(found) == 1, found
     assert found[0].startswith("kubernetes_controller:encryption: secretbox key encryption-key1 of the live configuration ")
     assert says in found[0]
     assert "Put it back." in found[0]
     assert "drop_encryption_keys" not in found[0], "a way to lose data is not offered"
     assert_no_secrets(found[0], material)
-    allowed = rows(layer, {"rollout": {"drop_encryption_keys": True}})["kube-apiserver"]
+    allowed = components(layer, {"rollout": {"drop_encryption_keys": True}})["kube-apiserver"]
     assert problems(node, allowed) == []
 
 
@@ -184,19 +184,19 @@ def kms(name, version="v2", endpoint="unix:///a"):
     ],
     ids=["dropped", "renamed", "v2 to v1", "endpoint only"],
 )
-def test_a_kms_in_use_is_not_lost_by_a_declaration(node, rows, layer, says):
-    live(node, rows(kms("one"))["kube-apiserver"])
-    found = [line for line in problems(node, rows(layer)["kube-apiserver"]) if "encryption" in line]
+def test_a_kms_in_use_is_not_lost_by_a_declaration(node, components, layer, says):
+    live(node, components(kms("one"))["kube-apiserver"])
+    found = [line for line in problems(node, components(layer)["kube-apiserver"]) if "encryption" in line]
     assert len(found) == bool(says), found
     for line in found:
         assert line.startswith(f"kubernetes_controller:encryption: kms key one of the live configuration {says} for secrets")
 
 
-def test_an_encryption_key_more_is_fine(node, rows):
-    live(node, rows()["kube-apiserver"])
+def test_an_encryption_key_more_is_fine(node, components):
+    live(node, components()["kube-apiserver"])
     keys = [{"secretbox": {"keys": ["encryption-key2", "encryption-key1"]}}, {"identity": {}}]
-    row = rows({"encryption": [{"resources": ["secrets"], "providers": keys}]})["kube-apiserver"]
-    assert problems(node, row) == []
+    component = components({"encryption": [{"resources": ["secrets"], "providers": keys}]})["kube-apiserver"]
+    assert problems(node, component) == []
 
 
 def encrypted(*entries):
@@ -227,9 +227,9 @@ ONE, TWO = "encryption-key1", "encryption-key2"
         ([("deployments.apps", ONE), ("*.*", TWO)], [("*.apps", TWO, ONE), ("*.*", TWO)], None),
     ],
 )
-def test_an_encryption_key_is_not_lost_for_one_resource_while_another_keeps_it(node, rows, before, after, lost):
-    live(node, rows(encrypted(*before))["kube-apiserver"])
-    found = [line for line in problems(node, rows(encrypted(*after))["kube-apiserver"]) if "encryption" in line]
+def test_an_encryption_key_is_not_lost_for_one_resource_while_another_keeps_it(node, components, before, after, lost):
+    live(node, components(encrypted(*before))["kube-apiserver"])
+    found = [line for line in problems(node, components(encrypted(*after))["kube-apiserver"]) if "encryption" in line]
     said = f"secretbox key {ONE} of the live configuration is not declared any more for {lost}: "
     assert [line.startswith(f"kubernetes_controller:encryption: {said}") for line in found] == [True] * bool(lost), found
 
@@ -239,9 +239,9 @@ OWN = {"encryption": None, "pillar": "kubernetes_controller_pki:own"}
 
 
 @pytest.mark.parametrize("text", ["{0}\tsecret: {1}\n", "{0}        secret: '{1}\n", "{1}\n", "[{1}]\n"])
-def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, rows, material, text):
+def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, components, material, text):
     """The whole state as an operator sees it: its comment goes to the events and the job cache."""
-    live(node, rows()["kube-apiserver"])
+    live(node, components()["kube-apiserver"])
     node.fake(foreign.process, return_value=None)
     node.fake(processes.of_unit, return_value=Process())
     node.fake(neighbours.neighbours, return_value={})
@@ -250,8 +250,8 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
     node.fake(capacity.free_space, return_value=["the disk is full"])
     node.fake(etcd_safety.access, return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
-    components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
-    ret = node.state("k8s_preflight.passed", "fits together", components=components)
+    resolved = components({"apiserver": {"files": {"encryption.yaml": OWN}}})
+    ret = node.state("k8s_preflight.passed", "fits together", components=resolved)
     assert ret.result is False
     said = "kubernetes_controller:apiserver:files:encryption.yaml is not an EncryptionConfiguration"
     lines = ret.comment.splitlines()
@@ -261,26 +261,28 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
     assert material["encryption-key1"][:8] not in ret.comment
 
 
-def test_a_kubeconfig_that_is_none_is_told_without_its_key(node, rows, material):
+def test_a_kubeconfig_that_is_none_is_told_without_its_key(node, components, material):
     text = kubeconfig.render(
         "https://x", "c", "me", *(material[name] for name in ("kubernetes-ca.crt", "scheduler.crt", "scheduler.key"))
     )
     set_pillar(node, "own", text.replace("    client-key-data", "\tclient-key-data"))
-    row = rows({"scheduler": {"files": {"kubeconfig": {"kubeconfig": None, "pillar": OWN["pillar"]}}}})["kube-scheduler"]
-    (line, *_) = problems(node, row)
+    component = components({"scheduler": {"files": {"kubeconfig": {"kubeconfig": None, "pillar": OWN["pillar"]}}}})[
+        "kube-scheduler"
+    ]
+    (line, *_) = problems(node, component)
     said = "kubernetes_controller:scheduler:files:kubeconfig (kube-scheduler, kubeconfig): not a kubeconfig with a client's"
     assert line.startswith(said)
     assert base64.b64encode(material["scheduler.key"].encode()).decode()[:20] not in line
 
 
-def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, rows, material):
-    row = rows({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
+def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, components, material):
+    component = components({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
     leftover = Path("/run/kubernetes-controller-draft-999999999-x")
     leftover.mkdir()
-    directory = Path(node.run(build.draft, row))
+    directory = Path(node.run(build.draft, component))
     try:
         assert not leftover.exists()
-        group = grp.getgrnam(row["group"]).gr_gid
+        group = grp.getgrnam(component["group"]).gr_gid
         for path, mode in ((directory, 0o750), *((path, 0o640) for path in directory.iterdir())):
             there = path.stat()
             assert (there.st_mode & 0o7777, there.st_uid, there.st_gid) == (mode, 0, group)
@@ -297,23 +299,23 @@ def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, row
 # -- etcd's ports -----------------------------------------------------------------------------------------------------
 
 
-def etcd_ports(minion, rows, layer, *, everything=None, **rollout):
-    found = problems(minion, rows({"etcd": layer, "rollout": rollout}, everything or {})["etcd"])
+def etcd_ports(minion, components, layer, *, everything=None, **rollout):
+    found = problems(minion, components({"etcd": layer, "rollout": rollout}, everything or {})["etcd"])
     return [line.split(": ")[0].rpartition(":")[2] for line in found]
 
 
-def go_live(minion, rows, layer):
+def go_live(minion, components, layer):
     for name in ("etcd", "kube-apiserver"):
-        live(minion, rows({"etcd": layer})[name])
+        live(minion, components({"etcd": layer})[name])
 
 
-def conflicts(row):
-    return [finding.detail for finding in ports.conflicts(row)]
+def conflicts(component):
+    return [finding.detail for finding in ports.conflicts(component)]
 
 
-def test_a_live_url_that_is_none_is_passed_over(node, rows):
-    go_live(node, rows, {})
-    declared = rows({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
+def test_a_live_url_that_is_none_is_passed_over(node, components):
+    go_live(node, components, {})
+    declared = components({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
     strange = "http://127.0.0.1:99999,https://[::1:2379,https://10.8.0.101:2379"
     node.fake(disk.flags, return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
     assert conflicts({**declared, "settings": {}}) == []
@@ -324,29 +326,29 @@ def test_a_live_url_that_is_none_is_passed_over(node, rows):
 BOTH = {"listen-client-urls": ["https://{address}:2379", "https://{address}:12379"]}
 
 
-def test_a_port_that_etcd_would_leave_is_refused_with_the_way_and_the_override(node, rows):
-    assert etcd_ports(node, rows, {"client_port": 12379}) == [], "nothing is live yet"
-    go_live(node, rows, {})
-    client, peer = problems(node, rows({"etcd": {"client_port": 12379, "peer_port": 12380}})["etcd"])
+def test_a_port_that_etcd_would_leave_is_refused_with_the_way_and_the_override(node, components):
+    assert etcd_ports(node, components, {"client_port": 12379}) == [], "nothing is live yet"
+    go_live(node, components, {})
+    client, peer = problems(node, components({"etcd": {"client_port": 12379, "peer_port": 12380}})["etcd"])
     assert "clients connect to etcd at https://10.8.0.101:2379, where it would not listen any more" in client
     assert "(declared: https://10.8.0.101:12379). Move it in three rollouts" in client
     assert "the other members know this one at https://10.8.0.101:2380" in peer
     assert "`etcdctl member update ID --peer-urls=URL`" in peer
     for line in (client, peer):
         assert line.endswith('pillar=\'{"kubernetes_controller": {"rollout": {"ignore": ["etcd-ports"]}}}\'.')
-    assert etcd_ports(node, rows, {"client_port": 12379, "peer_port": 12380}, ignore=["etcd-ports"]) == []
+    assert etcd_ports(node, components, {"client_port": 12379, "peer_port": 12380}, ignore=["etcd-ports"]) == []
 
 
-def test_the_client_port_moves_in_the_three_steps_that_the_refusal_names(node, rows):
-    go_live(node, rows, {})
-    assert etcd_ports(node, rows, {"settings": BOTH}) == []
-    live(node, rows({"etcd": {"settings": BOTH}})["etcd"])
-    assert etcd_ports(node, rows, {"client_port": 12379}) == ["client_port"], "the API server still asks the old one"
+def test_the_client_port_moves_in_the_three_steps_that_the_refusal_names(node, components):
+    go_live(node, components, {})
+    assert etcd_ports(node, components, {"settings": BOTH}) == []
+    live(node, components({"etcd": {"settings": BOTH}})["etcd"])
+    assert etcd_ports(node, components, {"client_port": 12379}) == ["client_port"], "the API server still asks the old one"
     second = {"client_port": 12379, "settings": BOTH}
-    assert etcd_ports(node, rows, second) == []
-    assert rows({"etcd": second})["kube-apiserver"]["settings"]["etcd-servers"].startswith("https://10.8.0.101:12379,")
-    go_live(node, rows, second)
-    assert etcd_ports(node, rows, {"client_port": 12379}) == []
+    assert etcd_ports(node, components, second) == []
+    assert components({"etcd": second})["kube-apiserver"]["settings"]["etcd-servers"].startswith("https://10.8.0.101:12379,")
+    go_live(node, components, second)
+    assert etcd_ports(node, components, {"client_port": 12379}) == []
 
 
 @pytest.mark.parametrize(
@@ -359,16 +361,16 @@ def test_the_client_port_moves_in_the_three_steps_that_the_refusal_names(node, r
         ({"settings": {"listen-client-urls": "http://{address}:2379"}}, ["client_port"]),
     ],
 )
-def test_only_urls_by_which_etcd_would_be_lost_are_refused(node, rows, layer, refused):
-    go_live(node, rows, {})
-    assert etcd_ports(node, rows, layer) == refused
+def test_only_urls_by_which_etcd_would_be_lost_are_refused(node, components, layer, refused):
+    go_live(node, components, {})
+    assert etcd_ports(node, components, layer) == refused
 
 
-def test_a_single_member_may_change_its_peer_port(node, rows):
+def test_a_single_member_may_change_its_peer_port(node, components):
     only = {"controllers": {"controller-2": None, "controller-3": None}}
-    go_live(node, rows, {})
-    assert etcd_ports(node, rows, {"peer_port": 12380}) == ["peer_port"]
-    assert etcd_ports(node, rows, {"peer_port": 12380}, everything=only) == []
+    go_live(node, components, {})
+    assert etcd_ports(node, components, {"peer_port": 12380}) == ["peer_port"]
+    assert etcd_ports(node, components, {"peer_port": 12380}, everything=only) == []
 
 
 # -- what a binary says -----------------------------------------------------------------------------------------------
@@ -389,14 +391,14 @@ fi
 
 
 @pytest.fixture
-def scheduler(rows):
-    """Return a function: the scheduler's row for these settings, with a binary that does ``script`` when it starts."""
+def scheduler(components):
+    """Return a function: the scheduler with these settings, with a binary that does ``script`` when it starts."""
 
     def made(script="", layer=None, help=HELP):
-        row = rows({"scheduler": {"settings": layer or {}}})["kube-scheduler"]
-        known = [flag for flag in row["settings"] if flag not in ("old-one", "feature-gates", "enable-admission-plugins")]
-        Path(row["binary"]).write_text("#!/bin/sh\n" + help.replace("{flags}", " ".join(known)) + script)
-        return row
+        component = components({"scheduler": {"settings": layer or {}}})["kube-scheduler"]
+        known = [flag for flag in component["settings"] if flag not in ("old-one", "feature-gates", "enable-admission-plugins")]
+        Path(component["binary"]).write_text("#!/bin/sh\n" + help.replace("{flags}", " ".join(known)) + script)
+        return component
 
     return made
 
@@ -415,8 +417,8 @@ def test_help_is_read_as_data(scheduler):
 
 def test_what_help_says_of_a_deprecated_flag_is_quoted_whole(node, scheduler):
     said = "How many files. Deprecated in v3.6 and gone in v3.8."
-    row = scheduler("", {"old-one": 1}, HELP.replace("DEPRECATED: gone soon.", said))
-    (warning,) = node.problems(row)["warnings"]
+    component = scheduler("", {"old-one": 1}, HELP.replace("DEPRECATED: gone soon.", said))
+    (warning,) = node.problems(component)["warnings"]
     assert warning.endswith(f"calls the flag deprecated: {said}")
 
 
@@ -433,11 +435,11 @@ def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkey
     patience(monkeypatch, 0.5)
     nap = f"{2 * TIMEOUT_S}.{os.getpid()}"  # a length of its own: others on this machine sleep, too
     hang = f"sleep {nap} & sleep {nap}\n"
-    row = scheduler(hang, help=HELP if at == "when it starts" else hang)
+    component = scheduler(hang, help=HELP if at == "when it starts" else hang)
     started = time.monotonic()
-    (found,) = problems(node, row)
+    (found,) = problems(node, component)
     assert time.monotonic() - started < TIMEOUT_S
-    assert found.startswith(f"kube-scheduler 1.37.2: {row['binary']} ")
+    assert found.startswith(f"kube-scheduler 1.37.2: {component['binary']} ")
     assert found.endswith("did not finish: timed out after 0.5 s (is the machine busy, or out of memory?). Run this again.")
     deadline = time.monotonic() + TIMEOUT_S  # what was killed goes when it gets a processor
     while left := [pid for pid in os.listdir("/proc") if pid.isdigit() and f"sleep\0{nap}" in arguments(pid)]:
@@ -448,18 +450,18 @@ def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkey
 @pytest.mark.parametrize(
     "content", [b"", b"\0" * 100, b"\x7fELF" + b"\0" * 100, b"#!/bin/sh\nexit 0\n", b"#!/bin/sh\nkill -SEGV $$\n"], ids=range(5)
 )
-def test_a_damaged_binary_is_one_sentence_naming_file_and_release(node, rows, content):
-    row = rows()["kube-scheduler"]
-    Path(row["binary"]).write_bytes(content)
-    (found,) = problems(node, row)
-    assert found.startswith(f"kube-scheduler 1.37.2: {row['binary']} ")
-    assert f"damaged? Remove {row['binary']}, and the next run fetches it again." in found
+def test_a_damaged_binary_is_one_sentence_naming_file_and_release(node, components, content):
+    component = components()["kube-scheduler"]
+    Path(component["binary"]).write_bytes(content)
+    (found,) = problems(node, component)
+    assert found.startswith(f"kube-scheduler 1.37.2: {component['binary']} ")
+    assert f"damaged? Remove {component['binary']}, and the next run fetches it again." in found
 
 
-def test_a_binary_that_is_not_managed_is_not_said_to_be_fetched(node, rows):
-    row = {**rows()["kube-scheduler"], "binary_managed": False}
-    Path(row["binary"]).write_bytes(b"")
-    assert "the formula does not manage it (kubernetes_controller:binaries:names)" in problems(node, row)[0]
+def test_a_binary_that_is_not_managed_is_not_said_to_be_fetched(node, components):
+    component = {**components()["kube-scheduler"], "binary_managed": False}
+    Path(component["binary"]).write_bytes(b"")
+    assert "the formula does not manage it (kubernetes_controller:binaries:names)" in problems(node, component)[0]
 
 
 @pytest.mark.parametrize("at", ["at --help", "when it starts"])
@@ -470,9 +472,9 @@ def test_a_binary_that_is_ended_by_the_kernel_is_to_be_asked_again_and_not_remov
 
 
 def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler, monkeypatch):
-    row = scheduler()
+    component = scheduler()
     monkeypatch.setattr("subprocess.Popen", lambda *_, **__: (_ for _ in ()).throw(OSError(12, "Cannot allocate memory")))
-    (found,) = problems(node, row)
+    (found,) = problems(node, component)
     assert "--help did not finish: Cannot allocate memory (is the machine busy" in found
     assert "Remove" not in found
 
@@ -481,15 +483,15 @@ def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler
     "script", ["exit 0\n", "[ $1 = --version ] && echo Kubernetes v1.36.3\n" + HELP], ids=["no flags", "other"]
 )
 @pytest.mark.parametrize("link", ["live", "good"])
-def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, rows, link, script):
-    row = rows()["kube-scheduler"]
-    Path(row["binary"]).write_text("#!/bin/sh\n" + script)
-    store.promote(row["home"], node.run(store.prepare, row), link=link)
-    (found,) = problems(node, row)
-    assert f"Keep the file: {row['home']}/{link} starts from it, and it has not changed since. Run this again." in found
+def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, components, link, script):
+    component = components()["kube-scheduler"]
+    Path(component["binary"]).write_text("#!/bin/sh\n" + script)
+    store.promote(component["home"], node.run(store.prepare, component), link=link)
+    (found,) = problems(node, component)
+    assert f"Keep the file: {component['home']}/{link} starts from it, and it has not changed since. Run this again." in found
     assert "Remove" not in found
-    Path(row["binary"]).write_text("#!/bin/sh\n" + script + "\n")
-    assert f"Remove {row['binary']}, and the next run fetches it again." in problems(node, row)[0]
+    Path(component["binary"]).write_text("#!/bin/sh\n" + script + "\n")
+    assert f"Remove {component['binary']}, and the next run fetches it again." in problems(node, component)[0]
 
 
 @pytest.mark.parametrize("at", ["at --help", "when it starts"])
@@ -558,10 +560,10 @@ def test_each_unknown_gate_and_plugin_is_told_and_an_old_gate_only_warned_of(nod
         f"{key}:feature-gates: kube-scheduler 1.37.2 has no feature gate Nope. Remove it.",
         f"{key}:feature-gates: kube-scheduler 1.37.2 has no feature gate WachList (nearest: WatchList). Remove it.",
     ]
-    row = scheduler(
+    component = scheduler(
         "echo 'Flag --v has been deprecated, use another'\n", {"feature-gates": {"Locked": True}, "v": 2, "old-one": 1}
     )
-    answer = node.problems(row)
+    answer = node.problems(component)
     assert answer["errors"] == []
     assert answer["warnings"] == [
         f"{key}:old-one: kube-scheduler 1.37.2 calls the flag deprecated: gone soon.",
@@ -575,12 +577,12 @@ def test_each_unknown_gate_and_plugin_is_told_and_an_old_gate_only_warned_of(nod
 )
 def test_a_list_for_a_flag_of_one_value_is_refused_by_what_help_says(node, scheduler, kind, help, refused):
     lines = HELP.replace('echo "      --old', f'echo "      --mine {kind}   {help}"\n  echo "      --old').replace("{flags}", "v")
-    row = scheduler("", {"mine": ["a", "b"]}, lines)
-    row["settings"] = {"mine": row["settings"]["mine"]}
+    component = scheduler("", {"mine": ["a", "b"]}, lines)
+    component["settings"] = {"mine": component["settings"]["mine"]}
     key = "kubernetes_controller:scheduler:settings:mine"
     said = f"{key}: kube-scheduler 1.37.2 takes one value, found several. It would read them as a single value, so give only one."
-    assert problems(node, row) == [said] * refused
-    assert problems(node, {**row, "joined": []}) == []
+    assert problems(node, component) == [said] * refused
+    assert problems(node, {**component, "joined": []}) == []
 
 
 ETCD_HELP = """\
@@ -601,18 +603,18 @@ exit 0
 @pytest.mark.parametrize(
     ("flag", "refused"), [("listen-client-urls", False), ("cipher-suites", False), ("auth-token", False), ("data-dir", True)]
 )
-def test_of_etcd_whose_help_has_no_types_its_words_tell_what_takes_a_list(node, rows, flag, refused):
-    row = rows()["etcd"]
-    Path(row["binary"]).write_text(f"#!/bin/sh\n{ETCD_HELP}")
-    found = problems(node, {**row, "settings": {flag: "a,b"}, "joined": [flag], "pairs": {}, "files": {}})
+def test_of_etcd_whose_help_has_no_types_its_words_tell_what_takes_a_list(node, components, flag, refused):
+    component = components()["etcd"]
+    Path(component["binary"]).write_text(f"#!/bin/sh\n{ETCD_HELP}")
+    found = problems(node, {**component, "settings": {flag: "a,b"}, "joined": [flag], "pairs": {}, "files": {}})
     said = f"kubernetes_controller:etcd:settings:{flag}: etcd 3.7.3 takes one value, found several. "
     assert found == [f"{said}It would read them as a single value, so give only one."] * refused
 
 
 def test_a_binary_of_another_release_is_told(node, scheduler):
-    row = scheduler(help='[ "$1" = --version ] && { echo Kubernetes v1.36.3; exit; }\n' + HELP)
-    (found,) = problems(node, row)
-    assert found.startswith(f"{row['binary']} says that it is release 1.36.3, not 1.37.2. Remove ")
+    component = scheduler(help='[ "$1" = --version ] && { echo Kubernetes v1.36.3; exit; }\n' + HELP)
+    (found,) = problems(node, component)
+    assert found.startswith(f"{component['binary']} says that it is release 1.36.3, not 1.37.2. Remove ")
 
 
 def test_a_dry_run_can_reach_and_bind_nothing(node, scheduler, tmp_path):
@@ -627,9 +629,9 @@ def test_a_dry_run_can_reach_and_bind_nothing(node, scheduler, tmp_path):
 for directory in {tmp_path} /run /tmp /dev/shm /etc; do echo > $directory/written; done
 echo "$@" > {told}; cat /proc/net/dev > {told}
 """
-        row = scheduler(script, {"bind-address": "0.0.0.0"})
-        Path(row["binary"]).write_text(Path(row["binary"]).read_text().replace("#!/bin/sh", "#!/bin/bash"))
-        assert problems(node, row) == []
+        component = scheduler(script, {"bind-address": "0.0.0.0"})
+        Path(component["binary"]).write_text(Path(component["binary"]).read_text().replace("#!/bin/sh", "#!/bin/bash"))
+        assert problems(node, component) == []
         server.settimeout(0.2)
         with pytest.raises(TimeoutError):
             server.accept()
@@ -639,7 +641,7 @@ echo "$@" > {told}; cat /proc/net/dev > {told}
     assert arguments != "reached"
     assert not [one for one in (str(tmp_path), "/run", "/tmp", "/dev/shm", "/etc") if os.path.exists(f"{one}/written")]  # noqa: S108
     assert "--bind-address=192.0.2.1" in arguments
-    assert row["home"] not in arguments
+    assert component["home"] not in arguments
 
 
 class Refusing:
@@ -663,9 +665,9 @@ esac; case $word in *{tmp_path}*|*dev/null/*) echo Error: told; esac; done
 """
     script = script.replace('"/${word#*/}"', '"$(echo "$word" | sed "s,.*[=:/]/*run/,/run/,")"')
     for named in (path, tmp_path / "link"):
-        row = scheduler(script, {"log-dir": form.format(named)})
-        (found,) = problems(node, row)
-        assert found.endswith(f"{row['name']} 1.37.2 refuses it: written, not there."), found
+        component = scheduler(script, {"log-dir": form.format(named)})
+        (found,) = problems(node, component)
+        assert found.endswith(f"{component['name']} 1.37.2 refuses it: written, not there."), found
 
 
 def test_a_dry_run_tells_nobody_who_listens_and_opens_no_device(node, scheduler, tmp_path):
@@ -690,12 +692,12 @@ seen += glob.glob("/run/systemd/*") + glob.glob("/run/dbus/*")
 print("Error: saw", *seen)
 """
     python = shutil.which("python3", path=run.PATH) or sys.executable  # a home directory may have the other, closed to nobody
-    row = scheduler(f"exec {python} - <<'END'\n{script}\nEND\n")
+    component = scheduler(f"exec {python} - <<'END'\n{script}\nEND\n")
     with socket.socket(socket.AF_UNIX) as stream, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as datagrams:
         stream.bind(str(tmp_path / "stream"))
         stream.listen()
         datagrams.bind(str(tmp_path / "datagrams"))
-        (found,) = problems(node, row)
+        (found,) = problems(node, component)
     assert found.endswith("refuses it: saw /dev/null /dev/urandom."), found
 
 
@@ -708,14 +710,14 @@ def test_what_was_fetched_is_not_asked_as_root(node, scheduler):
     key = """$(head -n 1 "$(echo "$@" | grep -o '/run/[^ ]*/tls.key')")"""
     (found,) = problems(node, scheduler(f'echo "Error: {RIGHTS}, {key}"\n'))
     assert found.endswith(f"refuses it: {NO_RIGHTS.format(grp.getgrnam('daemon').gr_gid)}, -----BEGIN PRIVATE KEY-----."), found
-    row = scheduler(help=f'[ "$1" = --version ] && {{ echo "Kubernetes v1.0.0-$(id -u)"; exit; }}\n{HELP}')
-    assert "says that it is release 1.0.0-65533" in problems(node, row)[0]
+    component = scheduler(help=f'[ "$1" = --version ] && {{ echo "Kubernetes v1.0.0-$(id -u)"; exit; }}\n{HELP}')
+    assert "says that it is release 1.0.0-65533" in problems(node, component)[0]
 
 
 def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler, tmp_path, monkeypatch):
-    row = scheduler(f"touch {tmp_path}/started\n")
+    component = scheduler(f"touch {tmp_path}/started\n")
     monkeypatch.setattr(confined, "LIBC", Refusing)
-    answer = node.problems(row)
+    answer = node.problems(component)
     assert answer["errors"] == []
     assert "this controller cannot create namespaces" in answer["warnings"][0]
     assert not (tmp_path / "started").exists()
@@ -724,14 +726,14 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 # -- disk and ports ---------------------------------------------------------------------------------------------------
 
 
-def test_a_disk_with_too_little_room_is_named_with_its_directories(rows):
-    assert capacity.free_space(rows()) == []
-    wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
+def test_a_disk_with_too_little_room_is_named_with_its_directories(components):
+    assert capacity.free_space(components()) == []
+    wanting = components({"rollout": {"preflight": {"min_free_mib": 10**9}}})
     (found,) = (finding.detail for finding in capacity.free_space(wanting))
-    for row in wanting.values():
-        assert row["home"] in found
-        assert os.path.dirname(row["binary"]) in found
-        assert all(directory in found for directory in row["directories"])
+    for component in wanting.values():
+        assert component["home"] in found
+        assert os.path.dirname(component["binary"]) in found
+        assert all(directory in found for directory in component["directories"])
     assert "MiB free, expected at least 1000000000 (kubernetes_controller:rollout:preflight:min_free_mib)." in found
     assert found.endswith(
         'To override this for one run: pillar=\'{"kubernetes_controller": {"rollout": {"preflight": {"min_free_mib": 0}}}}\'.'
@@ -749,9 +751,9 @@ def test_a_disk_with_too_little_room_is_named_with_its_directories(rows):
     ],
     ids=["little", "much data", "nothing to rehearse", "not looked at", "enough"],
 )
-def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, rows, least, data, due, wanted):
+def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, components, least, data, due, wanted):
     node.fake(steps.data_mib, return_value=data)
-    found = capacity.memory(rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due)
+    found = capacity.memory(components({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due)
     if wanted is None:
         assert found == []
         return
@@ -761,28 +763,28 @@ def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, rows, leas
     assert line.endswith(f"To override this for one run: pillar='{once}'.")
 
 
-def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
-    row = rows({"rollout": {"rehearsal": {"data": "snapshot"}}})["kube-apiserver"]
-    live(node, row)
-    row["etcdctl"] = str(tmp_path / "etcdctl")
+def test_one_answer_of_etcd_says_how_large_the_data_are(node, components, tmp_path):
+    component = components({"rollout": {"rehearsal": {"data": "snapshot"}}})["kube-apiserver"]
+    live(node, component)
+    component["etcdctl"] = str(tmp_path / "etcdctl")
     statuses = [{"Endpoint": "https://10.8.0.101:2379", "Status": {"dbSize": 543162368}}]
-    Path(row["etcdctl"]).write_text(f"#!/bin/sh\necho '{json.dumps(statuses)}'\n")
-    os.chmod(row["etcdctl"], 0o755)
-    assert steps.data_mib({row["name"]: row}) == 518
+    Path(component["etcdctl"]).write_text(f"#!/bin/sh\necho '{json.dumps(statuses)}'\n")
+    os.chmod(component["etcdctl"], 0o755)
+    assert steps.data_mib({component["name"]: component}) == 518
     for other in ({"data": "empty"}, {"directory": "/var/tmp"}):
-        assert steps.data_mib({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
-    Path(row["etcdctl"]).write_text("#!/bin/sh\nexit 1\n")
-    assert steps.data_mib({row["name"]: row}) == 0
+        assert steps.data_mib({component["name"]: {**component, "rehearsal": {**component["rehearsal"], **other}}}) == 0
+    Path(component["etcdctl"]).write_text("#!/bin/sh\nexit 1\n")
+    assert steps.data_mib({component["name"]: component}) == 0
 
 
 @pytest.mark.parametrize("directory", ["", "x", "not/there", "/not/there", "//not/there"])
-def test_the_room_of_any_path_is_found(rows, directory):
-    row = rows()["kube-scheduler"] | {"directories": {directory: "0750"}}
-    assert capacity.free_space({"kube-scheduler": row}) == []
+def test_the_room_of_any_path_is_found(components, directory):
+    component = components()["kube-scheduler"] | {"directories": {directory: "0750"}}
+    assert capacity.free_space({"kube-scheduler": component}) == []
 
 
 @pytest.fixture
-def bound(node, rows):
+def bound(node, components):
     """Return a function: what is said of the scheduler's port, for an address, while this process listens there."""
     holders = [0]
     node.fake(processes.of_unit, side_effect=lambda name: Process("active", holders[-1]))
@@ -791,8 +793,8 @@ def bound(node, rows):
         with socket.create_server((listening, 0), family=socket.AF_INET6 if ":" in listening else socket.AF_INET) as server:
             holders.append(os.getpid() if own else 0)
             settings = {"bind-address": declared, "secure-port": port or server.getsockname()[1]}
-            row = rows({"scheduler": {"settings": settings}}, binaries=False)["kube-scheduler"]
-            return server.getsockname()[1], conflicts(row)
+            component = components({"scheduler": {"settings": settings}}, binaries=False)["kube-scheduler"]
+            return server.getsockname()[1], conflicts(component)
 
     return asked
 
@@ -825,12 +827,12 @@ def test_an_address_that_the_node_has_not_is_named(bound):
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
+def test_all_ports_of_etcd_are_looked_at(node, components, scheme):
     node.fake(processes.of_unit, return_value=Process())
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         urls = {f"listen-{kind}-urls": f"{scheme}://127.0.0.1:{port}" for kind in ("client", "peer", "metrics")}
-        found = conflicts(rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
+        found = conflicts(components({"etcd": {"settings": urls}}, binaries=False)["etcd"])
     assert [line.split(": ")[0].rpartition(":")[2] for line in found] == [*urls]
 
 
@@ -838,7 +840,7 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
 
 
 @pytest.fixture
-def moving(node, rows):
+def moving(node, components):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
     for function in (ports.conflicts, capacity.free_space, capacity.memory, host.masked, host.unfit, units.refusals):
         node.fake(function, return_value=[])
@@ -848,23 +850,23 @@ def moving(node, rows):
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(mark)
     node.fake(etcdctl.reach, return_value={"state": "refuses", "reason": "Connection refused"})
     external = {"etcd": {"managed": False, "servers": ["https://10.9.9.9:2379"]}}
-    for row in rows(external).values():
-        name = node.run(store.prepare, row)
+    for component in components(external).values():
+        name = node.run(store.prepare, component)
         for link in ("live", "good"):
-            store.promote(row["home"], name, link)
-    home = Path(rows(external)["kube-apiserver"]["home"])
+            store.promote(component["home"], name, link)
+    home = Path(components(external)["kube-apiserver"]["home"])
     (home / "identity.json").write_text(json.dumps({"kube_system": "uid", "etcd_cluster": "of-the-external-one"}))
 
     def errors(serves, data=True):
-        components = rows()
-        wal = Path(components["etcd"]["settings"]["data-dir"]) / "member/wal"
+        resolved = components()
+        wal = Path(resolved["etcd"]["settings"]["data-dir"]) / "member/wal"
         wal.mkdir(parents=True, exist_ok=True)
         (wal / "0.wal").touch() if data else (wal / "0.wal").unlink(missing_ok=True)
         others = {"controller-2": Neighbour(serves=serves)}
         node.fake(neighbours.neighbours, return_value=others)
         node.fake(readiness.serves, return_value=serves)
-        changing = {name: components[name] for name in ("etcd", "kube-apiserver")}
-        return by_severity(node.run(suite.check, changing, components))["errors"]
+        changing = {name: resolved[name] for name in ("etcd", "kube-apiserver")}
+        return by_severity(node.run(suite.check, changing, resolved))["errors"]
 
     return errors
 

@@ -50,10 +50,10 @@ def test_what_leads_out_of_an_alarm(members, sizes, declared, way):
     ("sizes", "full", "refused"),
     [([(16, 8, 2048)] * 3, False, False), ([(17, 8, 2048), (8, 8, 2048)], False, True), ([(17, 8, 17)], True, False)],
 )
-def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(node, rows, members, sizes, full, refused):
-    row = rows({"etcd": {"settings": {"quota-backend-bytes": 18 * MIB + 1}}})["etcd"]
+def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(node, components, members, sizes, full, refused):
+    component = components({"etcd": {"settings": {"quota-backend-bytes": 18 * MIB + 1}}})["etcd"]
     node.fake(quota.ask, return_value=members(*sizes, full=full))
-    said = node.run(quota.too_small, row)
+    said = node.run(quota.too_small, component)
     assert len(said) == refused
     assert not refused or "18 MiB are declared, and etcd's data take 17 MiB (8 MiB in use)" in said[0]
 
@@ -88,14 +88,17 @@ def test_a_member_answers_nobody_for_a_moment_only_if_that_gives_room_back(membe
 
 
 @pytest.fixture
-def etcdctl(node, rows, tmp_path_factory):
-    """Return a function: etcd's live row, whose etcdctl prints this of the members' status and writes down what it was asked."""
+def etcdctl(node, components, tmp_path_factory):
+    """Return a function: a live etcd, whose etcdctl prints this of the members' status and writes down what it was asked."""
 
     place = tmp_path_factory.mktemp("etcdctl")
 
     def made(size=16, script="exit 0"):
-        row = {**rows({"etcd": {"settings": {"quota-backend-bytes": 16 * MIB}}})["etcd"], "etcdctl": str(place / "etcdctl")}
-        store.promote(row["home"], node.run(store.prepare, row))
+        component = {
+            **components({"etcd": {"settings": {"quota-backend-bytes": 16 * MIB}}})["etcd"],
+            "etcdctl": str(place / "etcdctl"),
+        }
+        store.promote(component["home"], node.run(store.prepare, component))
         head = {"member_id": 7, "revision": 40}
         status = {"header": head, "leader": 7, "dbSize": size * MIB, "dbSizeQuota": 16 * MIB, "errors": [ALARM]}
         said = json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": status}])
@@ -104,15 +107,15 @@ def etcdctl(node, rows, tmp_path_factory):
         (place / "etcdctl").chmod(0o755)
         (place / "asked").touch(0o666)
         (place / "asked").chmod(0o666)
-        return row, lambda: [line for line in (place / "asked").read_text().splitlines() if "endpoint status" not in line]
+        return component, lambda: [line for line in (place / "asked").read_text().splitlines() if "endpoint status" not in line]
 
     return made
 
 
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
-    row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
+    component, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd cannot store") as raised:
-        node.run(restart_lock.acquire, row)
+        node.run(restart_lock.acquire, component)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
     assert '"ignore": ["lock"]' in str(raised.value)
 
@@ -120,22 +123,22 @@ def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcd
 def test_a_full_etcd_answers_all_the_same(etcdctl):
     """It can be read, so its members change one after another, as those of any other."""
     told = "https://x is unhealthy: failed to commit proposal: Active Alarm(s): NOSPACE "
-    row, _ = etcdctl(script=f"echo 'Error: unhealthy cluster' >&2; echo '{told}'; exit 1")
+    component, _ = etcdctl(script=f"echo 'Error: unhealthy cluster' >&2; echo '{told}'; exit 1")
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
-        assert clients_etcdctl._trouble(row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""}) is None
+        assert clients_etcdctl._trouble(component, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""}) is None
 
 
 def test_an_alarm_goes_when_there_is_room_and_etcd_has_to_take_a_write_then(etcdctl, minion, apply, testmode):
-    row, asked = etcdctl(size=4)
-    ret = apply(testmode, minion({"a": "b"}), "k8s_etcd.writable", "etcd accepts writes", component=row, again=False)
+    component, asked = etcdctl(size=4)
+    ret = apply(testmode, minion({"a": "b"}), "k8s_etcd.writable", "etcd accepts writes", component=component, again=False)
     assert ret.result is (None if testmode else True), ret.comment
     assert ret.changes == {"alarm": {"old": "NOSPACE", "new": None}}
     assert [word for line in asked() for word in ("disarm", "put") if word in line] == ([] if testmode else ["disarm", "put"])
 
 
 def test_an_alarm_stays_where_there_is_no_room(etcdctl, minion, testmode):
-    row, asked = etcdctl()
-    ret = minion({"a": "b"}).state("k8s_etcd.writable", "etcd accepts writes", component=row, test=testmode)
+    component, asked = etcdctl()
+    ret = minion({"a": "b"}).state("k8s_etcd.writable", "etcd accepts writes", component=component, test=testmode)
     assert (ret.result, ret.changes, asked()) == (False, {}, [])
     assert "etcd is full and accepts no writes (NOSPACE): 16 of 16 MiB" in ret.comment

@@ -26,13 +26,13 @@ def settings(**sections):
 
 
 def promote(node, components):
-    for row in components.values():
-        store.promote(row["home"], node.run(store.prepare, row))
+    for component in components.values():
+        store.promote(component["home"], node.run(store.prepare, component))
 
 
 def stamp(node, components, *names, data="snapshot", age_s=0, **fields):
     """As a rehearsal of these together leaves it, with the others as they are live."""
-    cast = {name: disk.links(row["home"])["live"] for name, row in components.items()}
+    cast = {name: disk.links(component["home"])["live"] for name, component in components.items()}
     live = dict(cast)
     cast |= {name: node.run(store.prepare, components[name]) for name in names}
     for name in names:
@@ -52,24 +52,24 @@ def due(node, components):
     return sorted(node.run(stamps.due, components))
 
 
-def test_nothing_is_due_where_nothing_runs_or_nothing_changed(node, rows):
-    components = rows()
-    assert due(node, components) == []
-    promote(node, components)
-    assert due(node, components) == []
+def test_nothing_is_due_where_nothing_runs_or_nothing_changed(node, components):
+    resolved = components()
+    assert due(node, resolved) == []
+    promote(node, resolved)
+    assert due(node, resolved) == []
 
 
-def test_what_passed_alone_takes_part_again_with_what_did_not(node, rows):
-    promote(node, rows())
-    components = rows(settings(apiserver=3, scheduler=3))
-    stamp(node, components, A)
-    assert due(node, components) == [A, S]
-    stamp(node, components, S)
-    assert due(node, components) == [A, S]
-    stamp(node, components, A, S)
-    assert due(node, components) == []
-    components = rows(settings(apiserver=3, scheduler=3, controller_manager=4))
-    assert due(node, components) == [A, M, S]
+def test_what_passed_alone_takes_part_again_with_what_did_not(node, components):
+    promote(node, components())
+    resolved = components(settings(apiserver=3, scheduler=3))
+    stamp(node, resolved, A)
+    assert due(node, resolved) == [A, S]
+    stamp(node, resolved, S)
+    assert due(node, resolved) == [A, S]
+    stamp(node, resolved, A, S)
+    assert due(node, resolved) == []
+    resolved = components(settings(apiserver=3, scheduler=3, controller_manager=4))
+    assert due(node, resolved) == [A, M, S]
 
 
 @pytest.mark.parametrize(
@@ -77,27 +77,27 @@ def test_what_passed_alone_takes_part_again_with_what_did_not(node, rows):
     [({"age_s": 30 * 86400}, {"mode": "manual"}), ({"mode": "manual"},) * 2, ({"ignore": ["workloads"]},) * 2],
     ids=["a month old", "of a highstate", "with the override"],
 )
-def test_rollout_does_not_rely_on_a_rehearsal_under_other_conditions(node, rows, fields, rollout):
-    promote(node, rows())
-    components = rows(settings(apiserver=3))
-    stamp(node, components, A, **fields)
-    assert due(node, components) == [A]
-    assert due(node, rows(settings(apiserver=3), {"rollout": rollout})) == []
+def test_rollout_does_not_rely_on_a_rehearsal_under_other_conditions(node, components, fields, rollout):
+    promote(node, components())
+    resolved = components(settings(apiserver=3))
+    stamp(node, resolved, A, **fields)
+    assert due(node, resolved) == [A]
+    assert due(node, components(settings(apiserver=3), {"rollout": rollout})) == []
 
 
-def test_what_passed_with_an_earlier_edition_of_the_formula_counts(node, rows):
-    promote(node, rows())
-    components = rows(settings(apiserver=3))
-    stamp(node, components, A)
-    path = Path(components[A]["home"], "rehearsed.json")
+def test_what_passed_with_an_earlier_edition_of_the_formula_counts(node, components):
+    promote(node, components())
+    resolved = components(settings(apiserver=3))
+    stamp(node, resolved, A)
+    path = Path(resolved[A]["home"], "rehearsed.json")
     path.write_text(path.read_text().replace('"generations"', '"cast"'))
-    assert due(node, components) == []
+    assert due(node, resolved) == []
 
 
-def test_what_passed_before_something_else_became_live_is_rehearsed_again(node, rows):
+def test_what_passed_before_something_else_became_live_is_rehearsed_again(node, components):
     """After an upgrade and the way back: what was live in between has written to the data."""
-    old, new = rows(settings(apiserver=3, scheduler=3)), rows(settings(apiserver=4, scheduler=4))
-    promote(node, rows())
+    old, new = components(settings(apiserver=3, scheduler=3)), components(settings(apiserver=4, scheduler=4))
+    promote(node, components())
     stamp(node, old, A, S)
     promote(node, old)
     stamp(node, new, A, S)
@@ -107,89 +107,89 @@ def test_what_passed_before_something_else_became_live_is_rehearsed_again(node, 
     assert node.run(stamps.needed, old[A], node.run(build.digest, old[A]))
 
 
-def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(node, rows):
+def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(node, components):
     """As in mode manual while etcd is down: a wrong encryption key passes on empty data, and later its gate."""
-    promote(node, rows())
+    promote(node, components())
     changed, empty = settings(apiserver=3), {"rollout": {"rehearsal": {"data": "empty"}}}
-    components = rows(changed)
-    node.fake(pillar.load, return_value={"components": components})
+    resolved = components(changed)
+    node.fake(pillar.load, return_value={"components": resolved})
     serves = node.fake(readiness.serves, return_value=False)
-    stamp(node, components, A, data="empty")
-    generation = node.run(build.digest, components[A])
-    assert due(node, components) == []
-    assert node.run(stamps.needed, components[A], generation) is False
+    stamp(node, resolved, A, data="empty")
+    generation = node.run(build.digest, resolved[A])
+    assert due(node, resolved) == []
+    assert node.run(stamps.needed, resolved[A], generation) is False
     serves.return_value = True
-    assert due(node, components) == [A]
-    assert node.run(stamps.needed, components[A], generation)
-    assert due(node, rows(changed, empty)) == []
-    stamp(node, components, A)
-    assert due(node, components) == []
+    assert due(node, resolved) == [A]
+    assert node.run(stamps.needed, resolved[A], generation)
+    assert due(node, components(changed, empty)) == []
+    stamp(node, resolved, A)
+    assert due(node, resolved) == []
 
 
-def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_the_end(node, rows):
+def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_the_end(node, components):
     """etcd serves again first, then the API server: neither makes what passed together with them void."""
-    promote(node, rows())
-    components = rows(settings(apiserver=3, controller_manager=3))
-    node.fake(pillar.load, return_value={"components": components})
+    promote(node, components())
+    resolved = components(settings(apiserver=3, controller_manager=3))
+    node.fake(pillar.load, return_value={"components": resolved})
     serving = {"etcd"}
-    node.fake(readiness.serves, side_effect=lambda row: row["name"] in serving)
-    stamp(node, components, A, M, data="empty")
+    node.fake(readiness.serves, side_effect=lambda component: component["name"] in serving)
+    stamp(node, resolved, A, M, data="empty")
     for name in (A, M):
-        generation = node.run(build.digest, components[name])
-        assert node.run(stamps.needed, components[name], generation) is False
-        promote(node, {name: components[name]})
+        generation = node.run(build.digest, resolved[name])
+        assert node.run(stamps.needed, resolved[name], generation) is False
+        promote(node, {name: resolved[name]})
         serving.add(name)
 
 
-def test_while_a_rollout_brings_them_to_the_node_one_after_another_nothing_is_rehearsed_again(node, rows):
-    promote(node, rows())
-    components = rows(settings(apiserver=3, scheduler=3))
-    node.fake(pillar.load, return_value={"components": components})
-    stamp(node, components, A, S)
+def test_while_a_rollout_brings_them_to_the_node_one_after_another_nothing_is_rehearsed_again(node, components):
+    promote(node, components())
+    resolved = components(settings(apiserver=3, scheduler=3))
+    node.fake(pillar.load, return_value={"components": resolved})
+    stamp(node, resolved, A, S)
     for name in (A, S):
-        generation = node.run(store.prepare, components[name])
-        assert node.run(stamps.needed, components[name], generation) is False
-        promote(node, {name: components[name]})
+        generation = node.run(store.prepare, resolved[name])
+        assert node.run(stamps.needed, resolved[name], generation) is False
+        promote(node, {name: resolved[name]})
 
 
-def test_what_passed_with_one_that_failed_its_gate_is_rehearsed_again_with_the_good_one(node, rows):
-    promote(node, rows())
-    components = rows(settings(apiserver=3, controller_manager=3))
-    node.fake(pillar.load, return_value={"components": components})
-    stamp(node, components, A, M)
-    manager = node.run(build.digest, components[M])
-    assert node.run(stamps.needed, components[M], manager) is False
-    store.record_failure(components[A]["home"], node.run(build.digest, components[A]), "it crashed")
-    assert node.run(stamps.needed, components[M], manager)
-    assert due(node, components) == [M]
-    stamp(node, components, M)
-    assert due(node, components) == []
-    store.forget_failures(components[A]["home"])
-    assert due(node, components) == [A, M], "tried again on the operator's word, and together"
+def test_what_passed_with_one_that_failed_its_gate_is_rehearsed_again_with_the_good_one(node, components):
+    promote(node, components())
+    resolved = components(settings(apiserver=3, controller_manager=3))
+    node.fake(pillar.load, return_value={"components": resolved})
+    stamp(node, resolved, A, M)
+    manager = node.run(build.digest, resolved[M])
+    assert node.run(stamps.needed, resolved[M], manager) is False
+    store.record_failure(resolved[A]["home"], node.run(build.digest, resolved[A]), "it crashed")
+    assert node.run(stamps.needed, resolved[M], manager)
+    assert due(node, resolved) == [M]
+    stamp(node, resolved, M)
+    assert due(node, resolved) == []
+    store.forget_failures(resolved[A]["home"])
+    assert due(node, resolved) == [A, M], "tried again on the operator's word, and together"
 
 
-def test_one_component_alone_is_rehearsed_with_the_others_as_they_are(node, rows):
-    promote(node, rows())
-    components = rows(settings(apiserver=3, scheduler=3))
-    node.fake(pillar.load, return_value={"components": components})
-    stamp(node, components, A)
-    needed = {name: node.run(store.prepare, components[name]) for name in (A, M, S)}
-    assert {name: node.run(stamps.needed, components[name], generation) for name, generation in needed.items()} == {
+def test_one_component_alone_is_rehearsed_with_the_others_as_they_are(node, components):
+    promote(node, components())
+    resolved = components(settings(apiserver=3, scheduler=3))
+    node.fake(pillar.load, return_value={"components": resolved})
+    stamp(node, resolved, A)
+    needed = {name: node.run(store.prepare, resolved[name]) for name in (A, M, S)}
+    assert {name: node.run(stamps.needed, resolved[name], generation) for name, generation in needed.items()} == {
         A: False,
         M: False,
         S: True,
     }
 
 
-def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, rows):
+def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, components):
     def encrypted(*resources):
         entry = {"resources": list(resources), "providers": [{"secretbox": {"keys": ["encryption-key1"]}}, {"identity": {}}]}
-        return rows({"encryption": [entry]})
+        return components({"encryption": [entry]})
 
     assert steps._encrypted(encrypted("secrets", "*.apps")[A]) == ["secrets"]
     promote(node, {A: encrypted("secrets", "configmaps", "things.example.com", "*.apps")[A]})
     assert steps._encrypted(encrypted("secrets")[A]) == ["secrets", "configmaps", "things.example.com"]
-    (Path(rows()[A]["home"]) / "live/encryption.yaml").write_text("garbage")
+    (Path(components()[A]["home"]) / "live/encryption.yaml").write_text("garbage")
     assert steps._encrypted(encrypted("secrets")[A]) == ["secrets"]
 
 
@@ -346,7 +346,7 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
         ({}, "it refuses a service account token that the live API server signed just now: no reason given"),
     ],
 )
-def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows, review, said):
+def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, components, review, said):
     live, judged = mock.Mock(return_value={"status": 201, "body": '{"status": {"token": "of before"}}'}), []
 
     def respond(api, path, body, **words):
@@ -358,43 +358,43 @@ def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows
         return {"status": 201, "body": json.dumps({"status": review})}
 
     node.fake(apiserver.request, respond)
-    row = rows()[A]
+    component = components()[A]
     with contextlib.nullcontext() if said is None else pytest.raises(ExerciseFailed, match=said) as raised:
-        exercises.tokens({"name": A}, row)
+        exercises.tokens({"name": A}, component)
     assert judged == [{"token": "of before"}]
     assert said is None or raised.value.component == A
-    assert exercises.tokens({"name": A}, {**row, "ignore": ["issuers"]}) is None, "they are to be lost"
+    assert exercises.tokens({"name": A}, {**component, "ignore": ["issuers"]}) is None, "they are to be lost"
     live.return_value = {"status": 404, "body": "{}"}
-    assert exercises.tokens({"name": A}, row) is None, "a cluster without accounts"
+    assert exercises.tokens({"name": A}, component) is None, "a cluster without accounts"
     live.side_effect = https.NoAnswer(TimeoutError("timed out"))
-    assert exercises.tokens({"name": A}, row) is None, "a cluster that is down can always be repaired"
+    assert exercises.tokens({"name": A}, component) is None, "a cluster that is down can always be repaired"
     assert len(judged) == 1
 
 
 @pytest.mark.parametrize("copied", [{"status": 404, "body": "{}"}, {"status": 200, "body": '{"metadata": {"uid": "former"}}'}])
-def test_account_that_is_newer_than_the_copy_fails_no_rehearsal(node, rows, copied):
+def test_account_that_is_newer_than_the_copy_fails_no_rehearsal(node, components, copied):
     def respond(api, path, body, **words):
         if path.endswith("/default"):
             return {"status": 200, "body": '{"metadata": {"uid": "1"}}'} if "home" in api else copied
         return {"status": 201, "body": json.dumps({"status": {"token": "new", "error": 'serviceaccounts "default" not found'}})}
 
     node.fake(apiserver.request, respond)
-    assert exercises.tokens({"name": A}, rows()[A]) is None
+    assert exercises.tokens({"name": A}, components()[A]) is None
 
 
-def test_a_controller_without_an_api_server_beside_it_is_not_rehearsed(node, rows):
-    components = rows()
-    promote(node, {name: row for name, row in components.items() if name != A})
-    changed = rows(settings(scheduler=3), {"apiserver": {"enabled": False}})
+def test_a_controller_without_an_api_server_beside_it_is_not_rehearsed(node, components):
+    resolved = components()
+    promote(node, {name: component for name, component in resolved.items() if name != A})
+    changed = components(settings(scheduler=3), {"apiserver": {"enabled": False}})
     node.fake(pillar.load, return_value={"components": changed})
     assert due(node, changed) == []
     assert node.run(stamps.needed, changed[S], node.run(store.prepare, changed[S])) is False
 
 
-def test_no_read_of_all_data_overlaps_with_a_leader(node, rows):
+def test_no_read_of_all_data_overlaps_with_a_leader(node, components):
     """A busy API server lets its clients' leases expire, and they exit."""
-    components, events = rows(), []
-    staged = {**components[A], "home": "/staged"}
+    resolved, events = components(), []
+    staged = {**resolved[A], "home": "/staged"}
 
     def record(function, result=None):
         node.fake(function, lambda *_, **__: events.append(function.__name__) or result)
@@ -407,5 +407,5 @@ def test_no_read_of_all_data_overlaps_with_a_leader(node, rows):
     for function in (exercises.apiserver, exercises.wildcards, sandbox.start, steps._watch):
         record(function)
     record(release.read_all, [])
-    node.run(steps._run, components, dict.fromkeys(components, "g"), [A, M, S], "/data", Deadline(0), lambda _: None)
+    node.run(steps._run, resolved, dict.fromkeys(resolved, "g"), [A, M, S], "/data", Deadline(0), lambda _: None)
     assert events == ["apiserver", "wildcards", "start", "start", "_watch", "read_all"]

@@ -45,25 +45,25 @@ def server(https_server, authorities):
 
 
 @pytest.fixture
-def prepared(node, rows):
-    """Return a function: a row with its only neighbour on the loopback, and its prepared generation; nothing is live."""
+def prepared(node, components):
+    """Return a function: a component with one neighbour on the loopback, and its prepared generation; nothing is live."""
 
     def made(name, port, *layers, key="port", section=None):
         section = section or {A: "apiserver", "etcd": "etcd", S: "scheduler"}[name]
-        row = rows({section: {key: port}}, *layers)[name]
-        row |= {"address": "127.0.0.1", "neighbours": {"controller-2": "127.0.0.1"}}
-        generation = node.run(store.prepare, row)
-        return row, f"{row['home']}/generations/{generation}"
+        component = components({section: {key: port}}, *layers)[name]
+        component |= {"address": "127.0.0.1", "neighbours": {"controller-2": "127.0.0.1"}}
+        generation = node.run(store.prepare, component)
+        return component, f"{component['home']}/generations/{generation}"
 
     return made
 
 
 def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, server):
-    row, _ = prepared(A, server(status=500), {"rollout": {"turn": {"neighbours_timeout_s": 0.5}}})
-    store.promote(row["home"], node.run(store.prepare, row))
+    component, _ = prepared(A, server(status=500), {"rollout": {"turn": {"neighbours_timeout_s": 0.5}}})
+    store.promote(component["home"], node.run(store.prepare, component))
     began = time.monotonic()
     with pytest.raises(CommandExecutionError) as raised:
-        node.run(redundancy.wait, row)
+        node.run(redundancy.wait, component)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz returned 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
@@ -87,21 +87,21 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
 
 
 def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
-    row, _ = prepared(A, 1)
-    store.promote(row["home"], node.run(store.prepare, row))
+    component, _ = prepared(A, 1)
+    store.promote(component["home"], node.run(store.prepare, component))
     process = node.fake(processes.of_unit, return_value=Process(pid=7))
     began = time.monotonic()
-    assert readiness.serves(row, timeout_s=1) is False
+    assert readiness.serves(component, timeout_s=1) is False
     assert time.monotonic() - began >= 1
     process.return_value = Process()
-    assert readiness.serves(row, timeout_s=60) is False
+    assert readiness.serves(component, timeout_s=60) is False
 
 
 def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
-    row, _ = prepared(A, 6443)
-    store.promote(row["home"], node.run(store.prepare, row))
-    etcdctl, holder = Path(row["home"]) / "etcdctl", Path(row["home"]) / "pid"
-    Path(row["home"]).chmod(0o777)  # it is nobody who notes it
+    component, _ = prepared(A, 6443)
+    store.promote(component["home"], node.run(store.prepare, component))
+    etcdctl, holder = Path(component["home"]) / "etcdctl", Path(component["home"]) / "pid"
+    Path(component["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(f"#!/bin/sh\necho $$ >{holder}\necho /the/key/lease\nexec sleep 60\n")
     etcdctl.chmod(0o755)
     node.fake(clients_etcdctl.put, side_effect=CommandExecutionError("etcdserver: no leader"))
@@ -109,7 +109,7 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     with pytest.raises(
         CommandExecutionError, match="no leader; nothing was touched. This step needs a response from etcd"
     ) as told:
-        node.run(restart_lock.acquire, row | {"etcdctl": str(etcdctl)})
+        node.run(restart_lock.acquire, component | {"etcdctl": str(etcdctl)})
     assert "ignore" not in str(told.value)
     assert not Path("/proc", holder.read_text().strip()).exists()
 
@@ -117,26 +117,26 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
 def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, server, monkeypatch):
     """It sent one byte every now and then, and held the restart lock of this node for ever."""
     monkeypatch.setattr(https, "TIMEOUT_S", 0.5)
-    row, _ = prepared(A, server(drips_s=TIMEOUT_S))
-    store.promote(row["home"], node.run(store.prepare, row))
+    component, _ = prepared(A, server(drips_s=TIMEOUT_S))
+    store.promote(component["home"], node.run(store.prepare, component))
     began = time.monotonic()
-    (said,) = node.run(redundancy.refusals, row)
+    (said,) = node.run(redundancy.refusals, component)
     assert time.monotonic() - began < TIMEOUT_S
     assert said.startswith("controller-2 is not ready (")
 
 
 def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
     """In a long outage etcdctl warns again and again; a full pipe stopped it, and the restart lock with it."""
-    row, _ = prepared(A, 6443)
-    store.promote(row["home"], node.run(store.prepare, row))
-    etcdctl, goes_on = Path(row["home"]) / "etcdctl", Path(row["home"]) / "goes-on"
-    Path(row["home"]).chmod(0o777)  # it is nobody who notes it
+    component, _ = prepared(A, 6443)
+    store.promote(component["home"], node.run(store.prepare, component))
+    etcdctl, goes_on = Path(component["home"]) / "etcdctl", Path(component["home"]) / "goes-on"
+    Path(component["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(
         '#!/bin/sh\ncase "$*" in *lock*) echo /the/key/lease; yes warning | head -c 1000000 >&2;\n'
         f"touch {goes_on}; echo 'Error: at last' >&2; exec sleep 60 ;; esac\n"
     )
     etcdctl.chmod(0o755)
-    turn = node.run(restart_lock.acquire, row | {"etcdctl": str(etcdctl)})
+    turn = node.run(restart_lock.acquire, component | {"etcdctl": str(etcdctl)})
     deadline = time.monotonic() + TIMEOUT_S
     while not goes_on.exists():
         assert time.monotonic() < deadline
@@ -148,30 +148,30 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
 
 def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question_is_for_the_own_member_alone(node, prepared):
     """Else the restart lock ends while the member that holds it restarts, and its failure counts as one of the network."""
-    row, _ = prepared("etcd", 2379, key="client_port")
-    row |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
-    store.promote(row["home"], node.run(store.prepare, row))
-    own = clients_etcdctl.environment(row)
+    component, _ = prepared("etcd", 2379, key="client_port")
+    component |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
+    store.promote(component["home"], node.run(store.prepare, component))
+    own = clients_etcdctl.environment(component)
     assert own["ETCDCTL_ENDPOINTS"] == "https://10.8.0.101:2379"
-    etcdctl, asked = Path(row["home"]) / "etcdctl", Path(row["home"]) / "asked"
-    Path(row["home"]).chmod(0o777)  # it is nobody who notes it
+    etcdctl, asked = Path(component["home"]) / "etcdctl", Path(component["home"]) / "asked"
+    Path(component["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(
         f'#!/bin/sh\necho "$ETCDCTL_ENDPOINTS" >>{asked}\ncase "$*" in\n'
         "*get*) echo '{}' ;;\n*lock*) echo /the/key/lease; exec sleep 60 ;;\nesac\n"
     )
     etcdctl.chmod(0o755)
-    row |= {"etcdctl": str(etcdctl)}
-    turn = node.run(restart_lock.acquire, row)  # a lock and a put
-    node.run(clients_etcdctl.get, row, "/a/")
+    component |= {"etcdctl": str(etcdctl)}
+    turn = node.run(restart_lock.acquire, component)  # a lock and a put
+    node.run(clients_etcdctl.get, component, "/a/")
     assert turn.runs() is True
     turn.end()
     assert asked.read_text().splitlines() == ["https://10.8.0.101:2379,https://10.8.0.102:2379,https://[fd00::3]:2379"] * 3
-    assert clients_etcdctl.environment(row) == own
+    assert clients_etcdctl.environment(component) == own
 
 
 def test_the_turn_for_an_api_server_is_kept_by_the_servers_that_it_has_itself(node, prepared):
-    row, staged = prepared(A, 6443)
-    assert node.run(clients_etcdctl.whole, row, staged) == clients_etcdctl.environment(row, staged)
+    component, staged = prepared(A, 6443)
+    assert node.run(clients_etcdctl.whole, component, staged) == clients_etcdctl.environment(component, staged)
 
 
 # -- anonymous requests are off -----------------------------------------------------------------------------------------
@@ -192,9 +192,9 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
 )
 def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_formula(node, prepared, server, answers, serves):
     """It counted as one that does not serve, and so was interrupted without the restart lock."""
-    row, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
-    store.promote(row["home"], node.run(store.prepare, row))
-    assert readiness.serves(row) is serves
+    component, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
+    store.promote(component["home"], node.run(store.prepare, component))
+    assert readiness.serves(component) is serves
 
 
 # -- what is adopted --------------------------------------------------------------------------------------------------
@@ -211,14 +211,14 @@ def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_for
     ],
 )
 def test_what_is_to_be_adopted_serves_when_it_answers_anything_but_its_own_error(prepared, server, answers, serves):
-    row, staged = prepared(A, 1 if answers is None else server(**answers))
-    assert readiness.foreign_serves(row, staged) is serves
+    component, staged = prepared(A, 1 if answers is None else server(**answers))
+    assert readiness.foreign_serves(component, staged) is serves
 
 
 @pytest.mark.parametrize(("status", "serves"), [(200, True), (503, False)])
 def test_an_etcd_to_be_adopted_is_asked_as_the_member_that_replaces_it(prepared, server, status, serves):
-    row, staged = prepared("etcd", server(status=status, required=True, authority="etcd"), key="client_port")
-    assert readiness.foreign_serves(row, staged) is serves
+    component, staged = prepared("etcd", server(status=status, required=True, authority="etcd"), key="client_port")
+    assert readiness.foreign_serves(component, staged) is serves
 
 
 @pytest.mark.parametrize("component", [A, S])
@@ -236,14 +236,14 @@ def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_s
 
 
 def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(prepared):
-    row, staged = prepared(A, 6443)
-    environment = clients_etcdctl.environment(row, staged)
+    component, staged = prepared(A, 6443)
+    environment = clients_etcdctl.environment(component, staged)
     assert environment["ETCDCTL_CERT"] == f"{staged}/etcd-client.crt"
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
         clients_etcdctl.environment(prepared(S, 10259)[0], staged)
 
 
-def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, rows):
-    row = rows({"apiserver": {"enabled": False}})[S]
-    assert row["neighbours"] and row["api"] is None
-    assert node.run(redundancy.refusals, row) == []
+def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, components):
+    component = components({"apiserver": {"enabled": False}})[S]
+    assert component["neighbours"] and component["api"] is None
+    assert node.run(redundancy.refusals, component) == []

@@ -44,14 +44,14 @@ def program(path, script):
     path.chmod(0o755)
 
 
-def row(place):
+def component(place):
     return {"etcdctl": str(place / "etcdctl"), "user": "root", "group": "root", "address": "10.8.0.101"}
 
 
 def restore(place):
     shutil.rmtree(place / "copy", ignore_errors=True)
     (place / "snapshot.db").touch()
-    return sandbox.restore(row(place), str(place / "snapshot.db"), "default")
+    return sandbox.restore(component(place), str(place / "snapshot.db"), "default")
 
 
 def leave_out(place):
@@ -96,7 +96,7 @@ stat -c %b {place}/snapshot.db > {place}/left\n""",
     )
     shutil.rmtree(place / "copy", ignore_errors=True)
     (place / "snapshot.db").write_bytes(data)
-    made = sandbox.restore(row(place), str(place / "snapshot.db"), "default")
+    made = sandbox.restore(component(place), str(place / "snapshot.db"), "default")
     assert Path(made, "member/snap/db").read_bytes() == data
     assert int((place / "left").read_text()) * 512 < len(data) / 4
 
@@ -118,9 +118,9 @@ def test_components_find_few_configmaps_and_secrets_also_where_that_takes_too_lo
     ]
 
 
-def test_a_component_may_take_as_long_to_start_as_its_rehearsal(rows):
+def test_a_component_may_take_as_long_to_start_as_its_rehearsal(components):
     """Its own unit has 90 s, and with less of the processors than what serves it may need more."""
-    api = rows({"rollout": {"rehearsal": {"timeout_s": 300}}}, binaries=False)["kube-apiserver"]
+    api = components({"rollout": {"rehearsal": {"timeout_s": 300}}}, binaries=False)["kube-apiserver"]
     assert sandbox._low_priority(api)["TimeoutStartSec"] > 300
 
 
@@ -142,7 +142,7 @@ def test_a_snapshot_is_saved_and_verified_with_little_weight(node, place):
     program(place / "etcdctl", NOTE.format(place=place) + f"[ $3 = endpoint ] && echo '{status}' || touch $5\n")
     program(place / "etcdutl", NOTE.format(place=place) + "echo '{\"totalKey\": 3}'\n")
     node.fake(etcdctl.environment, return_value={"ETCDCTL_ENDPOINTS": "http://x"})
-    kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
+    kept = {**component(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
     path = Path(snapshot.keep(kept, "etcd-3.7.3"))
     assert path.parent == place / "kept"
     assert path.stat().st_mode & 0o777 == 0o600
@@ -156,7 +156,7 @@ def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, 
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || touch $5\n")
     program(place / "etcdutl", "kill -KILL $$\n")
     node.fake(etcdctl.environment, return_value={"ETCDCTL_ENDPOINTS": "http://x"})
-    kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
+    kept = {**component(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
     with pytest.raises(CommandExecutionError) as told:
         snapshot.keep(kept, "etcd-3.7.3")
     assert "could not be verified: it was killed by SIGKILL (is this machine out of memory?). Run this again." in str(told.value)
@@ -172,7 +172,7 @@ def test_what_reads_the_data_has_the_rights_of_its_component_and_nothing_goes_ov
     shutil.rmtree(place / "copy", ignore_errors=True)
     (place / "snapshot.db").write_text("data")
     (place / "snapshot.db").chmod(0o600)
-    data = Path(sandbox.restore({**row(place), "user": "daemon"}, str(place / "snapshot.db"), "default"))
+    data = Path(sandbox.restore({**component(place), "user": "daemon"}, str(place / "snapshot.db"), "default"))
     assert ((data / "who").read_text(), data.owner()) == ("daemon\n", "daemon")
     assert os.stat("/etc/shadow") == before
 
@@ -182,11 +182,11 @@ def test_a_snapshot_is_saved_as_nobody_and_is_roots_then(node, place):
     node.fake(etcdctl.environment, return_value={"ETCDCTL_ENDPOINTS": "http://x"})
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || id -u > $5\n")
     (place / "kept").mkdir(mode=0o700)
-    path = Path(snapshot.save(row(place), str(place / "kept/a.db")))
+    path = Path(snapshot.save(component(place), str(place / "kept/a.db")))
     assert (path.read_text(), path.owner(), path.stat().st_mode & 0o777) == ("65533\n", "root", 0o600)
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || ln -s /etc/shadow $5\n")
     with pytest.raises(OSError):
-        snapshot.save(row(place), str(place / "kept/b.db"))
+        snapshot.save(component(place), str(place / "kept/b.db"))
     assert [path.name for path in (place / "kept").iterdir()] == ["a.db"]
 
 
@@ -196,7 +196,7 @@ def test_the_member_of_this_node_is_asked_first_however_its_address_is_written(n
     node.fake(etcdctl.reach, return_value={"state": State.ANSWERS, "reason": ""})
     node.fake(etcdctl.environment, return_value={"ETCDCTL_ENDPOINTS": ",".join(servers)})
     with pytest.raises(CommandExecutionError):
-        snapshot.save({**row(place), "address": "fd00::1"}, str(place / "a.db"))
+        snapshot.save({**component(place), "address": "fd00::1"}, str(place / "a.db"))
     assert (place / "environment").read_text().split() == servers[::-1]
 
 

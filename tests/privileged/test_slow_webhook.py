@@ -15,8 +15,8 @@ DOCUMENT = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "nam
 
 
 @pytest.fixture
-def api(node, rows, https_server, authorities, monkeypatch):
-    """The row of an API server that answers late for one object; ``writes`` has the methods by which it was written."""
+def api(node, components, https_server, authorities, monkeypatch):
+    """An API server that answers late for one object; ``writes`` has the methods by which it was written."""
     monkeypatch.setattr(https, "TIMEOUT_S", 0.5)
     writes = []
 
@@ -39,9 +39,9 @@ def api(node, rows, https_server, authorities, monkeypatch):
         Handler, authorities["kubernetes"].issue("api", ["serverAuth"], ["127.0.0.1"]), authorities["front-proxy"]
     )
     monkeypatch.setattr(live, "address", lambda *_: ("127.0.0.1", port))
-    row = rows()["kube-apiserver"]
-    store.promote(row["home"], node.run(store.prepare, row))
-    return row | {"writes": writes}
+    component = components()["kube-apiserver"]
+    store.promote(component["home"], node.run(store.prepare, component))
+    return component | {"writes": writes}
 
 
 def test_object_is_compared_and_applied(api):
@@ -51,7 +51,7 @@ def test_object_is_compared_and_applied(api):
 
 
 def test_secret_is_rewritten_once(api, monkeypatch):
-    monkeypatch.setattr(encrypted, "_strangers", lambda row, resource, *_: ["default/a"])
+    monkeypatch.setattr(encrypted, "_strangers", lambda component, resource, *_: ["default/a"])
     assert encrypted.rewrite(api) == {"secrets": 1}
     assert api["writes"] == ["PUT"]
 

@@ -29,15 +29,15 @@ def keys(*names, kind="secretbox", resources=("secrets",), plain=True):
 class Cluster:
     """This node as it is live, and the other two with what they published; etcd is a dictionary."""
 
-    def __init__(self, minion, rows):
-        self.minion, self.rows, self.etcd, self.down = minion, rows, {}, None
+    def __init__(self, minion, components):
+        self.minion, self.components, self.etcd, self.down = minion, components, {}, None
         minion.fake(etcdctl.get, self.get)
-        minion.fake(etcdctl.put, lambda row, key, value: self.etcd.update({key: value}))
+        minion.fake(etcdctl.put, lambda component, key, value: self.etcd.update({key: value}))
         minion.fake(neighbours.neighbours, return_value=OTHERS)
         minion.fake(readiness.serves, return_value=True)
         minion.fake(adoption.adopted, return_value={})
 
-    def get(self, row, prefix, directory=None):
+    def get(self, component, prefix, directory=None):
         if self.down:
             from salt.exceptions import CommandExecutionError
 
@@ -45,22 +45,22 @@ class Cluster:
         return {key: value for key, value in self.etcd.items() if key.startswith(prefix)}
 
     def live(self, *layers):
-        for row in self.rows(*layers).values():
-            store.promote(row["home"], self.minion.run(store.prepare, row))
+        for component in self.components(*layers).values():
+            store.promote(component["home"], self.minion.run(store.prepare, component))
 
     def published(self, minion="controller-2", *layers, **pillar):
         """Let another controller have published what the present pillar and these layers make it accept."""
-        components = self.rows(*layers)
-        with self.drafted(components) as drafts:
-            record = trust.accepts(components, drafts)
+        resolved = self.components(*layers)
+        with self.drafted(resolved) as drafts:
+            record = trust.accepts(resolved, drafts)
         self.etcd[f"/kubernetes_controller/accepts/{minion}"] = json.dumps(record | pillar)
 
     @contextlib.contextmanager
-    def drafted(self, components):
+    def drafted(self, resolved):
         drafts = {}
         try:
-            for name, row in components.items():
-                drafts[name] = self.minion.run(build.draft, row)
+            for name, component in resolved.items():
+                drafts[name] = self.minion.run(build.draft, component)
             yield drafts
         finally:
             for directory in drafts.values():
@@ -71,14 +71,14 @@ class Cluster:
             self.published(minion, *layers)
 
     def refusals(self, *layers, names=(A, C, S, "etcd"), others=OTHERS):
-        components = {name: row for name, row in self.rows(*layers).items() if name in names}
-        with self.drafted(components) as drafts:
-            return self.minion.run(published.not_accepted, components, others, drafts)
+        resolved = {name: component for name, component in self.components(*layers).items() if name in names}
+        with self.drafted(resolved) as drafts:
+            return self.minion.run(published.not_accepted, resolved, others, drafts)
 
 
 @pytest.fixture
-def cluster(node, rows):
-    return Cluster(node, rows)
+def cluster(node, components):
+    return Cluster(node, components)
 
 
 def test_in_the_steady_state_nothing_is_asked(cluster):
@@ -96,9 +96,9 @@ HELD = {  # by clients: no secrets
 }
 
 
-def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, node, material, rows):
+def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, node, material, components):
     cluster.live()
-    assert node.run(published.publish, rows()) is True
+    assert node.run(published.publish, components()) is True
     ((key, text),) = cluster.etcd.items()
     assert key == "/kubernetes_controller/accepts/controller-1"
     record = json.loads(text)
@@ -112,36 +112,36 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
         assert secret.strip() not in text, name
     asked = node.fake(etcdctl.get, cluster.get)
     wrote = node.fake(etcdctl.put)
-    node.run(published.publish, rows())
+    node.run(published.publish, components())
     asked.assert_not_called()
     cluster.live(keys("encryption-key2", "encryption-key1"))
-    node.run(published.publish, rows())
+    node.run(published.publish, components())
     assert (asked.call_count, wrote.call_count) == (1, 1)
 
 
-def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, node, rows):
+def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, node, components):
     cluster.live()
-    node.run(published.publish, rows())
-    memory = next(iter(rows().values())) and f"{rows()[A]['home']}/published.json"
+    node.run(published.publish, components())
+    memory = next(iter(components().values())) and f"{components()[A]['home']}/published.json"
     cluster.etcd.clear()
-    node.run(published.publish, rows())
+    node.run(published.publish, components())
     assert cluster.etcd == {}
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
     with open(memory, "w", encoding="utf-8") as handle:
         json.dump(known | {"at": known["at"] - 4000}, handle)
-    node.run(published.publish, rows())
+    node.run(published.publish, components())
     assert len(cluster.etcd) == 1
     cluster.etcd.clear()
-    node.fake(pillar.load, return_value={"components": rows()})
+    node.fake(pillar.load, return_value={"components": components()})
     assert node.modules["k8s_preflight.publish"]() is True
     assert len(cluster.etcd) == 1
 
 
-def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, rows):
+def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, components):
     cluster.live()
-    node.run(published.publish, rows())
-    memory = f"{rows()[A]['home']}/published.json"
+    node.run(published.publish, components())
+    memory = f"{components()[A]['home']}/published.json"
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
     del known["edition"]
@@ -149,12 +149,12 @@ def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, row
         json.dump(known, handle)
     (key,) = cluster.etcd
     cluster.etcd[key] = "{}"
-    node.run(published.publish, rows())
+    node.run(published.publish, components())
     assert json.loads(cluster.etcd[key])["issuers"] == HELD["issuers"]
 
 
-def test_a_node_without_an_api_server_publishes_nothing(cluster, node, rows):
-    assert node.run(published.publish, rows()) is False
+def test_a_node_without_an_api_server_publishes_nothing(cluster, node, components):
+    assert node.run(published.publish, components()) is False
     assert cluster.etcd == {}
 
 
@@ -223,16 +223,16 @@ def test_a_key_exchanged_under_its_name_is_another_key(cluster, node, material):
 
 
 @pytest.mark.parametrize("garbage", ["garbage", "[1]", "resources: '", "\udcff"])
-def test_what_is_live_and_unreadable_knows_nothing_and_is_repaired(cluster, node, rows, garbage):
+def test_what_is_live_and_unreadable_knows_nothing_and_is_repaired(cluster, node, components, garbage):
     """A reload of garbage, and the node died before the way back: the pillar is right again, and its key is judged anew."""
     cluster.live()
     cluster.all_published()
-    live = Path(rows()[A]["home"], "live/encryption.yaml")
+    live = Path(components()[A]["home"], "live/encryption.yaml")
     live.write_bytes(garbage.encode(errors="surrogateescape"))
-    assert node.problems(rows()[A]) == {"errors": [], "warnings": []}
+    assert node.problems(components()[A]) == {"errors": [], "warnings": []}
     assert cluster.refusals() == []
     assert "secretbox encryption-key2" in cluster.refusals(keys("encryption-key2"), names=[A])[0]
-    node.run(published.publish, rows())
+    node.run(published.publish, components())
     assert json.loads(cluster.etcd["/kubernetes_controller/accepts/controller-1"])["encryption"] == []
 
 
@@ -311,7 +311,7 @@ def test_a_public_key_may_be_in_a_file_of_its_own(cluster, node, other_key, mate
         }
     }
     cluster.live(layer)
-    assert len(trust.accepts(cluster.rows(layer))["service-account"]) == 2
+    assert len(trust.accepts(cluster.components(layer))["service-account"]) == 2
     cluster.all_published(layer)
     node.opts["pillar"][PKI] |= {"service-account.key": other_key[0]}
     assert cluster.refusals(layer) == []
@@ -441,10 +441,10 @@ def taken_over(cluster, node, material, tmp_path):
             (tmp_path / "former.yaml").write_text(json.dumps({"kind": "EncryptionConfig", "resources": [entry]}))
             former["encryption-provider-config"] = str(tmp_path / "former.yaml")
         node.opts["pillar"][PKI]["key1"] = material["encryption-key1"]
-        node.fake(adoption.adopted, side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
+        node.fake(adoption.adopted, side_effect=lambda component: former if component["adopt"] and component["name"] == A else {})
         adopt = {"rollout": {"adopt": True}}
-        row = cluster.rows(adopt, *layers)[A]
-        lost = [line for line in node.problems(row)["errors"] if "of the live configuration" in line]
+        component = cluster.components(adopt, *layers)[A]
+        lost = [line for line in node.problems(component)["errors"] if "of the live configuration" in line]
         return [*lost, *cluster.refusals(adopt, *layers, names=[A])]
 
     return refusals
@@ -479,8 +479,8 @@ def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, monkeypat
     assert first.endswith("""run this with pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'.""")
 
 
-def test_a_controller_accepts_the_serving_ca_while_only_its_api_server_is_adopted(node, rows):
-    components = rows()
+def test_a_controller_accepts_the_serving_ca_while_only_its_api_server_is_adopted(node, components):
+    resolved = components()
     node.fake(adoption.adopted, return_value={"secure-port": "10257"})
-    store.promote(components[A]["home"], node.run(store.prepare, components[A]))
-    assert trust.accepts(components)["serving-ca"] == trust.accepts({A: components[A]})["serving-ca"] != []
+    store.promote(resolved[A]["home"], node.run(store.prepare, resolved[A]))
+    assert trust.accepts(resolved)["serving-ca"] == trust.accepts({A: resolved[A]})["serving-ca"] != []

@@ -6,12 +6,12 @@ PKI = "kubernetes_controller_pki"
 
 
 @pytest.fixture
-def errors(node, rows):
+def errors(node, components):
     """Return a function: the errors of a component, once its share has these files."""
 
     def check(component, files):
         node.opts["pillar"][PKI] |= files
-        return "\n".join(node.problems(rows()[component])["errors"])
+        return "\n".join(node.problems(components()[component])["errors"])
 
     return check
 

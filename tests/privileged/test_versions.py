@@ -88,13 +88,13 @@ def test_each_refusal_is_overruled_by_its_own_word():
 @pytest.mark.parametrize(
     ("live", "release", "refused"), [("1.36.3", "1.37.2", True), ("1.37.0", "1.37.2", False), (None, "1.37.2", False)]
 )
-def test_nothing_gets_newer_than_the_api_server_that_is_live(node, rows, live, release, refused):
+def test_nothing_gets_newer_than_the_api_server_that_is_live(node, components, live, release, refused):
     node.fake(disk.release, return_value=live)
-    row = {**rows()[S], "release": release}
-    said = versions.newer_than_api(row)
+    component = {**components()[S], "release": release}
+    said = versions.newer_than_api(component)
     assert bool(said) is refused
-    assert versions.newer_than_api({**row, "ignore": ["skew"]}) is None
-    assert versions.newer_than_api(rows()[A]) is None
+    assert versions.newer_than_api({**component, "ignore": ["skew"]}) is None
+    assert versions.newer_than_api(components()[A]) is None
 
 
 @pytest.mark.parametrize(("seconds", "refused"), [(0, False), (4, False), (-4, False), (7, True), (-7, True), (86400, True)])
@@ -138,17 +138,17 @@ def api_server(https_server, authorities):
 
 
 @pytest.mark.parametrize("installed", [True, False])
-def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, rows, api_server, installed):
+def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, components, api_server, installed):
     port, asked = api_server(clock=-60)
-    row = rows({"apiserver": {"port": port}})[A]
-    row["neighbours"] = {"controller-2": "127.0.0.1"}
-    generation, directory = node.run(store.prepare, row), None
+    component = components({"apiserver": {"port": port}})[A]
+    component["neighbours"] = {"controller-2": "127.0.0.1"}
+    generation, directory = node.run(store.prepare, component), None
     if installed:
-        store.promote(row["home"], generation)
+        store.promote(component["home"], generation)
     else:
-        assert neighbours.neighbours(row) == {}
-        directory = f"{row['home']}/generations/{generation}"
-    answer = neighbours.neighbours(row, directory)["controller-2"]
+        assert neighbours.neighbours(component) == {}
+        directory = f"{component['home']}/generations/{generation}"
+    answer = neighbours.neighbours(component, directory)["controller-2"]
     assert asked == [("/version", "kubernetes-controller-formula", True)]
     assert (answer.release, answer.serves, answer.message) == ("1.36.3", True, "")
     assert answer.here - answer.clock == pytest.approx(60, abs=2)
@@ -162,11 +162,11 @@ def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, rows, api_se
         (None, "refused", False),
     ],
 )
-def test_a_neighbour_that_does_not_tell_is_no_traceback(node, rows, api_server, answers, says, serves):
+def test_a_neighbour_that_does_not_tell_is_no_traceback(node, components, api_server, answers, says, serves):
     port, _ = api_server(**(answers or {}))
-    row = rows({"apiserver": {"port": port if answers else 1}})[A]
-    row["neighbours"] = {"controller-2": "127.0.0.1"}
-    store.promote(row["home"], node.run(store.prepare, row))
-    answer = neighbours.neighbours(row)["controller-2"]
+    component = components({"apiserver": {"port": port if answers else 1}})[A]
+    component["neighbours"] = {"controller-2": "127.0.0.1"}
+    store.promote(component["home"], node.run(store.prepare, component))
+    answer = neighbours.neighbours(component)["controller-2"]
     assert (answer.release, answer.serves) == (None, serves)
     assert says in answer.message

@@ -23,8 +23,8 @@ STATE = "k8s_component.running"
 class Systemd:
     """One unit, as systemd would have it. A process is good when it started from what is live."""
 
-    def __init__(self, minion, row):
-        self.row, self.unit, self.pid, self.started, self.enabled, self.stranger = row, None, 0, None, False, None
+    def __init__(self, minion, component):
+        self.component, self.unit, self.pid, self.started, self.enabled, self.stranger = component, None, 0, None, False, None
         self.sick, self.refuses, self.log, self.steps, self.exposed = None, None, [], [], False
         self.other_binary = self.other_account = False
         minion.fake(processes.of_unit, self.of_unit)
@@ -45,11 +45,11 @@ class Systemd:
 
     @property
     def live_unit(self):
-        return (Path(self.row["home"]) / "live/unit").read_text()
+        return (Path(self.component["home"]) / "live/unit").read_text()
 
     def of_unit(self, name):
         state = "active" if self.pid else "inactive"
-        binary = self.row["binary"] if self.pid else None
+        binary = self.component["binary"] if self.pid else None
         return Process(state, self.pid, self.started, binary=binary, enabled=self.enabled)
 
     def restart(self, name):
@@ -58,28 +58,28 @@ class Systemd:
         self.other_binary = self.other_account = False
         return True
 
-    def install_unit(self, row):
-        if self.refuses and self.unit_differs(row):
+    def install_unit(self, component):
+        if self.refuses and self.unit_differs(component):
             raise CommandExecutionError(self.refuses)
         self.unit, self.enabled, self.exposed = self.live_unit, True, False
         return True
 
-    def unit_differs(self, row):
+    def unit_differs(self, component):
         return self.unit != self.live_unit
 
-    def unit_exposed(self, row):
+    def unit_exposed(self, component):
         return self.exposed
 
-    def replaced(self, row, pid):
+    def replaced(self, component, pid):
         return bool(pid) and self.other_binary
 
     def of_another_account(self, process):
         return bool(process.pid) and self.other_account
 
-    def foreign(self, row):
-        return None if row["adopt"] or (Path(row["home"]) / "live").is_symlink() else self.stranger
+    def foreign(self, component):
+        return None if component["adopt"] or (Path(component["home"]) / "live").is_symlink() else self.stranger
 
-    def gate(self, row, since=None, timeout_s=None, consecutive=None, thorough=None, tell=None):
+    def gate(self, component, since=None, timeout_s=None, consecutive=None, thorough=None, tell=None):
         if self.sick or not self.pid:
             return failed(self.sick or "no process")._replace(seconds=90.0, downtime_s=9.0)
         if since and self.started < since:
@@ -88,25 +88,25 @@ class Systemd:
 
 
 class Component:
-    def __init__(self, minion, rows, apply, key):
-        self.minion, self.rows, self.apply, self.key = minion, rows, apply, key
+    def __init__(self, minion, components, apply, key):
+        self.minion, self.components, self.apply, self.key = minion, components, apply, key
         self.name = {"apiserver": "kube-apiserver", "scheduler": "kube-scheduler"}[key]
-        self.row = rows()[self.name]
-        self.home = Path(self.row["home"])
-        self.systemd = Systemd(minion, self.row)
+        self.component = components()[self.name]
+        self.home = Path(self.component["home"])
+        self.systemd = Systemd(minion, self.component)
 
     def declare(self, *layers):
-        """The row for other words below this component's key of the pillar."""
-        return self.rows(*({self.key: layer} for layer in layers))[self.name]
+        """Return the component as it is with these layers below its key of the pillar."""
+        return self.components(*({self.key: layer} for layer in layers))[self.name]
 
-    def run(self, row=None):
+    def run(self, component=None):
         """Apply for real, whatever the mode of the test."""
-        return self.minion.state(STATE, self.name, component=row or self.row)
+        return self.minion.state(STATE, self.name, component=component or self.component)
 
-    def try_(self, testmode, row=None, again=True):
+    def try_(self, testmode, component=None, again=True):
         """Apply in the mode of the test. Of what a rollout would leave out, no run may have anything to tell."""
-        rests = self.minion.run(decision._is_converged, row or self.row)
-        ret = self.apply(testmode, self.minion, STATE, self.name, component=row or self.row, again=again)
+        rests = self.minion.run(decision._is_converged, component or self.component)
+        ret = self.apply(testmode, self.minion, STATE, self.name, component=component or self.component, again=again)
         assert not rests or (ret.result, ret.changes) == (True, {})
         return ret
 
@@ -121,12 +121,12 @@ class Component:
     def links(self):
         return disk.links(str(self.home))
 
-    def digest(self, row=None):
-        return self.minion.run(build.digest, row or self.row)
+    def digest(self, component=None):
+        return self.minion.run(build.digest, component or self.component)
 
-    def promote(self, row=None, link="live"):
+    def promote(self, component=None, link="live"):
         """Do what a run does that is killed after its promotion."""
-        name = self.minion.run(store.prepare, row or self.row)
+        name = self.minion.run(store.prepare, component or self.component)
         store.promote(str(self.home), name, link=link)
         return name
 

@@ -99,14 +99,14 @@ class Minion:
             args = (JOB, *args)
         return self.modules.run(function, *args, **kw)
 
-    def problems(self, row):
+    def problems(self, component):
         """Return what the preflight finds wrong with a component alone."""
         try:
-            directory = self.run(build.draft, row)
+            directory = self.run(build.draft, component)
         except CommandExecutionError as exc:
             return {"errors": [str(exc)], "warnings": []}
         try:
-            return by_severity(self.run(suite.problems, row, directory))
+            return by_severity(self.run(suite.problems, component, directory))
         finally:
             shutil.rmtree(directory)
 

@@ -16,17 +16,17 @@ COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "et
 
 
 @pytest.fixture
-def ask(node, rows, real_binaries):
+def ask(node, components, real_binaries):
     """Return a function: what the preflight says of a component for a layer of the pillar, with the real binary."""
 
     def asked(name, *layers):
-        row = rows(*layers, binaries=False)[name]
-        os.makedirs(os.path.dirname(row["binary"]), exist_ok=True)
-        if not os.path.exists(row["binary"]):
-            os.symlink(real_binaries[name], row["binary"])
-        directory = node.run(build.draft, row)
+        component = components(*layers, binaries=False)[name]
+        os.makedirs(os.path.dirname(component["binary"]), exist_ok=True)
+        if not os.path.exists(component["binary"]):
+            os.symlink(real_binaries[name], component["binary"])
+        directory = node.run(build.draft, component)
         try:
-            findings = node.run(accepted.problems, row, directory)
+            findings = node.run(accepted.problems, component, directory)
         finally:
             shutil.rmtree(directory)
         causes = {"errors": Cause.REFUSED, "warnings": Cause.RISKY}
@@ -37,8 +37,8 @@ def ask(node, rows, real_binaries):
 
 @pytest.mark.parametrize("name", COMPONENTS)
 @pytest.mark.parametrize("address", ["{address}", "0.0.0.0", "127.0.0.1"])
-def test_the_defaults_pass(ask, name, address, rows):
-    key = rows(binaries=False)[name]["key"]
+def test_the_defaults_pass(ask, name, address, components):
+    key = components(binaries=False)[name]["key"]
     flags = {"bind-address": address}
     if name == "etcd":
         flags = {f"listen-{kind}-urls": f"https://{address}:{port}" for kind, port in (("client", 2379), ("peer", 2380))}
@@ -181,9 +181,9 @@ def test_repeated_flags_pass_with_their_order_and_a_list_for_one_value_does_not(
 
 
 @pytest.mark.parametrize("name", COMPONENTS[:3])
-def test_the_lists_of_the_defaults_are_lists_for_the_binaries(node, real_binaries, rows, defaults, name):
+def test_the_lists_of_the_defaults_are_lists_for_the_binaries(node, real_binaries, components, defaults, name):
     known = node.run(accepted.options, real_binaries[name])["flags"]
-    declared = defaults[rows(binaries=False)[name]["key"]]["settings"]
+    declared = defaults[components(binaries=False)[name]["key"]]["settings"]
     lists = {flag: known[flag]["type"] for flag, value in declared.items() if isinstance(value, (list, dict))}
     assert lists
     assert set(lists.values()) <= {"strings"}, lists
@@ -242,13 +242,13 @@ def test_the_dry_run_reaches_no_etcd_and_writes_nothing(ask, tmp_path, helpers):
     ],
     ids=str,
 )
-def test_no_flag_makes_the_dry_run_write_a_file(ask, rows, tmp_path, helpers, name, flag, file, listed, is_there):
+def test_no_flag_makes_the_dry_run_write_a_file(ask, components, tmp_path, helpers, name, flag, file, listed, is_there):
     """Nor is a directory missed that only ``prepare`` makes; one that nobody makes is the binary's own complaint."""
     directory = tmp_path / "written"
     if is_there:
         directory.mkdir()
     value = [one if one == "stderr" else f"{directory}/{one}" for one in ([file] if isinstance(file, str) else file)]
-    key = rows(binaries=False)[name]["key"]
+    key = components(binaries=False)[name]["key"]
     layer = {key: {"settings": {flag: value}, **({"directories": {str(directory): "0750"}} if listed else {})}}
     ask(name)
     before = helpers.tree(tmp_path)
@@ -263,10 +263,10 @@ def test_no_flag_makes_the_dry_run_write_a_file(ask, rows, tmp_path, helpers, na
     [("etcd", "log-outputs", ["stderr", "{}"]), ("etcd", "log-outputs", "file://{}"), ("kube-apiserver", "audit-log-path", "{}")],
     ids=str,
 )
-def test_no_flag_makes_the_dry_run_write_to_a_pipe_or_wait_for_its_reader(ask, rows, tmp_path, name, flag, value):
+def test_no_flag_makes_the_dry_run_write_to_a_pipe_or_wait_for_its_reader(ask, components, tmp_path, name, flag, value):
     os.mkfifo(pipe := tmp_path / "pipe")
     value = [one.format(pipe) for one in value] if isinstance(value, list) else value.format(pipe)
-    layer = {rows(binaries=False)[name]["key"]: {"settings": {flag: value}}}
+    layer = {components(binaries=False)[name]["key"]: {"settings": {flag: value}}}
     assert ask(name, layer) == GOOD  # nobody reads
     heard = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
     assert ask(name, layer) == GOOD
@@ -275,18 +275,18 @@ def test_no_flag_makes_the_dry_run_write_to_a_pipe_or_wait_for_its_reader(ask, r
 
 
 @pytest.mark.parametrize("size", [0, 100, 1_000_000, 60_000_000])
-def test_a_truncated_binary_is_one_sentence(node, rows, real_binaries, size, tmp_path):
-    row = rows(binaries=False)["kube-apiserver"]
-    os.makedirs(os.path.dirname(row["binary"]))
-    with open(real_binaries["kube-apiserver"], "rb") as whole, open(row["binary"], "wb") as part:
+def test_a_truncated_binary_is_one_sentence(node, components, real_binaries, size, tmp_path):
+    component = components(binaries=False)["kube-apiserver"]
+    os.makedirs(os.path.dirname(component["binary"]))
+    with open(real_binaries["kube-apiserver"], "rb") as whole, open(component["binary"], "wb") as part:
         part.write(whole.read(size))
-    os.chmod(row["binary"], 0o755)
-    answer = node.problems(row)
+    os.chmod(component["binary"], 0o755)
+    answer = node.problems(component)
     (sentence,) = answer["errors"]
-    assert sentence.startswith(f"kube-apiserver 1.37.2: {row['binary']} ")
+    assert sentence.startswith(f"kube-apiserver 1.37.2: {component['binary']} ")
     assert "damaged" in sentence
 
 
-def test_a_binary_of_another_release_is_refused(ask, rows):
+def test_a_binary_of_another_release_is_refused(ask, components):
     (sentence,) = ask("kube-scheduler", {"release": "1.36.3"})["errors"]
     assert "says that it is release 1.37.2, not 1.36.3." in sentence

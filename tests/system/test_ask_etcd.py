@@ -37,17 +37,17 @@ def member(real_binaries, authorities, tmp_path_factory):
 
 
 @pytest.fixture
-def ask(node, rows, real_binaries, member):
+def ask(node, components, real_binaries, member):
     """Return a function: what is said of these etcd servers, for the material that the pillar has by now."""
 
     def asked(*servers, serves=True, managed=False, **material):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
         node.fake(readiness.serves, return_value=serves)
-        components = rows({"etcd": {"managed": managed, "servers": list(servers or [member])}})
-        row = components["kube-apiserver"] = {**components["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
-        directory = node.run(build.draft, row)
+        resolved = components({"etcd": {"managed": managed, "servers": list(servers or [member])}})
+        component = resolved["kube-apiserver"] = {**resolved["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
+        directory = node.run(build.draft, component)
         try:
-            return node.run(etcd_safety.access, components, directory)
+            return node.run(etcd_safety.access, resolved, directory)
         finally:
             subprocess.run(["rm", "-r", directory], check=True)
 
@@ -101,17 +101,20 @@ def test_a_ca_that_did_not_sign_etcds_certificate_is_told(ask, authorities):
     assert "certificate verify failed (TLS)" in line
 
 
-def test_what_was_put_is_got_and_a_reason_is_an_exception(node, rows, real_binaries, ask, member):
+def test_what_was_put_is_got_and_a_reason_is_an_exception(node, components, real_binaries, ask, member):
     ask()
-    row = {**rows({"etcd": {"managed": False, "servers": [member]}})["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
+    component = {
+        **components({"etcd": {"managed": False, "servers": [member]}})["kube-apiserver"],
+        "etcdctl": str(real_binaries["etcdctl"]),
+    }
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.run(etcdctl.get, row, "/a/")
-    node.run(store.promote, row["home"], node.run(store.prepare, row))
-    node.run(etcdctl.put, row, "/a/b", '{"x": "ü"}')
-    node.run(etcdctl.put, row, "/b", "c")
-    assert node.run(etcdctl.get, row, "/a/") == {"/a/b": '{"x": "ü"}'}
+        node.run(etcdctl.get, component, "/a/")
+    node.run(store.promote, component["home"], node.run(store.prepare, component))
+    node.run(etcdctl.put, component, "/a/b", '{"x": "ü"}')
+    node.run(etcdctl.put, component, "/b", "c")
+    assert node.run(etcdctl.get, component, "/a/") == {"/a/b": '{"x": "ü"}'}
     with pytest.raises(CommandExecutionError, match="nowhere: No such file or directory"):
-        node.run(etcdctl.get, {**row, "etcdctl": "/nowhere"}, "/a/")
+        node.run(etcdctl.get, {**component, "etcdctl": "/nowhere"}, "/a/")
 
 
 @pytest.mark.parametrize("allowed", [{}, {"peer-cert-allowed-hostname": "etcd-peer"}], ids=["any certificate", "members only"])
@@ -156,21 +159,21 @@ def members(directory, name):
 
 
 @pytest.fixture
-def small(node, rows, real_binaries):
-    """Etcd's live row for a member of its own on the loopback, whose quota is 16 MB."""
+def small(node, components, real_binaries):
+    """A live member of its own on the loopback, whose quota is 16 MB."""
     url, alone = "https://127.0.0.1:{}".format, {"controller-2": None, "controller-3": None}
     settings = {"quota-backend-bytes": 16_000_000, "listen-client-urls": url(23791), "advertise-client-urls": url(23791)}
     settings |= {"listen-peer-urls": url(23801), "unsafe-no-fsync": True}
-    row = rows({"controllers": alone, "etcd": {"settings": settings}})["etcd"]
-    row |= {"etcdctl": str(real_binaries["etcdctl"]), "address": "127.0.0.1"}
-    node.run(store.promote, row["home"], node.run(store.prepare, row))
+    component = components({"controllers": alone, "etcd": {"settings": settings}})["etcd"]
+    component |= {"etcdctl": str(real_binaries["etcdctl"]), "address": "127.0.0.1"}
+    node.run(store.promote, component["home"], node.run(store.prepare, component))
     first = {"initial-advertise-peer-urls": url(23801), "initial-cluster": f"controller-1={url(23801)}"}
-    command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**row["settings"], **first}.items())]
+    command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**component["settings"], **first}.items())]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     deadline = time.monotonic() + TIMEOUT_S
-    while not node.run(quota.ask, row) and time.monotonic() < deadline:
+    while not node.run(quota.ask, component) and time.monotonic() < deadline:
         time.sleep(0.2)
-    yield row
+    yield component
     process.kill()
     process.wait()
 

@@ -109,9 +109,9 @@ def test_renewal_keeps_an_edit_of_the_load_balancer_and_a_deploy_replaces_it(end
 
 
 @pytest.fixture
-def check(endpoint, node, disk, rows):
+def check(endpoint, node, disk, components):
     """Return a function: the result of a program's own check of the configuration that the core writes for it."""
-    api, controller = rows(binaries=False)["kube-apiserver"], endpoint.nodes[0]
+    api, controller = components(binaries=False)["kube-apiserver"], endpoint.nodes[0]
 
     def run(program, minion, interface="tap0", network="10.8.0."):
         words = {"id": minion, "controllers": {minion: f"{network}1", "other": f"{network}2"}, "peers": [f"{network}2"]}

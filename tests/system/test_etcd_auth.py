@@ -61,18 +61,18 @@ def server(real_binaries, authorities, tmp_path_factory):
 
 
 @pytest.fixture
-def api_server(node, rows, real_binaries, authorities, server, monkeypatch):
-    """Return a function: the row of a live API server whose client certificate names this user of etcd."""
+def api_server(node, components, real_binaries, authorities, server, monkeypatch):
+    """Return a function: a live API server whose client certificate names this user of etcd."""
     monkeypatch.setattr(run, "_low_priority", lambda _: [])  # the slice needs systemd
 
     def make(user):
         pair = authorities["etcd"].issue(user)
         material = {"apiserver-etcd-client.crt": pair.crt, "apiserver-etcd-client.key": pair.key}
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
-        row = rows({"etcd": {"managed": False, "servers": [server]}})["kube-apiserver"]
-        row["etcdctl"] = str(real_binaries["etcdctl"])
-        store.promote(row["home"], node.run(store.prepare, row))
-        return row
+        component = components({"etcd": {"managed": False, "servers": [server]}})["kube-apiserver"]
+        component["etcdctl"] = str(real_binaries["etcdctl"])
+        store.promote(component["home"], node.run(store.prepare, component))
+        return component
 
     return make
 
@@ -94,18 +94,18 @@ def loopback_sandbox(tmp_path, monkeypatch):
 
 
 def test_rehearsal_can_use_the_copy(api_server, loopback_sandbox, tmp_path):
-    row = api_server("admin")
-    data = sandbox.restore(row, snapshot.save(row, str(tmp_path / "copy.db")), "default", loopback_sandbox.peer_url)
-    sandbox.start_plain_etcd(row, data)
-    sandbox.leave_out(loopback_sandbox.access, row["etcdctl"], "/registry", [])
-    assert etcdctl.ask(row, ["get", "--prefix", "/"], loopback_sandbox.access).split() == ["/registry/pods/a", "kept"]
-    assert "Authentication Status: true" in etcdctl.ask(row, ["auth", "status"], etcdctl.environment(row))
+    component = api_server("admin")
+    data = sandbox.restore(component, snapshot.save(component, str(tmp_path / "copy.db")), "default", loopback_sandbox.peer_url)
+    sandbox.start_plain_etcd(component, data)
+    sandbox.leave_out(loopback_sandbox.access, component["etcdctl"], "/registry", [])
+    assert etcdctl.ask(component, ["get", "--prefix", "/"], loopback_sandbox.access).split() == ["/registry/pods/a", "kept"]
+    assert "Authentication Status: true" in etcdctl.ask(component, ["auth", "status"], etcdctl.environment(component))
 
 
 def test_rehearsal_on_empty_data(api_server, loopback_sandbox):
-    row = api_server("objects")
-    sandbox.start_plain_etcd(row, sandbox.restore(row, None, "default"))
-    assert etcdctl.ask(row, ["get", "--prefix", "/"], loopback_sandbox.access) == ""
+    component = api_server("objects")
+    sandbox.start_plain_etcd(component, sandbox.restore(component, None, "default"))
+    assert etcdctl.ask(component, ["get", "--prefix", "/"], loopback_sandbox.access) == ""
 
 
 @pytest.mark.parametrize("user", ["objects", "unknown"])
@@ -116,24 +116,26 @@ def test_denied_lock_names_user_and_prefix(node, api_server, user):
 
 
 def test_prefix_is_enough_for_lock_and_health(node, api_server, server):
-    row = api_server("locks")
-    node.modules.run(restart_lock.acquire, row).end()
-    assert etcdctl.complaints(row) == {server: None}
+    component = api_server("locks")
+    node.modules.run(restart_lock.acquire, component).end()
+    assert etcdctl.complaints(component) == {server: None}
 
 
 @pytest.mark.parametrize("user", ["locks", "unknown"])
 def test_denied_snapshot_names_the_role(api_server, tmp_path, user):
-    row = api_server(user) | {"snapshots": {"directory": str(tmp_path / "snapshots"), "keep": 1}}
+    component = api_server(user) | {"snapshots": {"directory": str(tmp_path / "snapshots"), "keep": 1}}
     with pytest.raises(CommandExecutionError, match=f'etcdctl user grant-role {user} root.*"keep": 0'):
-        snapshot.keep(row, "upgrade")
+        snapshot.keep(component, "upgrade")
     assert os.listdir(tmp_path / "snapshots") == []
 
 
-def scheduled_backup(row, directory):
+def scheduled_backup(component, directory):
     """Return the exit status of the timer's program."""
     declared = {"directory": str(directory), "keep": 1, "recipients": [], "command": "", "destination": "", "timeout_s": 600}
     declared["schedule"] = "daily"
-    client = {key: row[key] for key in ("name", "home", "address", "etcdctl", "turn")} | {"api": {"home": row["home"]}}
+    client = {key: component[key] for key in ("name", "home", "address", "etcdctl", "turn")} | {
+        "api": {"home": component["home"]}
+    }
     settings = {"node": "controller-1", "place": 0, "controllers": 1, "backups": declared, "client": client, "components": {}}
     (directory.parent / schedule.SETTINGS).write_text(json.dumps(settings))
     return timer.main(str(directory.parent))

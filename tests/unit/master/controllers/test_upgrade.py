@@ -150,7 +150,7 @@ class ApiServer:
     def sleep(self, seconds):
         self.now += seconds
 
-    def __call__(self, row, path, method="GET", body=None, **_):
+    def __call__(self, component, path, method="GET", body=None, **_):
         path, _, query = path.partition("?")
         name, status, response = path.rpartition("/")[2], 200, {}
         if method == "PUT":
@@ -251,8 +251,8 @@ def test_errors_are_grouped_and_limited(server):
 )  # fmt: skip
 def test_preflight(monkeypatch, change, serves, refused):
     bodies = {"/metrics": METRICS, "/api/v1/nodes?limit=500": '{"items": [], "metadata": {}}'}
-    monkeypatch.setattr(apiserver, "request", lambda row, path, **_: {"status": 200, "body": bodies[path]})
-    monkeypatch.setattr(readiness, "serves", lambda row: serves)
+    monkeypatch.setattr(apiserver, "request", lambda component, path, **_: {"status": 200, "body": bodies[path]})
+    monkeypatch.setattr(readiness, "serves", lambda component: serves)
     monkeypatch.setattr(disk, "release", lambda home: "1.36.3")
-    row = {"home": "", "minion": "c1", "release": "1.37.2", "mode": "automatic", "ignore": []} | change
-    assert any(BETA in error for error in usage.refusals({"kube-apiserver": row})) is refused
+    component = {"home": "", "minion": "c1", "release": "1.37.2", "mode": "automatic", "ignore": []} | change
+    assert any(BETA in error for error in usage.refusals({"kube-apiserver": component})) is refused

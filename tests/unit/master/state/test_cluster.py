@@ -73,24 +73,24 @@ def told(node):
         ({"state": "nonsense"}, None, None),
     ],
 )
-def test_a_cluster_exists_whoever_says_so(node, rows, told, master, own, state):
-    row = rows()["etcd"]
+def test_a_cluster_exists_whoever_says_so(node, components, told, master, own, state):
+    component = components()["etcd"]
     told(master)
     if own:
-        Path(row["home"]).mkdir(parents=True, exist_ok=True)
-        (Path(row["home"]) / "cluster.json").write_text(json.dumps(own))
-    assert node.run(cluster_mark.mark, row).get("state") == state
+        Path(component["home"]).mkdir(parents=True, exist_ok=True)
+        (Path(component["home"]) / "cluster.json").write_text(json.dumps(own))
+    assert node.run(cluster_mark.mark, component).get("state") == state
 
 
-def test_a_node_keeps_that_its_cluster_exists_and_whose_data_it_has(node, rows, told):
-    row = rows()["etcd"]
-    Path(row["home"]).mkdir(parents=True, exist_ok=True)
+def test_a_node_keeps_that_its_cluster_exists_and_whose_data_it_has(node, components, told):
+    component = components()["etcd"]
+    Path(component["home"]).mkdir(parents=True, exist_ok=True)
     told({"state": "founding", "at": 1, "since": "then", "controllers": NODES})
-    assert node.run(cluster_mark.keep, row, kube_system="uid") is True
+    assert node.run(cluster_mark.keep, component, kube_system="uid") is True
     told(None)
-    kept = node.run(cluster_mark.mark, row)
+    kept = node.run(cluster_mark.mark, component)
     assert (kept["state"], kept["kube_system"]) == ("founded", "uid")
-    assert node.run(cluster_mark.keep, row, kube_system="uid") is False
+    assert node.run(cluster_mark.keep, component, kube_system="uid") is False
 
 
 def test_evidence_of_a_cluster_names_live_and_silent_nodes():
@@ -161,21 +161,23 @@ def test_the_master_tells_who_comes_until_a_whole_rollout_has_ended():
     assert bootstrap.expecting(FOUNDED, HAD) == FOUNDED, "a cluster of an earlier release of the formula"
 
 
-def test_a_node_knows_who_is_new_who_moved_and_who_left(node, rows, told):
-    row = rows()["etcd"]
+def test_a_node_knows_who_is_new_who_moved_and_who_left(node, components, told):
+    component = components()["etcd"]
     told({**FOUNDED, "nodes": {**HAD, "controller-2": "10.8.0.112"}})
-    assert node.run(cluster_mark.newcomers, row) == ["controller-3"]
-    assert node.run(cluster_mark.former, row) == {"controller-4": "10.8.0.104"}
-    assert node.run(cluster_mark.former_address, row, "controller-2") == "10.8.0.112"
+    assert node.run(cluster_mark.newcomers, component) == ["controller-3"]
+    assert node.run(cluster_mark.former, component) == {"controller-4": "10.8.0.104"}
+    assert node.run(cluster_mark.former_address, component, "controller-2") == "10.8.0.112"
     told({**FOUNDED, "nodes": {**HAD, "another": "10.8.0.103"}})
-    assert node.run(cluster_mark.newcomers, row) == [], "a machine with another minion id is not new"
-    assert node.run(cluster_mark.former, row) == {"controller-4": "10.8.0.104"}
+    assert node.run(cluster_mark.newcomers, component) == [], "a machine with another minion id is not new"
+    assert node.run(cluster_mark.former, component) == {"controller-4": "10.8.0.104"}
     restored = bootstrap.restored({**FOUNDED, "nodes": HAD, "members": {"controller-4": "44"}}, {"a": "10.8.0.9"})
     told(restored)
-    assert node.run(cluster_mark.former, row) == {}, "the cluster that was copied runs on there, or a member with former data"
+    assert node.run(cluster_mark.former, component) == {}, (
+        "the cluster that was copied runs on there, or a member with former data"
+    )
     assert restored["nodes"] == {**HAD, "a": "10.8.0.9"}
     told({"state": "founding", "nodes": HAD})
-    assert node.run(cluster_mark.newcomers, row) == [], "all are new, and all are needed"
+    assert node.run(cluster_mark.newcomers, component) == [], "all are new, and all are needed"
 
 
 def test_only_a_machine_that_is_not_declared_is_cleaned(minion, declared):

@@ -52,10 +52,10 @@ def test_null_removes_an_entry_of_an_open_table_and_nothing_else(resolve):
             "controllers": {"controller-3": None},
         }
     )
-    row = cfg["components"]["kube-apiserver"]
-    assert "profiling" not in row["settings"]
-    assert row["directories"] == {}
-    assert "ProtectHome" not in row["unit"]["Service"]
+    component = cfg["components"]["kube-apiserver"]
+    assert "profiling" not in component["settings"]
+    assert component["directories"] == {}
+    assert "ProtectHome" not in component["unit"]["Service"]
     bindings = ["kubelet-client-binding", "kubelet-certificate-binding", "kube-proxy-binding", "admins-binding"]
     assert list(cfg["objects"]) == bindings
     assert list(cfg["controllers"]) == ["controller-1", "controller-2"]
@@ -181,9 +181,9 @@ def test_a_setting_becomes_one_flag(resolve, value, flag):
 )
 def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(resolve, flag, value, given):
     layer = {"settings": {"authentication-config": None, flag: value}, "files": {"authentication.yaml": None}}
-    row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
-    assert row["settings"][flag] == given
-    lines = [line for line in script.start_script(row, "abc").splitlines() if f"--{flag}=" in line]
+    component = resolve({"apiserver": layer})["components"]["kube-apiserver"]
+    assert component["settings"][flag] == given
+    lines = [line for line in script.start_script(component, "abc").splitlines() if f"--{flag}=" in line]
     assert len(lines) == (len(given) if isinstance(given, list) else 1)
 
 
@@ -198,8 +198,8 @@ def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(resolve, flag,
     ],
 )
 def test_what_was_joined_is_known_so_that_the_binary_can_be_asked(resolve, flag, value, joined):
-    row = resolve({"scheduler": {"settings": {"requestheader-allowed-names": "x", "tls-cipher-suites": "y", flag: value}}})
-    assert row["components"]["kube-scheduler"]["joined"] == [flag] * joined
+    component = resolve({"scheduler": {"settings": {"requestheader-allowed-names": "x", "tls-cipher-suites": "y", flag: value}}})
+    assert component["components"]["kube-scheduler"]["joined"] == [flag] * joined
 
 
 def test_flags_are_sorted_whatever_the_order_of_the_pillar(resolve):
@@ -218,22 +218,22 @@ def test_flags_are_sorted_whatever_the_order_of_the_pillar(resolve):
 )
 def test_a_flag_may_name_several_files_of_the_generation(resolve, value):
     kubeconfig = {"kubeconfig": {"kubeconfig": {"embed": False}}}
-    row = resolve({"scheduler": {"settings": {"x": value}, "files": kubeconfig}})["components"]["kube-scheduler"]
-    assert "x" in row["settings"]
+    component = resolve({"scheduler": {"settings": {"x": value}, "files": kubeconfig}})["components"]["kube-scheduler"]
+    assert "x" in component["settings"]
 
 
 @pytest.mark.parametrize(
     "value", ["a b", "it's", '"quoted"', "$HOME", "`id`", "a\\b", "*", "#x", "a=b,c", "é", "--x", "", "; exit 1"]
 )
 def test_the_start_script_hands_every_value_to_the_binary_as_it_is(resolve, tmp_path, value):
-    row = resolve({"scheduler": {"settings": {"a-odd": value, "z-odd": value}}})["components"]["kube-scheduler"]
+    component = resolve({"scheduler": {"settings": {"a-odd": value, "z-odd": value}}})["components"]["kube-scheduler"]
     spy = tmp_path / "spy"
     spy.write_text('#!/bin/sh\nfor word; do printf "%s\\0" "$word"; done\n')
     spy.chmod(0o755)
     start = tmp_path / "start"
-    start.write_text(script.start_script({**row, "binary": str(spy)}, "abc"))
+    start.write_text(script.start_script({**component, "binary": str(spy)}, "abc"))
     seen = subprocess.run(["/bin/sh", str(start)], capture_output=True, check=True).stdout.decode().split("\0")[:-1]
-    assert seen == [f"--{flag}={text}" for flag, text in row["settings"].items()]
+    assert seen == [f"--{flag}={text}" for flag, text in component["settings"].items()]
 
 
 def test_the_start_script_names_release_and_checksum(resolve):
@@ -277,7 +277,7 @@ def test_a_component_may_write_to_its_directories(resolve):
 def test_the_directories_of_the_others_are_closed_but_for_what_a_flag_names(resolve):
     layer = {"scheduler": {"settings": {"authorization-kubeconfig": "/var/lib/kubernetes/live/x"}}}
     components = resolve(layer)["components"]
-    closed = {name: row["unit"]["Service"]["InaccessiblePaths"] for name, row in components.items()}
+    closed = {name: component["unit"]["Service"]["InaccessiblePaths"] for name, component in components.items()}
     assert closed["kube-apiserver"] == [
         f"-/var/lib/{name}" for name in ("kubernetes-etcd", "kube-controller-manager", "kube-scheduler", "etcd")
     ]
@@ -382,8 +382,8 @@ def test_what_the_operator_says_of_signing_stays_without_the_signer(resolve):
         "cluster-signing-cert-file": "/etc/mine.crt",
         "cluster-signing-key-file": "/etc/mine.key",
     }
-    row = resolve(SIGNER_OFF, {"controller_manager": {"settings": own}})["components"]["kube-controller-manager"]
-    assert {flag: value for flag, value in row["settings"].items() if "signing" in flag} == own
+    component = resolve(SIGNER_OFF, {"controller_manager": {"settings": own}})["components"]["kube-controller-manager"]
+    assert {flag: value for flag, value in component["settings"].items() if "signing" in flag} == own
 
 
 def test_switched_off_components_are_not_there(resolve):
@@ -406,8 +406,8 @@ def test_an_endpoint_is_in_the_certificate_and_in_the_operators_kubeconfig(resol
     cluster = resolve(layer, node=None)
     assert cluster["admin"]["server"] == "https://k8s.example.com:443"
     assert "DNS:k8s.example.com" in cluster["pki"]["certificates"][0]["sans"]
-    row = resolve(layer)["components"]["kube-apiserver"]
-    assert row["pairs"]["tls.crt"]["sans"] == ["10.8.0.101", "k8s.example.com"]
+    component = resolve(layer)["components"]["kube-apiserver"]
+    assert component["pairs"]["tls.crt"]["sans"] == ["10.8.0.101", "k8s.example.com"]
     assert resolve()["components"]["kube-apiserver"]["pairs"]["tls.crt"]["sans"] == ["10.8.0.101"]
 
 
@@ -716,7 +716,7 @@ def test_a_newer_formula_upgrades_nothing_by_itself(loaded, defaults, tmp_path, 
         else cfg["notes"][0].startswith(f"kubernetes_controller:{key} is not declared: this controller keeps {live}")
     )
     assert len(cfg["notes"]) == (not said)
-    assert [row["release"] for row in cfg["components"].values() if row["key"] == section] == [found]
+    assert [component["release"] for component in cfg["components"].values() if component["key"] == section] == [found]
 
 
 @pytest.mark.parametrize(

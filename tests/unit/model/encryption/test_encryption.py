@@ -104,7 +104,7 @@ def test_an_answer_that_cannot_be_true_is_named_and_nothing_is_made_of_it(encryp
 def test_a_controller_with_another_encryption_in_its_pillar_is_named(etcd, node):
     """Its rollout asked for a rotation, and that said all was as declared: by the master's pillar."""
     held = etcd("secrets")
-    components = {"kube-apiserver": {**held.row, "name": "kube-apiserver"}}
+    components = {"kube-apiserver": {**held.component, "name": "kube-apiserver"}}
     node.fake(readiness.serves, return_value=True)
     node.fake(pillar.load, return_value={"components": components, "encryption": NEW})
     answers = {"controller-1": {"providers": {}}, "controller-2": json.loads(json.dumps(node.run(encrypted.live)))}
@@ -260,7 +260,7 @@ def test_what_a_kms_wrote_begins_with_its_version(etcd, version):
     held.metrics = told(("one", b"a"))
     held.config.write_text(yaml.safe_dump({"resources": kms("one", version)}))
     held.held |= {b"/registry/secrets/a/v1": "k8s:enc:kms:v1:one:…".encode(), b"/registry/secrets/a/v2": under(b"a")}
-    assert encrypted.left(held.row) == {"secrets": 1}
+    assert encrypted.left(held.component) == {"secrets": 1}
 
 
 def test_what_is_under_a_key_that_a_kms_exchanged_is_left(etcd):
@@ -268,8 +268,8 @@ def test_what_is_under_a_key_that_a_kms_exchanged_is_left(etcd):
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
     held.held |= {f"/registry/secrets/a/{key}".encode(): under(key.encode()) for key in ("old", "new")}
     held.metrics = told(("one", b"old"), ("one", b"new"), ("two", b"old"))
-    assert encrypted.left(held.row) == {"secrets": 1}
-    assert encrypted.rewrite(held.row) == {"secrets": 1}
+    assert encrypted.left(held.component) == {"secrets": 1}
+    assert encrypted.rewrite(held.component) == {"secrets": 1}
     assert held.asked[-1] == "PUT /api/v1/namespaces/a/secrets/old"
 
 
@@ -287,21 +287,21 @@ def test_a_key_that_a_kms_told_before_does_not_count(etcd, monkeypatch):
             held.metrics += "\n" + told(("one", b"new"), at=now + 60)
 
     monkeypatch.setattr(time, "sleep", sleep)
-    assert encrypted.left(held.row) == {"secrets": 2}
+    assert encrypted.left(held.component) == {"secrets": 2}
     assert asked == ["GET /readyz"] * 3
     held.metrics = told(("one", b"old"), at=now - 30)
     monkeypatch.setattr(cluster_kms, "TIMEOUT_S", -1)
     with pytest.raises(CommandExecutionError, match=r"^KMS one has not responded to the API server for 3\d s, so the key"):
-        encrypted.left(held.row)
+        encrypted.left(held.component)
 
 
 def test_where_nobody_tells_the_key_of_a_kms_it_is_not_called_done(etcd):
     held = etcd("secrets")
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
-    assert encrypted.left(held.row) == {}
+    assert encrypted.left(held.component) == {}
     held.held[b"/registry/secrets/a/b"] = under(b"a")
     with pytest.raises(CommandExecutionError, match="^the API server's /metrics has no key of KMS one"):
-        encrypted.left(held.row)
+        encrypted.left(held.component)
 
 
 # -- what etcd holds ---------------------------------------------------------------------------------------------------
@@ -320,7 +320,7 @@ class Etcd:
         node.fake(etcdctl.environment, return_value={"ETCDCTL_ENDPOINTS": ""})
         node.fake(etcdctl.reach, return_value={"state": "answers"})
         node.fake(apiserver.request, self.api)
-        self.row = {"home": str(home), "etcdctl": "etcdctl"}
+        self.component = {"home": str(home), "etcdctl": "etcdctl"}
 
     def run(self, command, *_, **__):
         begin, end = command[4:6]
@@ -334,7 +334,7 @@ class Etcd:
     def put(self, key, name="key1"):
         self.held[key.encode()] = f"k8s:enc:secretbox:v1:{name}:…".encode()
 
-    def api(self, row, path, method="GET", body=None, session=None, probe=False):
+    def api(self, component, path, method="GET", body=None, session=None, probe=False):
         self.asked.append(f"{method} {path}")
         if path == "/metrics":
             return {"status": 200, "body": self.metrics}
@@ -386,8 +386,8 @@ def test_what_is_under_a_former_key_is_found_where_the_api_server_puts_it(etcd, 
     held = etcd(resource)
     held.put(key)
     held.put(f"{key}2", "key2")
-    assert encrypted.left(held.row) == {resource: 1}
-    assert encrypted.rewrite(held.row) == {resource: 1}
+    assert encrypted.left(held.component) == {resource: 1}
+    assert encrypted.rewrite(held.component) == {resource: 1}
     assert held.asked[-2:] == [f"GET {path}", f"PUT {path}"]
 
 
@@ -397,7 +397,7 @@ def test_the_prefix_in_etcd_is_read_as_the_api_server_reads_it(etcd, node, prefi
     held = etcd("secrets")
     node.fake(disk.flags, return_value={"encryption-provider-config": str(held.config), "etcd-prefix": prefix})
     held.put(f"{root}/secrets/a/b")
-    assert encrypted.left(held.row) == encrypted.rewrite(held.row) == {"secrets": 1}
+    assert encrypted.left(held.component) == encrypted.rewrite(held.component) == {"secrets": 1}
 
 
 @pytest.mark.parametrize(
@@ -414,14 +414,14 @@ def test_the_prefix_in_etcd_is_read_as_the_api_server_reads_it(etcd, node, prefi
 def test_what_only_has_the_same_plural_is_not_counted(etcd, resource, key):
     held = etcd(resource)
     held.put(key)
-    assert encrypted.left(held.row) == {}
+    assert encrypted.left(held.component) == {}
 
 
 def test_what_etcd_holds_is_asked_to_the_last_page(etcd):
     held = etcd("nodes")
     for number in range(450):
         held.put(f"/registry/minions/node-{number}", "key1" if number % 3 == 0 else "key2")
-    assert encrypted.left(held.row) == {"nodes": 150}
+    assert encrypted.left(held.component) == {"nodes": 150}
 
 
 def test_no_name_is_left_out_between_two_pages(etcd):
@@ -431,7 +431,7 @@ def test_no_name_is_left_out_between_two_pages(etcd):
         held.put(f"/registry/clusterroles/a{number:03}", "key2")
     for name in ("foo", "foo\x01", "foo bar", "foo!"):
         held.put(f"/registry/clusterroles/{name}")
-    assert encrypted.left(held.row) == {"clusterroles.rbac.authorization.k8s.io": 4}
+    assert encrypted.left(held.component) == {"clusterroles.rbac.authorization.k8s.io": 4}
 
 
 @pytest.mark.parametrize(
@@ -440,7 +440,7 @@ def test_no_name_is_left_out_between_two_pages(etcd):
 def test_a_name_is_quoted_where_the_api_server_is_asked_for_it(etcd, name, quoted):
     held = etcd("roles.rbac.authorization.k8s.io")
     held.put(f"/registry/roles/a/{name}")
-    assert encrypted.rewrite(held.row) == {"roles.rbac.authorization.k8s.io": 1}
+    assert encrypted.rewrite(held.component) == {"roles.rbac.authorization.k8s.io": 1}
     assert held.asked[-1] == f"PUT /apis/rbac.authorization.k8s.io/v1/namespaces/a/roles/{quoted}"
 
 
@@ -460,17 +460,17 @@ def test_what_lies_in_an_etcd_of_its_own_is_told_and_not_counted_as_none(etcd, n
     flags = {"encryption-provider-config": str(held.config), "etcd-servers-overrides": flag}
     node.fake(disk.flags, return_value=flags)
     if not elsewhere:
-        assert encrypted.left(held.row) == {}
+        assert encrypted.left(held.component) == {}
         return
     with pytest.raises(CommandExecutionError, match=f"^kubernetes_controller:encryption: {resource} is kept in an etcd of its"):
-        encrypted.left(held.row)
+        encrypted.left(held.component)
 
 
 def test_the_row_of_the_pillar_is_the_one_that_is_asked_by_hand(encryption, etcd, node):
     """As docs/security.md has it: salt controller-1 k8s_encryption.left"""
     held = etcd("secrets")
     held.put("/registry/secrets/a/b")
-    node.fake(pillar.load, return_value={"components": {"kube-apiserver": held.row}})
+    node.fake(pillar.load, return_value={"components": {"kube-apiserver": held.component}})
     assert node.modules["k8s_encryption.left"]() == node.modules["k8s_encryption.rewrite"]() == {"secrets": 1}
 
 
@@ -479,7 +479,7 @@ def test_what_etcd_holds_and_the_api_has_not_is_named(etcd):
     held.put("/registry/example.com/things/a/b")
     held.served = ["others"]
     with pytest.raises(CommandExecutionError, match="^things.example.com: the API server has no such resource"):
-        encrypted.rewrite(held.row)
+        encrypted.rewrite(held.component)
 
 
 # -- what is no configuration -------------------------------------------------------------------------------------------
@@ -518,7 +518,7 @@ def test_what_is_no_configuration_is_one_sentence_that_quotes_nothing(text, line
 def test_what_is_live_and_unreadable_is_told_without_a_key(etcd, node):
     held = etcd("secrets")
     held.config.write_text(f"{KEYS}\tsecret: {SECRET}\n")
-    assert encrypted.resources(held.row) == []
+    assert encrypted.resources(held.component) == []
     for asked in (encrypted.left, encrypted.rewrite):
         with pytest.raises(CommandExecutionError, match=rf"^{held.config} is not an EncryptionConfiguration \(line 8\)"):
-            asked(held.row)
+            asked(held.component)

@@ -456,7 +456,7 @@ BEFORE = {"data-dir": "/var/lib/etcd"}
     ids=["the same", "empty", "empty and ignored", "filled", "filled and overruled", "wal"],
 )
 def test_another_data_directory_never_loses_the_data(settings, has_data, ignore, words):
-    row = {"settings": settings, "ignore": ignore}
-    said = etcd_faults.moved_data(row, BEFORE, has_data, "ONCE")
+    component = {"settings": settings, "ignore": ignore}
+    said = etcd_faults.moved_data(component, BEFORE, has_data, "ONCE")
     assert (words in said[0]) if words else said == []
-    assert etcd_faults.moved_data(row, {}, has_data, "ONCE") == []
+    assert etcd_faults.moved_data(component, {}, has_data, "ONCE") == []

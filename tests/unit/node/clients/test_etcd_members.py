@@ -23,7 +23,7 @@ class Etcd:
     def __init__(self, *looks):
         self.looks, self.asked = list(looks), []
 
-    def run(self, row, arguments, access, partly=False, timeout_s=3):
+    def run(self, component, arguments, access, partly=False, timeout_s=3):
         urls, what = access["ETCDCTL_ENDPOINTS"].split(","), " ".join(arguments[:2])
         self.asked.append(what)
         if what == "member list":
@@ -57,18 +57,18 @@ class Etcd:
 
 
 @pytest.fixture
-def survey(node, rows, monkeypatch):
+def survey(node, components, monkeypatch):
     """A function: what is heard of the members at these looks, and the faults, lasting and passing."""
-    row = rows()["etcd"]
+    component = components()["etcd"]
     node.fake(etcdctl.greeting, return_value=("none", "no answer"))
-    node.fake(etcdctl.environment, side_effect=lambda row, directory=None: {"ETCDCTL_ENDPOINTS": URLS[0]})
+    node.fake(etcdctl.environment, side_effect=lambda component, directory=None: {"ETCDCTL_ENDPOINTS": URLS[0]})
 
     def asked(*looks):
         etcd, naps = Etcd(*looks), []
         node.fake(etcdctl.ask, side_effect=etcd.run)
         node.fake(etcdctl.reach, side_effect=lambda url: {"state": "answers", "reason": ""})
         monkeypatch.setattr(waiting, "pause", naps.append)
-        found = node.run(etcd_survey.survey, row, hashes=True)
+        found = node.run(etcd_survey.survey, component, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}
         lasting = faults.data_faults(found)
         return etcd, naps, lasting, [*faults.unwell(controllers, found)]
@@ -144,12 +144,12 @@ def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
 
 
 @pytest.mark.parametrize(("state", "age_s", "asks"), [("founding", 0, False), ("founding", 3600, True), ("founded", 0, True)])
-def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, rows, state, age_s, asks):
-    row = rows()["etcd"]
+def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, components, state, age_s, asks):
+    component = components()["etcd"]
     node.fake(
         cluster_mark.mark,
         return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]},
     )
     asked = node.fake(etcd_survey.survey, return_value={"members": None})
-    assert node.run(etcd_members.pending_change, row, "/prepared") is None
+    assert node.run(etcd_members.pending_change, component, "/prepared") is None
     assert asked.called is asks

@@ -26,26 +26,26 @@ def digest(content, algorithm="sha512"):
 
 
 @pytest.fixture
-def row(mirror, tmp_path):
-    """A row of downloads whose file and sum the mirror has."""
+def download(mirror, tmp_path):
+    """A download whose file and sum the mirror has."""
     mirror.files |= {"/kubectl": CONTENT, "/kubectl.sha512": digest(CONTENT).encode()}
     return mirror.row("kubectl", tmp_path / "bin")
 
 
-def test_a_binary_is_installed_when_its_published_sum_is_right(node, row, mirror, tmp_path):
-    assert binaries.missing(row) == {"kubectl": "missing"}
-    assert node.run(binaries.install, row) == ["kubectl"]
+def test_a_binary_is_installed_when_its_published_sum_is_right(node, download, mirror, tmp_path):
+    assert binaries.missing(download) == {"kubectl": "missing"}
+    assert node.run(binaries.install, download) == ["kubectl"]
     path = tmp_path / "bin/kubectl"
     assert path.read_bytes() == CONTENT
     assert path.stat().st_mode & 0o7777 == 0o755
-    assert binaries.missing(row) == {}
+    assert binaries.missing(download) == {}
     assert mirror.asked == ["/kubectl.sha512", "/kubectl"]
     assert sorted(file.name for file in path.parent.iterdir()) == [".installed.json", "kubectl"]
 
 
 @pytest.mark.parametrize("link", ["live", "good"])
-def test_what_a_generation_runs_from_is_not_exchanged_for_another_file(node, row, mirror, tmp_path, link):
-    node.run(binaries.install, row)
+def test_what_a_generation_runs_from_is_not_exchanged_for_another_file(node, download, mirror, tmp_path, link):
+    node.run(binaries.install, download)
     path, home = tmp_path / "bin/kubectl", tmp_path / "home"
     (home / "generations/a").mkdir(parents=True)
     (home / link).symlink_to("generations/a")
@@ -53,14 +53,14 @@ def test_what_a_generation_runs_from_is_not_exchanged_for_another_file(node, row
     (home / "generations/a/start").write_text(f"#!/bin/sh\n# kubectl 1.37.2 sha256:{used}\nexec {path} \\\n  --v=2\n")
     mirror.files["/kubectl"] = b"another build"
     other = digest(b"another build", "sha256")
-    row |= {"checksum": f"sha256:{other}", "homes": [str(home)]}
+    download |= {"checksum": f"sha256:{other}", "homes": [str(home)]}
     with pytest.raises(CommandExecutionError, match=rf"{home}/{link} runs from it with sha256 {used}, and .* has {other}"):
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
     assert path.read_bytes() == CONTENT
     path.unlink()
     mirror.files["/kubectl"] = CONTENT  # what is lost is put back
-    row["checksum"] = f"sha256:{used}"
-    assert node.run(binaries.install, row) == ["kubectl"]
+    download["checksum"] = f"sha256:{used}"
+    assert node.run(binaries.install, download) == ["kubectl"]
 
 
 @pytest.mark.parametrize(
@@ -78,15 +78,15 @@ def test_what_a_generation_runs_from_is_not_exchanged_for_another_file(node, row
         *("SHA3-256 (kubectl) = {other}\nSHA256 (kubectl) = {sha256}", "# {other}  kubectl\n{sha256}  kubectl"),
     ],
 )
-def test_published_sums_come_in_several_forms(node, row, mirror, published):
+def test_published_sums_come_in_several_forms(node, download, mirror, published):
     sums = {"sha512": digest(CONTENT), "sha256": digest(CONTENT, "sha256"), "SHA512": digest(CONTENT).upper()}
     mirror.files["/kubectl.sha512"] = published.format(**sums, other="0" * 64).encode()
-    assert node.run(binaries.install, row) == ["kubectl"]
+    assert node.run(binaries.install, download) == ["kubectl"]
 
 
-def test_published_sums_are_read_however_they_were_saved(node, row, mirror, saved):
+def test_published_sums_are_read_however_they_were_saved(node, download, mirror, saved):
     mirror.files["/kubectl.sha512"] = saved(f"{digest(CONTENT)}  kubectl\n# für alle\n")
-    assert node.run(binaries.install, row) == ["kubectl"]
+    assert node.run(binaries.install, download) == ["kubectl"]
 
 
 @pytest.mark.parametrize(
@@ -96,11 +96,11 @@ def test_published_sums_are_read_however_they_were_saved(node, row, mirror, save
         *("sha256={sha256}", "SHA-256: {sha256}", "{sha256}  kubectl\n", "SHA256 (kubectl) = {sha256}"),
     ],
 )
-def test_a_pinned_sum_needs_no_published_one(node, row, mirror, pin):
+def test_a_pinned_sum_needs_no_published_one(node, download, mirror, pin):
     del mirror.files["/kubectl.sha512"]
     pin = pin.format(sha512=digest(CONTENT), sha256=digest(CONTENT, "sha256"), SHA512=digest(CONTENT).upper())
-    assert node.run(binaries.install, {**row, "checksum": pin}) == ["kubectl"]
-    assert binaries.missing({**row, "checksum": pin}) == {}
+    assert node.run(binaries.install, {**download, "checksum": pin}) == ["kubectl"]
+    assert binaries.missing({**download, "checksum": pin}) == {}
     assert mirror.asked == ["/kubectl"]
 
 
@@ -134,30 +134,30 @@ def test_a_pinned_sum_needs_no_published_one(node, row, mirror, pin):
         ({"/kubectl": ConnectionAbortedError}, {}, ["kubernetes_controller:binaries:mirror: ", "/kubectl was interrupted"]),
     ],
 )
-def test_a_fault_names_the_pillar_key_and_changes_nothing(node, row, mirror, helpers, tmp_path, files, changed, says):
-    node.run(binaries.install, row)
+def test_a_fault_names_the_pillar_key_and_changes_nothing(node, download, mirror, helpers, tmp_path, files, changed, says):
+    node.run(binaries.install, download)
     before = helpers.tree(tmp_path)
     for name, content in files.items():
         mirror.files[name] = content
     with pytest.raises(CommandExecutionError) as raised:
-        node.run(binaries.install, {**row, **changed})
+        node.run(binaries.install, {**download, **changed})
     assert [words for words in says if words not in str(raised.value)] == [], str(raised.value)
     assert {path: facts for path, facts in helpers.tree(tmp_path).items()} == before
 
 
-def test_a_dead_mirror_is_one_sentence(node, row):
+def test_a_dead_mirror_is_one_sentence(node, download):
     with pytest.raises(CommandExecutionError) as raised:
-        node.run(binaries.install, {**row, "sums": "http://127.0.0.1:1/kubectl.sha512"})
+        node.run(binaries.install, {**download, "sums": "http://127.0.0.1:1/kubectl.sha512"})
     said = str(raised.value)
     assert said.startswith("kubernetes_controller:binaries:mirror: cannot fetch http://127.0.0.1:1/kubectl.sha512: ")
     assert "Connection refused" in said
     assert "0x" not in said
 
 
-def test_a_place_that_cannot_be_written_is_a_sentence(node, row, tmp_path):
+def test_a_place_that_cannot_be_written_is_a_sentence(node, download, tmp_path):
     (tmp_path / "bin").write_text("a file")
     with pytest.raises(CommandExecutionError, match=str(tmp_path / "bin")):
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
 
 
 # -- mirrors as companies have them -------------------------------------------------------------------------------------
@@ -170,33 +170,33 @@ def test_a_place_that_cannot_be_written_is_a_sentence(node, row, tmp_path):
         ("WHOLE", -1, "/kubectl is too slow: 0.0 MiB came in -5 s, -1 times kubernetes_controller:binaries:timeout_s."),
     ],
 )
-def test_a_download_without_an_end_is_ended(node, row, tmp_path, monkeypatch, bound, value, says):
-    row["checksum"] = digest(CONTENT)
+def test_a_download_without_an_end_is_ended(node, download, tmp_path, monkeypatch, bound, value, says):
+    download["checksum"] = digest(CONTENT)
     monkeypatch.setattr(system_mirror, bound, value)
     with pytest.raises(CommandExecutionError) as raised:
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
     assert str(raised.value).startswith("kubernetes_controller:binaries:mirror: ")
     assert str(raised.value).endswith(says)
     assert list((tmp_path / "bin").iterdir()) == []
 
 
-def test_a_download_leaves_the_disk_the_room_that_the_components_are_to_have(node, row, tmp_path):
-    row["min_free_mib"] = 10**9
+def test_a_download_leaves_the_disk_the_room_that_the_components_are_to_have(node, download, tmp_path):
+    download["min_free_mib"] = 10**9
     with pytest.raises(CommandExecutionError) as raised:
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
     said = str(raised.value)
     assert "MiB free, expected at least 1000000000 (kubernetes_controller:rollout:preflight:min_free_mib), so http://" in said
     assert "/kubectl was not fetched." in said
     assert list((tmp_path / "bin").iterdir()) == []
 
 
-def test_a_file_that_somebody_put_there_and_that_fits_its_pin_is_taken_without_a_mirror(node, row, mirror, tmp_path):
+def test_a_file_that_somebody_put_there_and_that_fits_its_pin_is_taken_without_a_mirror(node, download, mirror, tmp_path):
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/kubectl").write_bytes(CONTENT)
     mirror.files.clear()
-    row["checksum"] = f"sha256:{digest(CONTENT, 'sha256')}"
-    assert node.run(binaries.install, row) == ["kubectl"]
-    assert binaries.missing(row) == {}
+    download["checksum"] = f"sha256:{digest(CONTENT, 'sha256')}"
+    assert node.run(binaries.install, download) == ["kubectl"]
+    assert binaries.missing(download) == {}
     assert mirror.asked == []
 
 
@@ -207,17 +207,17 @@ def test_an_archive_that_somebody_put_there_is_taken_too(node, archive, mirror, 
     assert mirror.asked == []
 
 
-def test_a_file_that_does_not_fit_its_pin_is_fetched(node, row, mirror, tmp_path):
+def test_a_file_that_does_not_fit_its_pin_is_fetched(node, download, mirror, tmp_path):
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/kubectl").write_bytes(b"another")
-    row["checksum"] = digest(CONTENT)
-    assert node.run(binaries.install, row) == ["kubectl"]
+    download["checksum"] = digest(CONTENT)
+    assert node.run(binaries.install, download) == ["kubectl"]
     assert (tmp_path / "bin/kubectl").read_bytes() == CONTENT
 
 
 @pytest.fixture
-def salt_row(node, row, tmp_path):
-    """The row of a mirror on the master's file server, and the place of its files there."""
+def salt_download(node, download, tmp_path):
+    """A download from a mirror on the master's file server, and the place of its files there."""
     served = tmp_path / "served"
     served.mkdir()
 
@@ -226,21 +226,21 @@ def salt_row(node, row, tmp_path):
         return str(found) if found.exists() else ""
 
     node.fake("cp.cache_file", side_effect=cached)
-    return {**row, "source": "salt://k8s/kubectl", "sums": "salt://k8s/kubectl.sha256"}, served
+    return {**download, "source": "salt://k8s/kubectl", "sums": "salt://k8s/kubectl.sha256"}, served
 
 
-def test_releases_can_come_from_the_master(node, salt_row, tmp_path):
-    row, served = salt_row
+def test_releases_can_come_from_the_master(node, salt_download, tmp_path):
+    download, served = salt_download
     (served / "kubectl").write_bytes(CONTENT)
     (served / "kubectl.sha256").write_text(digest(CONTENT, "sha256"))
-    assert node.run(binaries.install, row) == ["kubectl"]
+    assert node.run(binaries.install, download) == ["kubectl"]
     assert (tmp_path / "bin/kubectl").read_bytes() == CONTENT
     assert (served / "kubectl").exists(), "only what lies in the minion's cache is removed"
 
 
-def test_what_the_master_does_not_have_is_named(node, salt_row):
+def test_what_the_master_does_not_have_is_named(node, salt_download):
     with pytest.raises(CommandExecutionError) as raised:
-        node.run(binaries.install, salt_row[0])
+        node.run(binaries.install, salt_download[0])
     said = (
         "kubernetes_controller:binaries:mirror: salt://k8s/kubectl.sha256 is not on the master's file server (environment base)."
     )
@@ -259,39 +259,39 @@ class Company(http.server.BaseHTTPRequestHandler):
         self.wfile.write(CONTENT if right else b"")
 
 
-def test_a_mirror_with_a_ca_and_a_login_of_the_company(node, row, https_server, authorities, tmp_path, monkeypatch):
+def test_a_mirror_with_a_ca_and_a_login_of_the_company(node, download, https_server, authorities, tmp_path, monkeypatch):
     """Each that is missing is a sentence that says how to give it, and the password is in none."""
     pair = authorities["etcd"].issue("mirror", ["serverAuth"], ["127.0.0.1"])
     port = https_server(Company, pair, authorities["etcd"], required=False)
-    row |= {"source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)}
+    download |= {"source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)}
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / "ca.pem").write_text(authorities["etcd"].crt)
     with pytest.raises(CommandExecutionError, match="Put the mirror's CA on each machine, and its path into .*:binaries:ca$"):
-        node.run(binaries.install, row)
-    row["ca"] = str(tmp_path / "public.pem")
+        node.run(binaries.install, download)
+    download["ca"] = str(tmp_path / "public.pem")
     (tmp_path / "public.pem").write_text(authorities["kubernetes"].crt)
     with pytest.raises(CommandExecutionError, match=r"Only the CAs in .*/public\.pem count .* Add this mirror's CA to that file"):
-        node.run(binaries.install, row)
-    row["ca"] = str(tmp_path / "ca.pem")
+        node.run(binaries.install, download)
+    download["ca"] = str(tmp_path / "ca.pem")
     with pytest.raises(CommandExecutionError, match=r": 401 .*The mirror requires a login: put it into \.netrc"):
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
     (tmp_path / ".netrc").write_text("machine 127.0.0.1 login robot password S3cret\n")
-    assert node.run(binaries.install, row) == ["kubectl"]
-    row["ca"] = "/not/there.pem"
+    assert node.run(binaries.install, download) == ["kubectl"]
+    download["ca"] = "/not/there.pem"
     (tmp_path / "bin/kubectl").unlink()
     with pytest.raises(
         CommandExecutionError, match="^kubernetes_controller:binaries:ca: there is no file /not/there.pem on this"
     ):
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
 
 
-def test_a_mirror_is_reached_by_the_proxy_of_the_minions_environment(node, row, mirror, monkeypatch):
-    proxy = row["source"].removesuffix("/kubectl")
-    row |= {"source": "http://mirror.invalid/kubectl", "checksum": digest(CONTENT)}
+def test_a_mirror_is_reached_by_the_proxy_of_the_minions_environment(node, download, mirror, monkeypatch):
+    proxy = download["source"].removesuffix("/kubectl")
+    download |= {"source": "http://mirror.invalid/kubectl", "checksum": digest(CONTENT)}
     mirror.files["http://mirror.invalid/kubectl"] = CONTENT
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.setenv("http_proxy", proxy)
-    assert node.run(binaries.install, row) == ["kubectl"]
+    assert node.run(binaries.install, download) == ["kubectl"]
     assert mirror.asked == ["http://mirror.invalid/kubectl"]
 
 
@@ -300,7 +300,7 @@ def test_a_mirror_is_reached_by_the_proxy_of_the_minions_environment(node, row, 
 
 @pytest.fixture
 def archive(mirror, tmp_path):
-    """A row of downloads for an archive with etcd and etcdctl."""
+    """The download of an archive with etcd and etcdctl."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as tar:
         for name in ("etcd", "etcdctl", "README.md"):
@@ -310,8 +310,8 @@ def archive(mirror, tmp_path):
         tar.addfile(tarfile.TarInfo("etcd-v3/dir/"))
     content = packed.getvalue()
     mirror.files |= {"/etcd.tar.gz": content, "/SHA256SUMS": f"{digest(content, 'sha256')}  etcd.tar.gz\n".encode()}
-    row = mirror.row("etcd", tmp_path / "etcd/bin", source="/etcd.tar.gz", sums="/SHA256SUMS")
-    return {**row, "members": {name: f"etcd-v3/{name}" for name in ("etcd", "etcdctl")}}
+    download = mirror.row("etcd", tmp_path / "etcd/bin", source="/etcd.tar.gz", sums="/SHA256SUMS")
+    return {**download, "members": {name: f"etcd-v3/{name}" for name in ("etcd", "etcdctl")}}
 
 
 def test_of_an_archive_only_the_members_are_installed(node, archive, tmp_path):
@@ -345,25 +345,25 @@ def test_a_full_disk_is_not_blamed_on_the_archive(node, archive, tmp_path, monke
 
 
 @pytest.mark.parametrize("present", ["kubectl", ".installed.json"])
-def test_a_directory_in_the_place_of_a_file_is_named(node, row, tmp_path, present):
+def test_a_directory_in_the_place_of_a_file_is_named(node, download, tmp_path, present):
     (tmp_path / "bin" / present).mkdir(parents=True)
     with pytest.raises(CommandExecutionError, match=f"^{tmp_path}/bin.*: Is a directory$"):
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
 
 
 # -- later ------------------------------------------------------------------------------------------------------------
 
 
-def test_a_replaced_file_is_detected_with_both_digests(node, row, tmp_path):
-    node.run(binaries.install, row)
+def test_a_replaced_file_is_detected_with_both_digests(node, download, tmp_path):
+    node.run(binaries.install, download)
     (tmp_path / "bin/kubectl").write_bytes(b"evil")
     old, new = digest(CONTENT, "sha256"), digest(b"evil", "sha256")
-    assert binaries.missing(row) == {"kubectl": f"replaced: sha256 {new} instead of {old}"}
+    assert binaries.missing(download) == {"kubectl": f"replaced: sha256 {new} instead of {old}"}
     assert checksums.checksum(str(tmp_path / "bin/kubectl")) == new
 
 
-def test_a_file_that_was_changed_in_place_with_its_size_and_time_kept_is_detected(node, row, tmp_path):
-    node.run(binaries.install, row)
+def test_a_file_that_was_changed_in_place_with_its_size_and_time_kept_is_detected(node, download, tmp_path):
+    node.run(binaries.install, download)
     path = tmp_path / "bin/kubectl"
     before = path.stat()
     with open(path, "r+b") as handle:
@@ -371,37 +371,37 @@ def test_a_file_that_was_changed_in_place_with_its_size_and_time_kept_is_detecte
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
     after = path.stat()
     assert (after.st_size, after.st_mtime_ns, after.st_ino) == (before.st_size, before.st_mtime_ns, before.st_ino)
-    assert binaries.missing(row)["kubectl"].startswith("replaced: sha256 ")
+    assert binaries.missing(download)["kubectl"].startswith("replaced: sha256 ")
 
 
-def test_a_file_that_the_formula_did_not_install_is_not_trusted(row, tmp_path):
+def test_a_file_that_the_formula_did_not_install_is_not_trusted(download, tmp_path):
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/kubectl").write_bytes(CONTENT)
-    assert binaries.missing(row) == {"kubectl": "not installed by the formula"}
+    assert binaries.missing(download) == {"kubectl": "not installed by the formula"}
 
 
-def test_a_new_pin_is_a_reason_to_fetch_again(node, row):
-    node.run(binaries.install, row)
-    pinned = {**row, "checksum": "sha256:" + "0" * 64}
+def test_a_new_pin_is_a_reason_to_fetch_again(node, download):
+    node.run(binaries.install, download)
+    pinned = {**download, "checksum": "sha256:" + "0" * 64}
     assert binaries.missing(pinned) == {"kubectl": f"pinned: sha256 {'0' * 64} instead of {digest(CONTENT, 'sha256')}"}
 
 
 @pytest.mark.parametrize(("published", "pinned"), [("sha256", "sha512"), ("sha512", "sha256"), ("sha512", "sha512")])
-def test_a_right_pin_of_another_algorithm_is_read_once(node, row, mirror, tmp_path, monkeypatch, published, pinned):
+def test_a_right_pin_of_another_algorithm_is_read_once(node, download, mirror, tmp_path, monkeypatch, published, pinned):
     mirror.files["/kubectl.sha512"] = digest(CONTENT, published).encode()
-    node.run(binaries.install, row)
+    node.run(binaries.install, download)
     path, opened, real = str(tmp_path / "bin/kubectl"), [], builtins.open
     monkeypatch.setattr(builtins, "open", lambda file, *a, **kw: opened.append(str(file)) or real(file, *a, **kw))
     for _ in range(2):
-        assert binaries.missing({**row, "checksum": f"{pinned}:{digest(CONTENT, pinned)}"}) == {}
+        assert binaries.missing({**download, "checksum": f"{pinned}:{digest(CONTENT, pinned)}"}) == {}
     assert opened.count(path) == (1 if (published, pinned) == ("sha256", "sha512") else 0)
 
 
-def test_a_wrong_pin_of_another_algorithm_is_not_remembered(node, row, mirror, helpers, tmp_path):
+def test_a_wrong_pin_of_another_algorithm_is_not_remembered(node, download, mirror, helpers, tmp_path):
     mirror.files["/kubectl.sha512"] = digest(CONTENT, "sha256").encode()
-    node.run(binaries.install, row)
+    node.run(binaries.install, download)
     before = helpers.tree(tmp_path)
-    pinned = {**row, "checksum": "sha512:" + "0" * 128}
+    pinned = {**download, "checksum": "sha512:" + "0" * 128}
     assert binaries.missing(pinned) == {"kubectl": f"pinned: sha512 {'0' * 128} instead of {digest(CONTENT)}"}
     assert helpers.tree(tmp_path) == before
 
@@ -416,29 +416,29 @@ def test_an_archive_that_is_pinned_by_another_algorithm_is_fetched_as_it_was_not
 
 
 @pytest.mark.parametrize("record", ["", "{"])
-def test_a_damaged_record_means_fetching_again(node, row, tmp_path, record):
-    node.run(binaries.install, row)
+def test_a_damaged_record_means_fetching_again(node, download, tmp_path, record):
+    node.run(binaries.install, download)
     (tmp_path / "bin/.installed.json").write_text(record)
-    assert binaries.missing(row) == {"kubectl": "not installed by the formula"}
+    assert binaries.missing(download) == {"kubectl": "not installed by the formula"}
     assert checksums.checksum(str(tmp_path / "bin/kubectl")) == digest(CONTENT, "sha256")
 
 
-def test_an_unchanged_file_is_not_read_again(node, row, tmp_path, monkeypatch):
-    node.run(binaries.install, row)
+def test_an_unchanged_file_is_not_read_again(node, download, tmp_path, monkeypatch):
+    node.run(binaries.install, download)
     path, opened, real = str(tmp_path / "bin/kubectl"), [], builtins.open
     monkeypatch.setattr(builtins, "open", lambda file, *a, **kw: opened.append(str(file)) or real(file, *a, **kw))
     assert checksums.checksum(path) == digest(CONTENT, "sha256")
-    assert binaries.missing(row) == {}
+    assert binaries.missing(download) == {}
     assert path not in opened
     os.utime(path, (1, 1))
     assert checksums.checksum(path) == digest(CONTENT, "sha256")
     assert path in opened
 
 
-def test_a_file_that_only_got_another_time_is_read_once(node, row, tmp_path):
-    node.run(binaries.install, row)
+def test_a_file_that_only_got_another_time_is_read_once(node, download, tmp_path):
+    node.run(binaries.install, download)
     os.utime(tmp_path / "bin/kubectl", (1, 1))
-    assert binaries.missing(row) == {}
+    assert binaries.missing(download) == {}
     record = json.loads((tmp_path / "bin/.installed.json").read_text())
     assert record["kubectl"]["stat"][1] == 1_000_000_000
 
@@ -448,25 +448,25 @@ def test_the_checksum_of_nothing_names_the_file():
         checksums.checksum("/nowhere/kubectl")
 
 
-def test_nothing_is_fetched_by_plain_http_without_a_pin(minion, row, mirror, testmode):
+def test_nothing_is_fetched_by_plain_http_without_a_pin(minion, download, mirror, testmode):
     """Whoever answers for the file would answer for its checksum, too."""
     one = minion()
-    ret = one.state("k8s_binary.installed", "kubectl", test=testmode, row={**row, "ignore": []})
+    ret = one.state("k8s_binary.installed", "kubectl", test=testmode, row={**download, "ignore": []})
     assert (ret.result, ret.changes, mirror.asked) == (False, {}, [])
     assert ret.comment.startswith("kubernetes_controller:binaries:mirror: http://127.0.0.1:")
     assert "pin the file: kubernetes_controller:binaries:checksums:kubectl" in ret.comment
     assert '"ignore": ["plain-mirror"]' in ret.comment
-    pinned = {**row, "ignore": [], "checksum": digest(CONTENT)}
+    pinned = {**download, "ignore": [], "checksum": digest(CONTENT)}
     assert one.state("k8s_binary.installed", "kubectl", test=testmode, row=pinned).result is (None if testmode else True)
     if not testmode:  # what is in place needs no mirror
-        assert one.state("k8s_binary.installed", "kubectl", row={**row, "ignore": []}).result is True
+        assert one.state("k8s_binary.installed", "kubectl", row={**download, "ignore": []}).result is True
 
 
-def test_the_check_of_a_mirror_follows_redirects(node, row, mirror):
+def test_the_check_of_a_mirror_follows_redirects(node, download, mirror):
     mirror.files["/kubectl"] = "/asset?sig=SIGNATURE"
-    assert node.run(system_mirror.unreachable, row) is None
+    assert node.run(system_mirror.unreachable, download) is None
     mirror.files["/asset?sig=SIGNATURE"] = "http://127.0.0.1:1/asset?sig=SIGNATURE"
-    error = node.run(system_mirror.unreachable, row)
+    error = node.run(system_mirror.unreachable, download)
     assert "/kubectl (redirected to http://127.0.0.1:1): [Errno 111] Connection refused" in error
     assert "SIGNATURE" not in error
 
@@ -481,19 +481,19 @@ def test_the_check_of_a_mirror_follows_redirects(node, row, mirror):
         ("/broken", ") was interrupted"),
     ],
 )
-def test_a_failure_after_a_redirect_names_the_host_without_the_signature(node, row, mirror, location, expected):
+def test_a_failure_after_a_redirect_names_the_host_without_the_signature(node, download, mirror, location, expected):
     mirror.files.update({"/kubectl": f"{location}?sig=SIGNATURE", "/broken?sig=SIGNATURE": ConnectionAbortedError})
     with pytest.raises(CommandExecutionError) as error:
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
     assert expected in str(error.value)
     assert "SIGNATURE" not in str(error.value)
 
 
-def test_no_redirect_leads_from_https_to_plain_http(node, row, mirror, https_server, authorities, tmp_path, monkeypatch):
+def test_no_redirect_leads_from_https_to_plain_http(node, download, mirror, https_server, authorities, tmp_path, monkeypatch):
     class Elsewhere(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(302)
-            self.send_header("Location", row["source"])
+            self.send_header("Location", download["source"])
             self.end_headers()
 
     pair = authorities["kubernetes"].issue("mirror", ["serverAuth"], ["127.0.0.1"])
@@ -501,33 +501,33 @@ def test_no_redirect_leads_from_https_to_plain_http(node, row, mirror, https_ser
     (tmp_path / "ca.crt").write_text(authorities["kubernetes"].crt)
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "ca.crt"))
     with pytest.raises(CommandExecutionError, match="redirects to plain http, which anybody could intercept"):
-        node.run(binaries.install, {**row, "source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)})
+        node.run(binaries.install, {**download, "source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)})
     assert not (tmp_path / "bin/kubectl").exists()
 
 
-def test_what_was_fetched_is_taken_away_whatever_the_release_and_nothing_else(node, apply, row, tmp_path, testmode):
+def test_what_was_fetched_is_taken_away_whatever_the_release_and_nothing_else(node, apply, download, tmp_path, testmode):
     releases = tmp_path / "opt"
-    row |= {
+    download |= {
         "directory": str(releases / "1.37.2/bin"),
         "release_dir": str(releases),
         "links": {str(tmp_path / "kubectl"): "kubectl"},
     }
-    node.run(binaries.install, row)
+    node.run(binaries.install, download)
     (tmp_path / "kubectl").symlink_to(releases / "1.37.2/bin/kubectl")
     (releases / "somebody-elses").mkdir()
-    ret = apply(testmode, node, "k8s_binary.removed", "removed", rows=[row])
+    ret = apply(testmode, node, "k8s_binary.removed", "removed", rows=[download])
     assert ret.changes == {"removed": [str(tmp_path / "kubectl"), str(releases / "1.37.2")]}
     if not testmode:
         assert [one.name for one in releases.iterdir()] == ["somebody-elses"]
         assert not (tmp_path / "kubectl").is_symlink()
 
 
-def test_pin_of_another_release_is_explained(node, row, resolve, tmp_path):
+def test_pin_of_another_release_is_explained(node, download, resolve, tmp_path):
     config = resolve({"binaries": {"checksums": {"kubectl": f"sha512:{digest(b'the former release')}"}}})
-    (declared,) = [download for download in config["downloads"] if download["name"] == "kubectl"]
-    row |= {key: declared[key] for key in ("checksum", "checksum_key")} | {"directory": str(tmp_path / "1.37.2/bin")}
+    (declared,) = [entry for entry in config["downloads"] if entry["name"] == "kubectl"]
+    download |= {key: declared[key] for key in ("checksum", "checksum_key")} | {"directory": str(tmp_path / "1.37.2/bin")}
     with pytest.raises(CommandExecutionError, match=r"fits only one release.*`salt-run k8s_release.pin 1.37.2`"):
-        node.run(binaries.install, row)
+        node.run(binaries.install, download)
 
 
 def test_pin_of_another_etcd_release_is_explained(resolve):

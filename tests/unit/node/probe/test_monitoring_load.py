@@ -40,7 +40,7 @@ class Etcd:
     compactions: dict = field(default_factory=lambda: {0: 40, 40: 30})  # compact_rev_key, by the revision at which it is read
     scans: list = field(default_factory=list)
 
-    def ask(self, row, arguments, access, partly=False, timeout_s=3):
+    def ask(self, component, arguments, access, partly=False, timeout_s=3):
         urls = access["ETCDCTL_ENDPOINTS"].split(",")
         revision = next((int(word.removeprefix("--rev=")) for word in arguments if word.startswith("--rev=")), 0)
         match arguments[:2]:
@@ -112,7 +112,7 @@ def findings(node, resolve, etcd, monkeypatch):
     node.fake(storage._list_error, side_effect=lambda *_: etcd.range() or "")
 
     def check(failing=(), log=(), may_fail=False, **options):
-        node.fake(gate.probe, side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
+        node.fake(gate.probe, side_effect=lambda component: (failed if component["name"] in failing else Check)(""))
         node.fake(processes.journal, return_value=[*log])
         answers = node.run(health.run, resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]
@@ -200,7 +200,7 @@ def test_a_scan_that_is_cut_short_is_unknown(findings, node):
 
 @pytest.mark.parametrize("failing", [(), ("kube-apiserver",)])
 def test_the_checks_of_an_api_server_that_is_down_are_quiet_only_beside_that_problem(findings, node, failing):
-    node.fake(readiness.serves, side_effect=lambda row: row["name"] != "kube-apiserver")
+    node.fake(readiness.serves, side_effect=lambda component: component["name"] != "kube-apiserver")
     assert causes(findings(failing, may_fail=True)) == {Cause.NOT_READY if failing else Cause.CHECK_FAILED}
 
 

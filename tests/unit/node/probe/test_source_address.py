@@ -13,7 +13,7 @@ SKIP = {"etcd": {"settings": {"peer-skip-client-san-verification": True}}}
 
 
 @pytest.fixture
-def refusals(node, rows, authorities, tmp_path, monkeypatch):
+def refusals(node, components, authorities, tmp_path, monkeypatch):
     """Run the check on controller-1, whose own name and etcd.example.com resolve to SOURCE."""
 
     def resolve(name, _):
@@ -30,7 +30,7 @@ def refusals(node, rows, authorities, tmp_path, monkeypatch):
         node.fake(link.route, side_effect=lambda address: {"prefsrc": source if address == "10.8.0.103" else DECLARED})
         node.fake(readiness.serves, return_value=serves)
         (tmp_path / "peer.crt").write_text(authorities["etcd"].issue("peer", sans=sans).crt)
-        return peers.refusals(rows(layer or {}, binaries=False)["etcd"], str(tmp_path))
+        return peers.refusals(components(layer or {}, binaries=False)["etcd"], str(tmp_path))
 
     return run
 

@@ -12,18 +12,18 @@ ADMISSION = "admission-control-config-file"
 
 
 @pytest.fixture
-def shut(rows, tmp_path):
-    """Return a function: the row and the file on the sandbox, of an API server that has this document by this flag."""
+def shut(components, tmp_path):
+    """Return a function: the component and the file on the sandbox, of an API server that has this document by this flag."""
 
     def asked(flag, document, within=True):
         home = tmp_path / "sandbox"
-        row = rows(binaries=False)["kube-apiserver"]
+        component = components(binaries=False)["kube-apiserver"]
         (home / "live").mkdir(parents=True, exist_ok=True)
         file = home / "live/x.yaml" if within else tmp_path / "x.yaml"
         file.write_text(document if isinstance(document, str) else yaml.safe_dump(document))
-        named = f"{row['home']}/live/x.yaml" if within else str(file)
+        named = f"{component['home']}/live/x.yaml" if within else str(file)
         (home / "live/start").write_text(f"#!/bin/sh\nexec /bin/kube-apiserver \\\n  --{flag}={named}\n")
-        staged = {**row, "home": str(home), "stands_for": row["home"]}
+        staged = {**component, "home": str(home), "stands_for": component["home"]}
         return outside.shut(staged), Path(file).read_text()
 
     return asked
@@ -37,16 +37,16 @@ def selection(name, path):
 def test_a_socket_that_leads_to_the_clusters_network_is_hidden_and_etcd_is_the_one_of_the_rehearsal(shut):
     """Through such a proxy the rehearsed API server would write to the etcd that is live."""
     document = {"egressSelections": [selection("cluster", "/run/konnectivity.sock"), selection("etcd", "/etc/k/etcd.sock")]}
-    row, text = shut("egress-selector-config-file", document)
-    assert row["unit"]["Service"]["InaccessiblePaths"][-2:] == ["-/run/konnectivity.sock", "-/etc/k/etcd.sock"]
+    component, text = shut("egress-selector-config-file", document)
+    assert component["unit"]["Service"]["InaccessiblePaths"][-2:] == ["-/run/konnectivity.sock", "-/etc/k/etcd.sock"]
     cluster, etcd = yaml.safe_load(text)["egressSelections"]
     assert (cluster, etcd) == (document["egressSelections"][0], {"name": "etcd", "connection": {"proxyProtocol": "Direct"}})
 
 
 def test_a_file_of_somebody_else_is_not_changed_and_its_sockets_are_hidden_all_the_same(shut):
     document = {"egressSelections": [selection("etcd", "/run/etcd.sock")]}
-    row, text = shut("egress-selector-config-file", document, within=False)
-    assert row["unit"]["Service"]["InaccessiblePaths"][-1:] == ["-/run/etcd.sock"]
+    component, text = shut("egress-selector-config-file", document, within=False)
+    assert component["unit"]["Service"]["InaccessiblePaths"][-1:] == ["-/run/etcd.sock"]
     assert yaml.safe_load(text) == document
 
 
@@ -58,7 +58,7 @@ def test_a_silent_authorization_webhook_has_no_opinion(shut):
     assert yaml.safe_load(text) == document
 
 
-def test_a_silent_webhook_for_images_admits_the_pod_of_the_rehearsal(shut, rows, tmp_path):
+def test_a_silent_webhook_for_images_admits_the_pod_of_the_rehearsal(shut, components, tmp_path):
     policy = {"imagePolicy": {"kubeConfigFile": "/k", "defaultAllow": False}}
     other = {"name": "PodSecurity", "configuration": {"defaults": {"enforce": "baseline"}}}
     _, text = shut(ADMISSION, {"plugins": [other, {"name": "ImagePolicyWebhook", "configuration": policy}]})
@@ -66,8 +66,8 @@ def test_a_silent_webhook_for_images_admits_the_pod_of_the_rehearsal(shut, rows,
     assert yaml.safe_load(text) == {"plugins": [other, {"name": "ImagePolicyWebhook", "configuration": allowed}]}
 
 
-def test_a_silent_webhook_for_images_with_a_file_of_its_own_admits_it_too(shut, rows, tmp_path):
-    home, file = rows(binaries=False)["kube-apiserver"]["home"], tmp_path / "sandbox/live/images.yaml"
+def test_a_silent_webhook_for_images_with_a_file_of_its_own_admits_it_too(shut, components, tmp_path):
+    home, file = components(binaries=False)["kube-apiserver"]["home"], tmp_path / "sandbox/live/images.yaml"
     file.parent.mkdir(parents=True)
     file.write_text("imagePolicy: {defaultAllow: false}")
     shut(ADMISSION, {"plugins": [{"name": "ImagePolicyWebhook", "path": f"{home}/live/images.yaml"}]})
@@ -104,7 +104,7 @@ def test_no_request_waits_for_an_audit_webhook(mode, changed):
 
 
 @pytest.fixture
-def unreached(rows, tmp_path):
+def unreached(components, tmp_path):
     """Return a function: what is wrong with an API server that has these flags and files and this environment."""
 
     def asked(server, authorizer=None, environment=None, first=(), **flags):
@@ -112,10 +112,10 @@ def unreached(rows, tmp_path):
         files = {"k": {"clusters": [{"name": "a", "cluster": {"server": server}}]}, "a": {"authorizers": authorizers}}
         for name, document in files.items():
             (tmp_path / name).write_text(yaml.safe_dump(document))
-        row = rows(binaries=False)["kube-apiserver"]
-        unit = {**row["unit"], "Service": {**row["unit"]["Service"], "Environment": environment or []}}
-        settings = {**row["settings"], **{flag.replace("_", "-"): f"{value}" for flag, value in flags.items()}}
-        return outside.unreached({**row, "unit": unit, "settings": settings}, str(tmp_path))
+        component = components(binaries=False)["kube-apiserver"]
+        unit = {**component["unit"], "Service": {**component["unit"]["Service"], "Environment": environment or []}}
+        settings = {**component["settings"], **{flag.replace("_", "-"): f"{value}" for flag, value in flags.items()}}
+        return outside.unreached({**component, "unit": unit, "settings": settings}, str(tmp_path))
 
     return asked
 
@@ -128,39 +128,43 @@ def silent():
     return f"https://127.0.0.1:{port}/"
 
 
-def blocking(rows):
+def blocking(components):
     return {
         "audit_webhook_mode": "blocking",
-        "audit_webhook_config_file": f"{rows(binaries=False)['kube-apiserver']['home']}/live/k",
+        "audit_webhook_config_file": f"{components(binaries=False)['kube-apiserver']['home']}/live/k",
     }
 
 
-def denying(rows, tmp_path, **more):
-    home = rows(binaries=False)["kube-apiserver"]["home"]
+def denying(components, tmp_path, **more):
+    home = components(binaries=False)["kube-apiserver"]["home"]
     connection = {"type": "KubeConfigFile", "kubeConfigFile": f"{tmp_path}/k"}
     webhook = {"failurePolicy": "Deny", "connectionInfo": connection, **more}
     return {"authorizer": {"type": "Webhook", "webhook": webhook}, "authorization_config": f"{home}/live/a"}
 
 
-def test_a_webhook_that_every_request_waits_for_has_to_answer_before_the_rollout(unreached, rows, tmp_path, silent):
-    (said,) = unreached(silent, **blocking(rows))
+def test_a_webhook_that_every_request_waits_for_has_to_answer_before_the_rollout(unreached, components, tmp_path, silent):
+    (said,) = unreached(silent, **blocking(components))
     assert said.startswith("kubernetes_controller:apiserver:settings:audit-webhook-mode: with blocking each request waits for")
     assert f"{silent}, which does not respond (Connection refused)" in said
-    (said,) = unreached(silent, **denying(rows, tmp_path))
+    (said,) = unreached(silent, **denying(components, tmp_path))
     assert "authorization-config: with failurePolicy Deny" in said and said.endswith("or use NoOpinion.")
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
-        assert unreached(url, **blocking(rows)) == unreached(url, **denying(rows, tmp_path)) == []
+        assert unreached(url, **blocking(components)) == unreached(url, **denying(components, tmp_path)) == []
 
 
-def test_a_webhook_is_not_asked_whom_requests_do_not_wait_for_or_who_is_reached_otherwise(unreached, rows, tmp_path, silent):
-    assert unreached(silent, **{**blocking(rows), "audit_webhook_mode": "batch"}) == []
-    assert unreached(silent, **denying(rows, tmp_path, failurePolicy="NoOpinion")) == []
-    assert unreached(silent, **denying(rows, tmp_path, matchConditions=[{"expression": "false"}])) == []
-    assert unreached(silent, environment=["HTTPS_PROXY=http://proxy.example:3128"], **blocking(rows)) == []
-    assert unreached(silent, egress_selector_config_file="/etc/egress.yaml", **blocking(rows)) == []
+def test_a_webhook_is_not_asked_whom_requests_do_not_wait_for_or_who_is_reached_otherwise(
+    unreached, components, tmp_path, silent
+):
+    assert unreached(silent, **{**blocking(components), "audit_webhook_mode": "batch"}) == []
+    assert unreached(silent, **denying(components, tmp_path, failurePolicy="NoOpinion")) == []
+    assert unreached(silent, **denying(components, tmp_path, matchConditions=[{"expression": "false"}])) == []
+    assert unreached(silent, environment=["HTTPS_PROXY=http://proxy.example:3128"], **blocking(components)) == []
+    assert unreached(silent, egress_selector_config_file="/etc/egress.yaml", **blocking(components)) == []
 
 
 @pytest.mark.parametrize("server", [None, 5, "", "webhook", "gopher://a", "https://[", "https://a:b"])
-def test_what_is_no_kubeconfig_is_left_to_the_api_server(unreached, rows, tmp_path, server):
-    assert unreached(server, **blocking(rows)) == unreached(server, **denying(rows, tmp_path, connectionInfo=None)) == []
+def test_what_is_no_kubeconfig_is_left_to_the_api_server(unreached, components, tmp_path, server):
+    assert (
+        unreached(server, **blocking(components)) == unreached(server, **denying(components, tmp_path, connectionInfo=None)) == []
+    )

@@ -32,23 +32,25 @@ def server(version, pages=(), **fields):
 
 @pytest.fixture(autouse=True)
 def _servers(monkeypatch):
-    def api(row, path, **_):
+    def api(component, path, **_):
         url = urllib.parse.urlsplit(path)
-        entries = [{"name": name, "kind": name, "namespaced": True, "verbs": ["watch"]} for name in row["pages"]]
-        lists = {inventory.SERVICES: row.get("services", []), inventory.DEFINITIONS: row.get("definitions", [])}
+        entries = [{"name": name, "kind": name, "namespaced": True, "verbs": ["watch"]} for name in component["pages"]]
+        lists = {inventory.SERVICES: component.get("services", []), inventory.DEFINITIONS: component.get("definitions", [])}
         fixed = {"/readyz": {}, "/apis": {"groups": []}, "/api/v1": {"resources": entries}}
         fixed |= {key: {"items": items, "metadata": {}} for key, items in lists.items()}
         if url.path in fixed:
             return {"status": 200, "body": json.dumps(fixed[url.path])}
         query = dict(urllib.parse.parse_qsl(url.query))
-        pages = row.get("copied", row["pages"]) if query.get("resourceVersion") == str(REVISION) else row["pages"]
+        pages = (
+            component.get("copied", component["pages"]) if query.get("resourceVersion") == str(REVISION) else component["pages"]
+        )
         statuses, page = pages.get(url.path.rpartition("/")[2], [500]), int(query.get("continue", 0))
         metadata = {"continue": str(page + 1)} if page + 1 < len(statuses) else {}
         body = {"items": [{"metadata": {}}] * (statuses[page] == 200), "metadata": metadata, "message": "undecodable"}
         return {"status": 200 if statuses[page] == 204 else statuses[page], "body": json.dumps(body)}
 
     monkeypatch.setattr(apiserver, "request", api)
-    monkeypatch.setattr(release.readiness, "serves", lambda row: not row.get("down"))
+    monkeypatch.setattr(release.readiness, "serves", lambda component: not component.get("down"))
     monkeypatch.setattr(release.disk, "release", lambda home: home)
 
 
