@@ -8,7 +8,7 @@ from tests.support import ROOT, needs
 
 
 def test_missing_program_ends_the_run_with_one_line(tmp_path):
-    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "tests/unit/model/test_globs.py"]
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "tests/unit/model/util/test_globs.py"]
     process = subprocess.run(command, cwd=ROOT, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
     (line,) = (process.stdout + process.stderr).strip().splitlines()
     assert process.returncode and "not in PATH: openssl." in line

@@ -31,7 +31,7 @@ areas:
       machine/generation/store.py: [prune]
       machine/generation/binaries.py: [stale]
     tests:
-      - tests/unit/model/test_backup_rules.py
+      - tests/unit/model/backups/test_backup_rules.py
       - tests/privileged/test_backup_files.py
       - tests/privileged/test_generation.py
       - tests/functional/test_states.py
