@@ -1,1 +1,1 @@
-"""What every area uses: files, programs, the network and Salt, one mechanism for each. It knows nothing of Kubernetes."""
+"""This package has what the master and the machines both use: files, programs, the network, Salt and waiting."""

@@ -1,4 +1,4 @@
-"""Encryption by the program age, which also knows SSH keys and plugins."""
+"""Encrypt and decrypt with the program age, which also knows SSH keys and plugins."""
 
 import contextlib
 import os
@@ -73,7 +73,7 @@ def _readable(identity: str) -> Iterator[tuple[str, list[int]]]:
 def _running(
     arguments: list[str], failure: str, stdin: IO[bytes] | int, stdout: IO[bytes] | int, handles: Sequence[int] = ()
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """If age fails, that is the cause of whatever the block raises."""
+    """Run age during the block. If age fails, that is the cause of whatever the block raises."""
     if not is_installed():
         raise FormulaError(f"{failure}: {MISSING}")
     with tempfile.TemporaryFile() as errors:
@@ -95,7 +95,7 @@ def _running(
 
 
 def _reason(output: str) -> str:
-    """What age says of an identity file may quote it."""
+    """Return age's error without secrets. What it says of an identity file may quote that file."""
     reasons = {
         "no identity matched": "it was encrypted for another key",
         "passphrase": "a passphrase cannot be entered here; decrypt the file or the identity first",

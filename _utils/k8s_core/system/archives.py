@@ -1,4 +1,4 @@
-"""The tar archives of backups."""
+"""Write and read the tar archives of backups."""
 
 import contextlib
 import io

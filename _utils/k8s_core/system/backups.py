@@ -1,4 +1,4 @@
-"""A directory with backups, on the master or on a controller. Both write and prune by these functions."""
+"""Manage a directory with backups, on the master or on a controller. Both write and prune by these functions."""
 
 import contextlib
 import glob

@@ -1,4 +1,4 @@
-"""Calendar events of systemd (systemd.time(7)), evaluated by systemd itself in this machine's time zone."""
+"""Let systemd evaluate calendar events (systemd.time(7)) in this machine's time zone."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""Checksums of binaries, remembered as long as size, time and inode of the file stay the same."""
+"""Compute checksums of binaries, and remember each as long as size, time and inode of the file stay the same."""
 
 import hashlib
 import os

@@ -25,11 +25,11 @@ from typing import ParamSpec, TypedDict, TypeVar
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Credentials, CutOff, Failed, finish
 
-TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy node
+TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy machine
 MOST_MIB = 4  # that it may say; the longest --help has 150 KB
 NICE = 10  # a tenth of the weight of what serves; with 19 a question starved beside six busy processes
 LIMITS = {resource.RLIMIT_CORE: 0, resource.RLIMIT_FSIZE: 64 << 20}  # bytes
-# Errors of a busy node, which say nothing of the file.
+# Errors of a busy machine, which say nothing of the file.
 PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ETXTBSY)
 # TEST-NET-1: an address that no host has.
 NOWHERE = "192.0.2.1"

@@ -192,7 +192,7 @@ class Destination:
         return {entry["Name"]: entry["Size"] for entry in json.loads(listing or "[]") if backup.NAME.match(entry["Name"])}
 
     def _open_to_the_master(self) -> None:
-        """The timer of release 1.0.0 wrote its copies for root alone."""
+        """Let the master read the copies. The timer of release 1.0.0 wrote them for root alone."""
         directory = self._rclone.local_path
         for name in filter(backup.is_ours, os.listdir(directory) if os.path.isdir(directory) else ()):
             path = os.path.join(directory, name)

@@ -1,4 +1,4 @@
-"""The local network segment: routes, and which machines claim an address (ARP, RFC 826; neighbor discovery, RFC 4861)."""
+"""Query the local network segment: routes, and which machines claim an address (ARP, RFC 826; neighbor discovery, RFC 4861)."""
 
 import ipaddress
 import json

@@ -31,7 +31,7 @@ Outcome = Mapping[str, Any]  # a state's ``comment``, and what else differs from
 
 def state(subject: str = "") -> Callable[[Callable[..., Outcome]], Callable[..., Outcome]]:
     """
-    Decorate a state of a node: give the job to its components, and complete its outcome. In a test run, changes make the
+    Decorate a machine's state: give the job to its components, and complete its outcome. In a test run, changes make the
     result None. An error fails the state, with a comment that begins with ``subject``, in which ``{name}`` is the state's.
     """
 

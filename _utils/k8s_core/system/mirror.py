@@ -1,5 +1,5 @@
 """
-Get the file of a release: from a mirror, from the master's file server, or from where it lies on this node already.
+Get the file of a release: from a mirror, from the master's file server, or from where it lies on this machine already.
 
 A download is bounded in size and time, and stops before the disk runs out of space. A login comes from the ``.netrc`` of the
 minion's user and a proxy from its environment, as ``requests`` has it.
@@ -80,7 +80,7 @@ def pin(download: Download) -> tuple[str, str]:
 
 
 def at_hand(download: Download) -> str | None:
-    """Return the path of the file if somebody put it on this node, and it has the pinned checksum."""
+    """Return the path of the file if somebody put it on this machine, and it has the pinned checksum."""
     path = os.path.join(download["directory"], os.path.basename(download["source"]))
     if not download["checksum"] or not os.path.isfile(path):
         return None
@@ -136,9 +136,9 @@ def published(download: Download) -> tuple[str, str]:
 
 def fetch(download: Download, path: str) -> None:
     """
-    Write the file to ``path``: the one on this node if it has the pinned checksum, otherwise the mirror's.
+    Write the file to ``path``: the one on this machine if it has the pinned checksum, otherwise the mirror's.
 
-    Raises FormulaError that names the pillar key, and OSError for what this node's disk refuses.
+    Raises FormulaError that names the pillar key, and OSError for what this machine's disk refuses.
     """
     if local := at_hand(download):
         shutil.copyfile(local, path)

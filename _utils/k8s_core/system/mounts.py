@@ -1,4 +1,4 @@
-"""Mounts that this machine declares. A mount point is still a directory when nothing is mounted on it."""
+"""Find the mounts that this machine declares. A mount point is still a directory when nothing is mounted on it."""
 
 import glob
 import os

@@ -21,7 +21,7 @@ _FACTS = contextvars.ContextVar[dict[Hashable, Any]]("facts")
 
 @contextlib.contextmanager
 def once() -> Iterator[None]:
-    """Also a decorator. An inner block shares the facts of the outer one."""
+    """Keep observations within this block or decorated function. An inner block shares the facts of the outer one."""
     token = _FACTS.set(facts())
     try:
         yield

@@ -44,7 +44,7 @@ def at(place: Place, needs_quorum: bool = False) -> Outage | None:
 
 
 def at_url(url: str, needs_quorum: bool = False) -> Outage | None:
-    """Like ``at``, for a URL. One that is invalid is left to its client."""
+    """Return what ``at`` does, for a URL. One that is invalid is left to its client."""
     with suppress(ValueError):
         return at(net.place(url), needs_quorum)
     return None

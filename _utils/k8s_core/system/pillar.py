@@ -96,7 +96,7 @@ def valid(job: Job, fresh: bool = False, pillar: Mapping[str, Any] | None = None
 
 
 def components(job: Job, fresh: bool = False) -> Components:
-    """Return this node's components (see ``load``); {} if the pillar is not in order, which other checks report."""
+    """Return this controller's components (see ``load``); {} if the pillar is not in order, which other checks report."""
     return job.bind(cast(Components, load(job, fresh=fresh).get("components", {})))
 
 
@@ -106,7 +106,7 @@ def remotes(job: Job) -> dict[str, Any]:
 
 
 def api_server(job: Job) -> Component:
-    """Return this node's API server; raise FormulaError if none is declared here."""
+    """Return this controller's API server; raise FormulaError if none is declared here."""
     api = components(job).get("kube-apiserver")
     if not api:
         raise FormulaError("no API server of the formula is declared here")
@@ -172,11 +172,11 @@ def used(job: Job, present: Mapping[str, Any], share: str) -> UsedPillar:
     }
 
 
-def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
+def forget(opts: Mapping[str, Any], minions: Collection[str]) -> bool:
     """
     Empty the master's pillar cache for minions, if it has one (``pillar_cache: True``), and return whether it has.
 
-    nodes
+    minions
         Minion ids (list); the master's own id is one, too.
 
     What the master hands out is part of the pillar: from such a cache nobody would get it before an hour has passed. If Salt
@@ -188,7 +188,7 @@ def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
     cache = salt.cache.factory(opts, driver=opts.get("pillar.cache_driver"))
     bank = "pillar_compile" if tuple(salt.version.__version_info__[:2]) >= OWN_BANK else "pillar"
     for key in cache.list(bank):
-        if key in nodes or key.rpartition(":")[0] in nodes:  # MINION or MINION:PILLARENV
+        if key in minions or key.rpartition(":")[0] in minions:  # MINION or MINION:PILLARENV
             cache.flush(bank, key)
     return True
 
@@ -228,14 +228,14 @@ def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], 
         defaults = job.functions["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
         return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
-    node = None if of_cluster or job.opts.get("__role") == "master" else _node(job)
+    facts = None if of_cluster or job.opts.get("__role") == "master" else _facts(job)
     try:
         with understood():
             defaults = TABLE.completed(defaults)
-            if node is None:
+            if facts is None:
                 return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=job.minion))
             declared = _declared(pillar)
-            cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, node)
+            cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, facts)
             remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + cfg["notes"]
             return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists)}
     except ConfigError as exc:
@@ -248,7 +248,7 @@ def _declared(pillar: Mapping[str, Any]) -> Any:
     return with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
 
 
-def _node(job: Job) -> dict[str, Any]:
+def _facts(job: Job) -> dict[str, Any]:
     """Return the facts of this minion, as ``resolve`` takes them."""
     return {"id": job.minion, "arch": salt_minion.architecture(job), "interfaces": salt_minion.interfaces(job)}
 

@@ -1,4 +1,4 @@
-"""What systemd and /proc know of a process, and how systemd restarts one."""
+"""Ask systemd and /proc about a process, and let systemd restart one."""
 
 import ipaddress
 import os
@@ -51,7 +51,7 @@ class Listener(NamedTuple):
 
 @observations.observed
 def of_unit(name: str) -> Process:
-    """``name`` is without ``.service``."""
+    """Return what systemd knows of a unit. ``name`` is without ``.service``."""
     shown = properties(systemctl("show", f"{name}.service", "-p", PROPERTIES))
     pid, since = int(shown.get("MainPID", 0)), int(shown.get("ExecMainStartTimestampMonotonic", 0) or 0)
     return Process(
@@ -69,7 +69,7 @@ def of_unit(name: str) -> Process:
 
 
 def is_of_unit(pid: int, name: str) -> bool:
-    """Also ask the process's cgroup, because systemd may have restarted the unit since it was observed."""
+    """Tell whether a process belongs to a unit. Its cgroup counts, too: the unit may have restarted since it was observed."""
     cgroups = files.text(f"/proc/{pid}/cgroup").splitlines()
     return pid == of_unit(name).pid or any(cgroup.endswith(f"/{name}.service") for cgroup in cgroups)
 

@@ -1,4 +1,4 @@
-"""The program rclone, with the remotes of the pillar."""
+"""Run the program rclone, with the remotes of the pillar."""
 
 import configparser
 import functools

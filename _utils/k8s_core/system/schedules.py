@@ -14,7 +14,7 @@ from k8s_core.system import calendar
 
 
 def check(value: object) -> str:
-    """Like ``oncalendar.check``. Raises Invalid, a ValueError."""
+    """Check a schedule as ``oncalendar.check`` does, and with this machine's knowledge. Raises Invalid, a ValueError."""
     now = time.time()
     yesterday = datetime.datetime.fromtimestamp(now, datetime.timezone.utc).date() - datetime.timedelta(1)  # in any zone
     schedule = oncalendar.check(value, yesterday)

@@ -1,4 +1,4 @@
-"""The formula's Python files on a machine, and whether they are those of the file server."""
+"""List the formula's Python files on a machine, and compare them with those of the file server."""
 
 import glob
 import hashlib

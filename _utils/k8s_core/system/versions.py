@@ -1,4 +1,4 @@
-"""The versions of what the formula runs on, for a bug report."""
+"""Collect the versions of what the formula runs on, for a bug report."""
 
 import platform
 

@@ -1,1 +1,1 @@
-"""How a backup is taken, recorded and transferred."""
+"""This package takes, records and transfers backups on a controller."""

@@ -1,4 +1,4 @@
-"""The master's part of backups as a controller keeps it: encrypted, with a plain list of the fingerprints of its keys."""
+"""Keep the master's part of backups on a controller: encrypted, with a plain list of the fingerprints of its keys."""
 
 import hashlib
 import json
@@ -18,7 +18,7 @@ def path(conf_dir: str) -> str:
 
 
 def digest(conf_dir: str) -> str:
-    """Return by what the master knows the content of its part; "" if this node has none, or a damaged one."""
+    """Return by what the master knows the content of its part; "" if this controller has none, or a damaged one."""
     return str(_read(conf_dir)[1].get("content", ""))
 
 

@@ -1,5 +1,5 @@
 """
-Install the program of scheduled backups: a copy of the node's core, run by Salt's Python.
+Install the program of scheduled backups: a copy of the machine's core, run by Salt's Python.
 
 A copy, because a sync or a cleared cache of the minion must not change or break what runs at night.
 """
@@ -79,13 +79,13 @@ def check_tools(recipients: list[str], destination: str, rclone_config: str) -> 
 
 
 def _python() -> str:
-    """An update of Salt may bring another minor release of Python, so the name without one lasts longer."""
+    """Return the path of Salt's Python, without its minor release if possible: an update of Salt may bring another."""
     lasting = os.path.join(os.path.dirname(sys.executable), "python3")
     return lasting if os.path.exists(lasting) and os.path.samefile(lasting, sys.executable) else sys.executable
 
 
 def _archive() -> bytes:
-    """The same code gives the same bytes."""
+    """Return the zipped core. The same code gives the same bytes."""
     paths = [*CORE.glob("*.py"), *(path for package in PACKAGES for path in (CORE / package).rglob("*.py"))]
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as archive:

@@ -1,4 +1,4 @@
-"""What the controllers and the master tell each other of scheduled tasks, by keys in etcd. A restore keeps them."""
+"""Read and write the keys in etcd by which controllers and master tell each other of scheduled tasks. A restore keeps them."""
 
 import json
 from collections.abc import Sequence
@@ -28,12 +28,12 @@ def read(component: Component) -> dict[str, Entry]:
 
 
 def write(component: Component, name: str, entry: Entry, servers: Sequence[str] = ()) -> None:
-    """The entry is an argument of a process, so it must not be secret. ``servers`` are asked instead of all."""
+    """Write an entry to etcd, or only to ``servers``. It becomes an argument of a process, so it must not be secret."""
     _ask(component, ["put", tasks.key(component["turn"]["key"]) + name, json.dumps(entry)], servers)
 
 
 def _ask(component: Component, arguments: list[str], servers: Sequence[str] = ()) -> Any:
-    """Given all servers at once, etcdctl would pick one, even if that is cut off."""
+    """Ask one server after another. Given all at once, etcdctl would pick one, even if that is cut off."""
     access, reason = etcdctl.whole(component), ""
     for url in servers or etcdctl.own_first(component, access):
         try:

@@ -1,4 +1,4 @@
-"""The health of scheduled tasks as a controller sees it: its own backups, and what the master has published of its tasks."""
+"""Check the scheduled tasks from a controller: its own backups, and what the master has published of its tasks."""
 
 import os
 import time
@@ -24,7 +24,7 @@ BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
 
 
 def read(cfg: ControllerConfig) -> dict[str, Entry]:
-    """Raises FormulaError if etcd is silent."""
+    """Return the records of the scheduled tasks. Raises FormulaError if etcd is silent."""
     return records.read(_client(cfg))
 
 
@@ -92,8 +92,8 @@ def _checks(
             )
             finding = finding or Finding(Cause.BACKUP_FAILED, detail, str(entry.get("node")))
         yield f"last {name}", Check(_describe(name, state, entry, now), finding)
-        node = str(entries[records.FAILED].get("node")) if name == tasks.BACKUP else ""
-        if finding := tasks.failure_finding(name, state, now, node):
+        controller = str(entries[records.FAILED].get("node")) if name == tasks.BACKUP else ""
+        if finding := tasks.failure_finding(name, state, now, controller):
             yield f"last {name} attempt", Check(finding.detail, finding)
     declared, proven = cfg["backups"], entries[records.PROVEN]
     if declared["schedule"] and (declared["recipients"] or proven):
@@ -109,7 +109,7 @@ def _task(cfg: ControllerConfig, succeeded: float, scheduled: float, now: float)
 
 
 def _lacks_keys(cfg: ControllerConfig, taken: Entry) -> bool:
-    """The timer of release 1.0.0 recorded such a backup as a success. So does the present one until recipients are declared."""
+    """Tell whether a backup that was recorded as a success has no keys, as in release 1.0.0, or without recipients."""
     is_complete = not taken or backup.is_complete(os.path.basename(str(taken.get("file"))))
     return bool(cfg["backups"]["recipients"]) and not is_complete and _client(cfg)["job"].has_master
 
@@ -126,7 +126,7 @@ def _describe(name: str, state: Task, entry: Entry, now: float) -> str:
 
 
 def _proof(proven: Entry, max_age_h: float, now: float) -> Check:
-    """With a ``max_age_h`` of 0, any age passes."""
+    """Check the age of the last proven backup. With a ``max_age_h`` of 0, any age passes."""
     advice = "Prove the newest: `salt-run k8s_rollout.drill identity=FILE`"
     message = f"{(now - proven['at']) / HOUR_S:.1f} h old: {proven.get('file')}" if proven else "none was proven yet"
     if not max_age_h or now - tasks.start(proven.get("at", 0), _scheduled_at(), now) <= max_age_h * HOUR_S:

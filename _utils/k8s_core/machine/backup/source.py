@@ -1,4 +1,4 @@
-"""The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
+"""Take the snapshot of a backup, for the master and for the timer: choose the member, and find out whose data it has."""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -97,7 +97,7 @@ def _out_of_step(component: Component, access: etcdctl.Access, revisions: Mappin
 
 
 def _probe(component: Component, access: etcdctl.Access) -> SnapshotSource | str:
-    """A member serves a linearizable read only within a quorum, and only when it has all that was committed before."""
+    """Return a member as a source, or why it is none. It serves a linearizable read only in a quorum, and with all commits."""
     (url,) = etcdctl.servers(access)
     if reason := etcdctl.closed(url):
         return f"{url}: {reason}"

@@ -1,5 +1,5 @@
 """
-A scheduled backup: the program that kubernetes-backup.timer starts on every controller. It needs neither master nor minion.
+Take a scheduled backup. kubernetes-backup.timer starts this on every controller, and it needs neither master nor minion.
 
 The first controller takes the backup. Each other one looks a little later whether that succeeded, and otherwise takes it.
 """
@@ -80,7 +80,7 @@ def main(conf_dir: str, masterless: bool = False) -> int:
 
 
 def record_kill(conf_dir: str, result: str) -> None:
-    """``result`` is systemd's word for how the service ended."""
+    """Record that the backup was killed. ``result`` is systemd's word for how the service ended."""
     with suppress(CommandExecutionError):
         ScheduledBackup(conf_dir, _settings(conf_dir), masterless=False).record(
             records.FAILED, error=f"It was killed ({result})."
@@ -102,7 +102,7 @@ class ScheduledBackup:
         self.activity = "taking the snapshot"
 
     def run(self, began: float) -> None:
-        """A backup with a flaw is still stored and copied. The error for it comes last."""
+        """Take, store and upload a backup. One with a flaw is still stored and copied, and its error comes last."""
         declared = self._declared
         mounts.require(declared["directory"], f"{KEY}:directory")
         os.makedirs(declared["directory"], mode=0o700, exist_ok=True)
@@ -181,7 +181,7 @@ def _settings(conf_dir: str) -> Settings:
 
 
 def _was_taken(settings: Settings, since: float) -> bool:
-    """A backup that is dated in the future comes from a wrong clock. If it counted, there would be none until then."""
+    """Tell whether another controller has taken the backup. One dated in the future would block all until then."""
     with suppress(CommandExecutionError):
         taken = records.read(settings["client"])[records.TAKEN]
         return taken.get("node") != settings["node"] and bool(since <= taken.get("at", 0) <= time.time() + tasks.AHEAD_S)

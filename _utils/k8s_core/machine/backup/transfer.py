@@ -1,4 +1,4 @@
-"""A controller's end of a transfer. ``master.backup.transfer`` describes the channels."""
+"""This is a controller's end of a transfer. ``master.backup.transfer`` describes the channels."""
 
 import base64
 import glob
@@ -27,7 +27,7 @@ PRIVATE_KEY = "/run/kubernetes-backup.key"
 
 
 def public_key() -> str:
-    """The private key never leaves this node, and lasts until it reboots."""
+    """Return the key for transfers. Its private key never leaves this controller, and lasts until it reboots."""
     if not files.text(PRIVATE_KEY):
         files.write(PRIVATE_KEY, sealed.new_key().hex())
     return sealed.public(bytes.fromhex(files.text(PRIVATE_KEY)))
@@ -76,7 +76,7 @@ def give(job: Job, order: Order) -> dict[str, Any]:
 
 def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
     """
-    Prepare to receive the file ``target``, and return how many of its bytes this node has (``offset``).
+    Prepare to receive the file ``target``, and return how many of its bytes this controller has (``offset``).
 
     The partial file is named by its checksum in the directory ``partial``. So a later command continues with it.
     """
@@ -136,7 +136,7 @@ def clear(path: str) -> None:
 
 
 def _push(job: Job, path: str, name: str) -> bool:
-    """With the minion's default of 256 KiB for a request, most of the time goes into authenticating requests."""
+    """Send a file to the master in large requests. With the default of 256 KiB, most time goes into authenticating them."""
     usual = job.opts["file_buffer_size"]
     job.opts["file_buffer_size"] = max(usual, PUSH_BYTES)
     try:
@@ -180,5 +180,5 @@ def directory(components: Components) -> str:
 
 
 def snapshot_path(components: Components, order: Order) -> str:
-    """Return the path of the snapshot on this node, in a directory of root's alone."""
+    """Return the path of the snapshot on this controller, in a directory of root's alone."""
     return os.path.join(directory(components), f"{PREFIX}{order['name']}.db")

@@ -1,1 +1,1 @@
-"""How a controller reaches its components, the other controllers, etcd and the master."""
+"""This package lets a machine reach its components, the other controllers, etcd and the master."""

@@ -1,4 +1,4 @@
-"""The client of this node's API server: identity, timeouts, retries, paging and errors."""
+"""This is the client of the API server, with its identity, timeouts, retries, paging and errors."""
 
 import contextlib
 import functools
@@ -186,7 +186,7 @@ def peek(api: Instance, path: str) -> Object | None:
 
 
 def is_ready(api: Instance, check: str = "") -> bool:
-    """``check`` is one of /readyz, with a leading slash."""
+    """Tell whether the API server is ready. ``check`` is one of /readyz, with a leading slash."""
     with suppress(OSError):
         return request(api, f"/readyz{check}", probe=True)["status"] == 200
     return False

@@ -1,4 +1,4 @@
-"""The client of etcd: ``etcdctl`` with this node's live or declared identity, its timeouts, paging and errors."""
+"""This is the client of etcd: ``etcdctl`` with this controller's live or declared identity, timeouts, paging and errors."""
 
 import base64
 import errno
@@ -43,7 +43,7 @@ class EtcdError(FormulaError):
 
 
 class PermissionDenied(EtcdError):
-    """etcd has authentication enabled, and the user of this node's certificate lacks a permission."""
+    """etcd has authentication enabled, and the user of this controller's certificate lacks a permission."""
 
 
 class KeyValue(NamedTuple):
@@ -54,7 +54,7 @@ class KeyValue(NamedTuple):
 
 def environment(component: Component, directory: str | None = None) -> Access:
     """
-    Return the access of this node's API server, or for etcd that of its member. Raises FormulaError if there is none.
+    Return the access of this controller's API server, or for etcd that of its member. Raises FormulaError if there is none.
 
     ``directory`` has the component's drafted or prepared generation. Without it, and for other components, the live one
     counts, or during an adoption the predecessor.
@@ -97,8 +97,8 @@ def whole(component: Component, directory: str | None = None) -> Access:
     """
     Return the access to the cluster through any member that responds.
 
-    For etcd, ``environment`` has only this node's member, which may be about to restart: the restart lock has to outlive it. One
-    whose generation is only prepared (``directory``) is no member yet, or has no vote, so only the others are used.
+    For etcd, ``environment`` has only this controller's member, which may be about to restart: the restart lock has to outlive
+    it. One whose generation is only prepared (``directory``) is no member yet, or has no vote, so only the others are used.
     """
     access = environment(component, directory)
     if component["name"] != "etcd":
@@ -118,7 +118,7 @@ def neighbours(etcd: Component) -> list[str]:
 
 
 def own_first(component: Component, access: Access) -> list[str]:
-    """Return the servers, that of this node first."""
+    """Return the servers, that of this controller first."""
     return sorted(servers(access), key=lambda url: net.host(url) != component["address"])
 
 
@@ -321,7 +321,8 @@ def closed(server: str) -> str | None:
 
 def greeting(server: str, access: Access, timeout_s: float = 1) -> tuple[https.Greeting, str]:
     """
-    Return the result of ``https.greet`` with this node's identity. A member that is not ready listens, and does not respond.
+    Return the result of ``https.greet`` with this controller's identity. A member that is not ready listens, and does not
+    respond.
     """
     parts, pair = urllib.parse.urlsplit(server), (access["ETCDCTL_CERT"], access["ETCDCTL_KEY"])
     return https.greet(parts.hostname or "", parts.port or 2379, access["ETCDCTL_CACERT"], pair, timeout_s)

@@ -18,21 +18,21 @@ class Neighbour(NamedTuple):
 
     release: str | None = None  # None if it is not known
     clock: float | None = None  # its ``Date``, in seconds since the epoch
-    here: float = 0  # this node's clock then
+    here: float = 0  # this controller's clock then
     serves: bool = False  # it responded at all
     message: str = ""  # why not
 
     @property
     def behind_s(self) -> float:
-        """By how many seconds its clock is behind this node's; 0 if it is not known."""
+        """Return by how many seconds its clock is behind this controller's; 0 if that is not known."""
         return 0 if self.clock is None else self.here - self.clock - 0.5  # a ``Date`` is known to the second only
 
 
 def neighbours(component: Component, directory: str | None = None) -> dict[str, Neighbour]:
     """
-    Query the other controllers' API servers in parallel, with this node's front proxy identity, and return them by minion.
+    Query the other controllers' API servers in parallel, with this controller's front proxy identity, and return them by minion.
 
-    ``directory`` has the API server's declared generation, for a node on which none is live yet.
+    ``directory`` has the API server's declared generation, for a controller on which none is live yet.
     """
     access = _access(component, directory)
     if access is None:

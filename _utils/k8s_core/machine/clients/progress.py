@@ -1,4 +1,4 @@
-"""Progress events, by which the master learns of a change before its job returns."""
+"""Send progress events, by which the master learns of a change before its job returns."""
 
 import os
 from typing import Any

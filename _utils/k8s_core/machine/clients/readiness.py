@@ -1,4 +1,4 @@
-"""Ask a component of this node, at the address and port that its live flags bind."""
+"""Ask a component of this controller, at the address and port that its live flags bind."""
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.machine.generation import disk, live
@@ -55,7 +55,8 @@ def serves(component: Component, timeout_s: float = 0) -> bool:
 
 def foreign_serves(component: Component, directory: str) -> bool:
     """
-    Tell whether a process that this formula did not start serves at the declared port, on the node's address or the loopback.
+    Tell whether a process that this formula did not start serves at the declared port, on the controller's address or the
+    loopback.
 
     Any status below 500 counts, as it may expect other clients. ``directory`` is the prepared generation, with the identity for
     etcd.

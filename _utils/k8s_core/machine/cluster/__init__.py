@@ -1,1 +1,1 @@
-"""What is stored in Kubernetes: objects, certificate requests, encrypted data and the identity of the cluster."""
+"""This package reads and changes what Kubernetes stores: objects, certificate requests, encrypted data and its identity."""

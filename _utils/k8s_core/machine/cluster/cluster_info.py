@@ -1,4 +1,4 @@
-"""The CAs in the ConfigMap ``kube-public/cluster-info``, by which ``kubeadm join`` and others come to trust a cluster."""
+"""Manage the CAs in the ConfigMap ``kube-public/cluster-info``, by which ``kubeadm join`` and others trust a cluster."""
 
 import base64
 import glob

@@ -1,4 +1,4 @@
-"""CertificateSigningRequests that are approved and wait for a signature, and the answer to one."""
+"""List the approved CertificateSigningRequests that wait for a signature, and answer one."""
 
 import base64
 from typing import Any

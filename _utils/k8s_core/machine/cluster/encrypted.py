@@ -1,4 +1,4 @@
-"""What etcd really holds: objects that an old key encrypted, and how to rewrite them."""
+"""Find the objects in etcd that an old key has encrypted, and rewrite them."""
 
 import time
 import urllib.parse
@@ -45,7 +45,7 @@ WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers th
 
 
 def live(job: Job) -> dict[str, Any]:
-    """Return what this node's API server encrypts with; see ``k8s_encryption.live``."""
+    """Return what this controller's API server encrypts with; see ``k8s_encryption.live``."""
     cfg = pillar.valid(job, fresh=True)
     api = _api(cfg["components"])
     providers, named = configuration.flat(configured(api)), configuration.named(cfg["encryption"])

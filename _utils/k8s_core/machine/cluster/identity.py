@@ -1,5 +1,5 @@
 """
-The identity of the data that a component serves: the UID of the namespace ``kube-system``, and etcd's cluster id.
+Track the identity of the data that a component serves: the UID of the namespace ``kube-system``, and etcd's cluster id.
 
 Each good generation is remembered with it. The preflight asks what is declared, the gate asks what runs; a generation that
 serves other data, or none, is refused. The ids of etcd prove less than the UID: an empty cluster has the ids of the previous one
@@ -31,7 +31,8 @@ Identity = dict[str, Any]  # what is known of the data: see ``remembered`` and `
 def remembered(component: Component) -> Identity:
     """
     Return whose data the good generation of a component serves: ``kube_system``, ``etcd_cluster``, of etcd also ``member`` and
-    ``data_dir``; what is not known is missing. What the node does not remember itself is taken from the mark of the cluster.
+    ``data_dir``; what is not known is missing. What the controller does not remember itself is taken from the mark of the
+    cluster.
     """
     marked = _known(cluster_mark.mark(component), "kube_system", "etcd_cluster")
     return {**marked, **files.load(os.path.join(component["home"], FILE))}
@@ -64,7 +65,7 @@ def is_known(component: Component) -> bool:
 
 
 def renumber(component: Component) -> None:
-    """Forget etcd's ids of the cluster and of this node's member, and the revision, because a restore changes them."""
+    """Forget etcd's ids of the cluster and of this controller's member, and the revision, because a restore changes them."""
     revision.forget(component)
     path = os.path.join(component["home"], FILE)
     known = files.load(path)
@@ -117,7 +118,7 @@ def _prefix(component: Component, directory: str | None = None) -> str:
 
 def _is_empty(component: Component) -> bool:
     """
-    Tell whether this node's etcd lacks the namespace kube-system under the prefix of the live API server.
+    Tell whether this controller's etcd lacks the namespace kube-system under the prefix of the live API server.
 
     All that was written before counts, so one that has not caught up yet is waited for; a learner cannot be asked so, and gives
     no response.
@@ -143,7 +144,7 @@ def access_of(flags: Settings) -> etcdctl.Access:
 
 
 def ask_etcd(component: Component, directory: str | None = None) -> Identity:
-    """Ask etcd, as a generation of this node does, for its cluster ids and the namespace kube-system (see ``ask``)."""
+    """Ask etcd, as a generation of this controller does, for its cluster ids and the namespace kube-system (see ``ask``)."""
     try:
         access = etcdctl.environment(component, directory)
     except CommandExecutionError as exc:
@@ -173,7 +174,7 @@ def _known(identity: Identity, *names: str) -> Identity:
 
 
 def _uid_by_api(component: Component) -> str | None:
-    """Return the UID of kube-system as this node's API server tells it, or None."""
+    """Return the UID of kube-system as this controller's API server tells it, or None."""
     uid: str | None = (apiserver.peek(component, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
     return uid
 

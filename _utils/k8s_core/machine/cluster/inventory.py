@@ -1,4 +1,4 @@
-"""Which resources an API server stores, and at which paths. Names are as in an EncryptionConfiguration: ``deployments.apps``."""
+"""List the resources that an API server stores. Names are as in an EncryptionConfiguration: ``deployments.apps``."""
 
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
@@ -18,7 +18,7 @@ class ApiResources(NamedTuple):
 
 
 def of(client: Client) -> ApiResources:
-    """Custom resources come from their definitions, as discovery lists them only a while after a start. Raises ApiError."""
+    """Return the resources; custom ones by their definitions, as discovery lags after a start. Raises ApiError."""
     external = aggregated(client)
     built_in: dict[str, Resource] = {}
     # The data may still have the APIService of a version that another release served, which is not found.

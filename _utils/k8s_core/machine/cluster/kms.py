@@ -1,4 +1,4 @@
-"""The keys of a KMS v2 provider. It rotates them by itself under one name, so the name does not tell an object's key."""
+"""Identify the keys of a KMS v2 provider. It rotates them under one name, so the name does not tell an object's key."""
 
 import hashlib
 import re
@@ -35,7 +35,7 @@ def in_use(api: Component, name: str, since: float) -> str:
 
 
 def _last_reported(api: Component, name: str) -> tuple[float, str]:
-    """Return when the plugin last told this node's API server its key, and the fingerprint of that."""
+    """Return when the plugin last told this controller's API server its key, and the fingerprint of that."""
     samples = []
     for labels, when in KEY_METRIC.findall(apiserver.Client(api).send("/metrics")["body"]):
         known = dict(re.findall(r'(\w+)="([^"]*)"', labels))

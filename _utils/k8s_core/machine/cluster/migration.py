@@ -29,7 +29,7 @@ MAX_ERRORS = 10  # for each resource: behind a webhook that is down, every objec
 
 
 def migrate(api: Component, test: bool) -> Migration:
-    """Raises FormulaError if the API server cannot list its resources."""
+    """Migrate all stored objects. Raises FormulaError if the API server cannot list its resources."""
     result: Migration = {"migrated": [], "rewritten": [], "warnings": [], "errors": []}
     with Client(api, encrypted.TRIES, quote=False) as client:
         paths = _collections(client)

@@ -1,4 +1,4 @@
-"""The Nodes of the cluster: their state, labels and taints, and the eviction of their pods."""
+"""Read the cluster's Nodes, set their labels and taints, and evict their pods."""
 
 import json
 import re
@@ -130,7 +130,7 @@ def delete(api: Instance, name: str) -> None:
 
 
 def _cordon(client: Client, name: str) -> None:
-    """Only server-side apply records its manager on an object that has no such records yet."""
+    """Cordon a Node by server-side apply. Only that records its manager on an object that has no such records yet."""
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {"unschedulable": True}}
     path = f"{NODES}/{name}?fieldManager={node_schema.CORDON_MANAGER}&force=true"
     client.call(path, "PATCH", node, content_type="application/apply-patch+yaml")

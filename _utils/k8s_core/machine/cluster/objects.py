@@ -1,4 +1,4 @@
-"""The few objects that a cluster needs from its installer, compared and applied through this node's API server."""
+"""Compare and apply the few objects that a cluster needs from its installer, through this controller's API server."""
 
 import json
 import urllib.parse
@@ -36,7 +36,7 @@ def apply(api: Instance, document: dict[str, Any]) -> None:
 
 
 def _declared(document: dict[str, Any]) -> dict[str, Any]:
-    """The rules of an aggregated role belong to the controller manager, although manifests usually have ``rules: []``."""
+    """Return what the formula manages of a manifest. The rules of an aggregated role belong to the controller manager."""
     is_aggregated = document["kind"] == "ClusterRole" and document.get("aggregationRule")
     return {key: value for key, value in document.items() if not (is_aggregated and key == "rules")}
 

@@ -1,4 +1,4 @@
-"""What an attacker may have left in a cluster, for the operator to review."""
+"""List what an attacker may have left in a cluster, for the operator to review."""
 
 from k8s_core.machine.clients import apiserver
 from k8s_core.model.config.types import Instance

@@ -2,8 +2,8 @@
 Notice that etcd's data have gone back in time.
 
 An old copy of the data has the cluster's identity, and its revision catches up as soon as clients write to it. So before and
-after each change, and in each survey, a node writes a marker key and saves the revision of that write as its checkpoint. A copy
-from before never has that write, however long it has been serving.
+after each change, and in each survey, a controller writes a marker key and saves the revision of that write as its checkpoint. A
+copy from before never has that write, however long it has been serving.
 """
 
 import json

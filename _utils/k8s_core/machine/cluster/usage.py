@@ -1,4 +1,4 @@
-"""What this node's API server knows of the clients that another minor release could break."""
+"""Ask this controller's API server about the clients that another minor release could break."""
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.clients import apiserver, readiness
@@ -11,7 +11,7 @@ from k8s_core.model.config.types import Component, Components
 
 
 def collect(api: Component) -> upgrade.ApiUsage:
-    """Raises FormulaError if the API server cannot be asked."""
+    """Return what the API server knows of its clients. Raises FormulaError if it cannot be asked."""
     if not readiness.serves(api):
         raise FormulaError("it is not ready")
     with apiserver.Client(api, encrypted.TRIES) as client:
@@ -21,7 +21,7 @@ def collect(api: Component) -> upgrade.ApiUsage:
 
 
 def refusals(changing: Components) -> list[str]:
-    """For the preflight. An API server that cannot be asked refuses nothing, as the change may be its repair."""
+    """Return why clients forbid another minor release. A silent API server refuses nothing: the change may repair it."""
     api = changing.get(API)
     live = disk.release(api["home"]) if api else None
     if api and live and minor(live) != minor(api["release"]) and api["mode"] == "automatic":

@@ -1,4 +1,4 @@
-"""The pods on nodes, and the workloads that own them."""
+"""List the pods on nodes, and the workloads that own them."""
 
 import collections
 import time

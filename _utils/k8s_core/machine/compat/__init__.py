@@ -1,1 +1,1 @@
-"""Keeps the execution modules of release 0.1.0 working: converts their arguments and results to and from those of the core."""
+"""This package keeps the execution modules of release 0.1.0 working: it converts their arguments and results."""

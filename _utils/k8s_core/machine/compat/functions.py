@@ -63,11 +63,11 @@ def process(name: str) -> dict[str, Any]:
     return {**facts, "substate": substate or "unknown"}
 
 
-def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict[str, Any] | None) -> tuple[Declared, list[str]]:
+def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], facts: dict[str, Any] | None) -> tuple[Declared, list[str]]:
     declared, unread = normalise.read(declared)
     config, incomplete = merge.over(defaults, normalise.without(declared, unread))
     errors = normalise.sentences(unread, incomplete, consistency.of_keys(config))
-    return config, errors or (consistency.of_controller(config, node, is_declared=True) if node else [])
+    return config, errors or (consistency.of_controller(config, facts, is_declared=True) if facts else [])
 
 
 def is_etcd_leader(job: Job) -> bool:

@@ -1,1 +1,1 @@
-"""etcd as etcd tells it: its members, their data, and snapshots."""
+"""This package asks and changes etcd: its members, their data, and snapshots."""

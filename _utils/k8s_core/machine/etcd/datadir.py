@@ -1,4 +1,4 @@
-"""The data directories of etcd on this node: whose data they hold, and which of them this formula did not create."""
+"""Inspect etcd's data directories on this controller: whose data they hold, and which of them this formula did not create."""
 
 import glob
 import os
@@ -27,7 +27,7 @@ VARIABLES = re.compile(r"^EnvironmentFile=-?(\S+)", re.MULTILINE)
 
 def unclaimed(etcd: Component) -> str | None:
     """
-    Return an error if data that this formula did not create keep this node from starting a member.
+    Return an error if data that this formula did not create keep this controller from starting a member.
 
     If a generation of etcd is live here, or the cluster is known to exist, other checks apply.
     """

@@ -1,5 +1,5 @@
 """
-Replace the data of this node's etcd member. The old data are moved aside, and never deleted.
+Replace the data of this controller's etcd member. The old data are moved aside, and never deleted.
 
 They go beside the data directory, so that a move is a rename, or inside it if it is a mount. A note records the progress, so an
 interrupted run resumes.
@@ -131,8 +131,8 @@ def _move(source: str, target: str, place: str, whole: bool = False) -> None:
     """
     Move the entries of a directory within its file system. Unless ``whole``, only etcd's own leave the data's ``place``.
 
-    If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It exited, but left a
-    directory in the data's place, which goes out of the way.
+    If the controller was powered off in the middle of an exchange, systemd has started etcd where no data were. It exited, but
+    left a directory in the data's place, which goes out of the way.
     """
     owners.make(target, "0700")
     for entry in sorted(os.listdir(source)) if os.path.isdir(source) else ():  # it is gone when all was moved
@@ -146,7 +146,7 @@ def _move(source: str, target: str, place: str, whole: bool = False) -> None:
 
 
 def _account(etcd: Component, place: str) -> run.Credentials:
-    """Return the owner of a data directory. On a bare node this is etcd's account, or nobody if it does not exist yet."""
+    """Return the owner of a data directory. On a bare machine this is etcd's account, or nobody if it does not exist yet."""
     status = os.stat(place)
     if status.st_uid:
         return run.Credentials(status.st_uid, status.st_gid)

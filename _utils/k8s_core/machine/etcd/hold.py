@@ -1,4 +1,4 @@
-"""The note of a restore on this node. It says how far that is, and holds the node against all other changes."""
+"""Keep the note of a restore on this controller. It says how far the restore is, and blocks all other changes meanwhile."""
 
 import json
 import os
@@ -16,19 +16,19 @@ DISARM_S = 30  # members that have just started may be slow
 
 
 def last_note(components: Components) -> restore.RestoreNote:
-    """Return the progress of the last restore on this node, for the master."""
+    """Return the progress of the last restore on this controller, for the master."""
     progress = files.load(os.path.join(components["etcd"]["home"], NOTE)) if "etcd" in components else {}
     return cast(restore.RestoreNote, {key: value for key, value in progress.items() if key != "backup"})
 
 
 def refuse_if_held(components: Components) -> None:
-    """Raise FormulaError while only a restore may start this node's components, or move its data."""
+    """Raise FormulaError while only a restore may start this controller's components, or move its data."""
     if error := restore.refusal(last_note(components)):
         raise FormulaError(error)
 
 
 def noted(etcd: Component, name: str) -> dict[str, Any]:
-    """Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and other recorded facts."""
+    """Return the progress of a restore here: ``step`` (ready, aside, in; missing before), and other recorded facts."""
     progress = files.load(os.path.join(etcd["home"], NOTE))
     return progress if progress.get("name") == name else {"name": name}
 

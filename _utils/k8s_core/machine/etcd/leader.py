@@ -1,4 +1,4 @@
-"""Whether this node's member of etcd leads, and how it hands that over."""
+"""Find out whether this controller's member of etcd leads, and hand that over."""
 
 from typing import Any
 
@@ -15,12 +15,12 @@ FOLLOWERS_S, POLL_S = 3, 0.1
 
 
 def leads(etcd: Component) -> bool:
-    """False also if that is not known."""
+    """Tell whether this controller's member is known to be the leader."""
     return any(map(_leads, own_statuses(etcd).values()))
 
 
 def is_isolated(etcd: Component) -> bool:
-    """Tell whether this node's member responds, and knows no leader."""
+    """Tell whether this controller's member responds, and knows no leader."""
     return any(not status.get("leader") for status in own_statuses(etcd).values())
 
 
@@ -37,7 +37,7 @@ def wait_for_followers_to_stop(etcd: Component) -> None:
 
 def hand_over(etcd: Component) -> str | None:
     """
-    Let another member lead if this node's does. Returns that member (str, hex), or None if this one did not lead.
+    Let another member lead if this controller's does. Returns that member (str, hex), or None if this one did not lead.
 
     A leader that stops hands over by itself, but is gone a tenth of a second later. What a member that has not heard of
     it by then passes on to the old leader is lost, and the API returns 500 for that write after 7 s. A leader that
@@ -62,7 +62,7 @@ def transfer(etcd: Component, access: etcdctl.Access, candidates: list[str]) -> 
 
 
 def own_statuses(etcd: Component) -> dict[str, dict[str, Any]]:
-    """Return the status of this node's member, by URL. The live flags may name one where it listens only after its restart."""
+    """Return the status of the local member, by URL. The live flags may name one where it listens only after its restart."""
     with suppress(CommandExecutionError):  # nothing is live
         return etcdctl.statuses(etcd, etcdctl.environment(etcd))
     return {}

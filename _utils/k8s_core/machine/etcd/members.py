@@ -1,4 +1,4 @@
-"""The members of a managed etcd, as etcd itself lists them, and how a member without data starts."""
+"""Change the members of a managed etcd, as etcd itself lists them, and let a member without data start."""
 
 import os
 import time
@@ -40,7 +40,7 @@ def ids(etcd: Component) -> dict[str, str]:
 
 
 def own_peers(etcd: Component) -> list[str]:
-    """Return the peer URLs by which the other members know this node's; [] if that cannot be asked."""
+    """Return the peer URLs by which the other members know this controller's; [] if that cannot be asked."""
     with suppress(CommandExecutionError):
         for member in survey.survey(etcd)["members"] or []:
             if etcd["address"] in transition.addresses(member):
@@ -88,7 +88,7 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
 
 
 def pending_change(etcd: Component, directory: str) -> How | None:
-    """Return the change that awaits this node's member in a running cluster. Raises FormulaError if it must not join."""
+    """Return the change that awaits this controller's member in a running cluster. Raises FormulaError if it must not join."""
     if etcd["name"] != "etcd":
         return None
     if not datadir.has_data(etcd) and not first_start.forbidden(_me(etcd), cluster_mark.mark(etcd), time.time()):
@@ -112,7 +112,7 @@ def pending_change(etcd: Component, directory: str) -> How | None:
 
 def complete(etcd: Component, tell: Callable[[str], Any]) -> list[MembershipChange]:
     """
-    Make and return the changes that this node's member awaits once it serves: its new address, and a learner's promotion.
+    Make and return the changes that this controller's member awaits once it serves: its new address, and a learner's promotion.
 
     Raises FormulaError if etcd does not accept one of them in time.
     """
@@ -165,12 +165,12 @@ def planned(etcd: Component, cluster: MemberSurvey) -> list[MembershipChange]:
 
 
 def _own(etcd: Component, cluster: MemberSurvey) -> list[MembershipChange]:
-    """Return the changes that are left for this node's member, which is there."""
+    """Return the changes that are left for this controller's member, which is there."""
     return [change for change in planned(etcd, cluster) if change.how in ("move", "vote") and change.minion == etcd["minion"]]
 
 
 def _hand_over(etcd: Component, change: MembershipChange, cluster: MemberSurvey, access: etcdctl.Access) -> None:
-    """If the member that is to leave is the leader, let another one lead. It may be on another node."""
+    """Let another member lead if the one that is to leave is the leader. That may be on another controller."""
     stay = [voter["id"] for voter in cluster["members"] or [] if not voter["learner"] and voter["id"] != change.member]
     for url, response in cluster["asked"].items():
         if (
@@ -182,7 +182,7 @@ def _hand_over(etcd: Component, change: MembershipChange, cluster: MemberSurvey,
 
 
 def _position(etcd: Component) -> tuple[int, int]:
-    """Return the progress of this node's member: in the log, and in bytes."""
+    """Return the progress of this controller's member: in the log, and in bytes."""
     statuses = leader.own_statuses(etcd)
     return max(((status.get("raftIndex", 0), status.get("dbSize", 0)) for status in statuses.values()), default=(0, 0))
 

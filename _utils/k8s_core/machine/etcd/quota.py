@@ -33,7 +33,7 @@ def too_small(component: Component) -> list[str]:
 
 
 def ask(component: Component, everybody: bool = True) -> list[space.Usage]:
-    """Return the usage of each member that responds, or only of this node's; [] also if this node has no identity for etcd."""
+    """Return the usage of each member that responds, or only of the local one; [] also without an identity for etcd."""
     try:
         access = etcdctl.whole(component) if everybody else etcdctl.environment(component)
     except CommandExecutionError as exc:
@@ -64,7 +64,7 @@ def outlook(component: Component) -> tuple[space.Remedy, str]:
 
 
 def state(component: Component) -> tuple[bool, str] | None:
-    """Return whether this node's member accepts writes, and a message on its size; None without a response."""
+    """Return whether this controller's member accepts writes, and a message on its size; None without a response."""
     return next(map(space.assess, ask(component, everybody=False)), None)
 
 
@@ -94,6 +94,6 @@ def compact(component: Component) -> None:
 
 
 def defragment(component: Component) -> None:
-    """Defragment this node's member, which does not respond meanwhile."""
+    """Defragment this controller's member, which does not respond meanwhile."""
     access = etcdctl.environment(component)
     etcdctl.ask(component, ["defrag"], etcdctl.at(access, etcdctl.servers(access)[0]), timeout_s=MOST_S)

@@ -19,11 +19,11 @@ SILENCE_S = 45  # an etcd that elects a leader, or a member that starts, is back
 
 
 class LockHeld(FormulaError):
-    """Another node has the restart lock."""
+    """Another controller has the restart lock."""
 
 
 class LockLost(FormulaError):
-    """The lease of the restart lock has expired, so another node may have it."""
+    """The lease of the restart lock has expired, so another controller may have it."""
 
 
 class Holder(run.Companion):
@@ -40,8 +40,8 @@ class Holder(run.Companion):
         """
         Raise LockLost unless it still holds the lock. Call this right before an interruption.
 
-        etcd is asked, because a node that was frozen goes on before the program notices that its lease has expired. Where etcd
-        cannot be asked, a program that outlives another lease still holds the lock.
+        etcd is asked, because a controller that was frozen goes on before the program notices that its lease has expired. Where
+        etcd cannot be asked, a program that outlives another lease still holds the lock.
         """
         exists = True
         for _ in waiting.attempts(self._component["turn"]["ttl_s"] + POLL_S, 1):
@@ -70,8 +70,8 @@ def acquire(component: Component, directory: str | None = None) -> Holder:
     """
     Acquire the restart lock within the pillar's timeout, and tell the master meanwhile who holds it. Raises FormulaError.
 
-    The returned program holds the lock until it exits, which it does if this node is cut off from etcd until the lease expires.
-    ``directory`` is the prepared generation during an adoption, when nothing is live yet.
+    The returned program holds the lock until it exits, which it does if this controller is cut off from etcd until the lease
+    expires. ``directory`` is the prepared generation during an adoption, when nothing is live yet.
     """
     holder = Holder(component, directory)
     try:

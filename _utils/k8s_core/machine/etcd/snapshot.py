@@ -1,4 +1,4 @@
-"""Snapshots of etcd's data: a copy for a rehearsal, and one to keep from before an upgrade."""
+"""Take snapshots of etcd's data: a copy for a rehearsal, and one to keep from before an upgrade."""
 
 import contextlib
 import glob
@@ -48,8 +48,9 @@ def save(
     """
     Save a snapshot as root's file ``target``, in an existing directory, and return that path.
 
-    It comes from ``server``, or else from any member, this node's first. With ``directory``, it has the data that this prepared
-    generation will read. ``max_mib`` limits the copy for a rehearsal. Unless it is ``verified``, damage shows only in a restore.
+    It comes from ``server``, or else from any member, this controller's first. With ``directory``, it has the data that this
+    prepared generation will read. ``max_mib`` limits the copy for a rehearsal. Unless it is ``verified``, damage shows only in a
+    restore.
 
     Raises FormulaError if the data are too large, Unanswered if etcd gives no snapshot, and etcdctl.PermissionDenied.
     """

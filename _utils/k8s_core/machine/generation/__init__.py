@@ -1,1 +1,1 @@
-"""Generations: everything that decides how a component behaves, in one directory named by its digest."""
+"""This package manages generations: all that decides how a component behaves, in one directory named by its digest."""

@@ -1,5 +1,5 @@
 """
-A component that runs but was not started by this formula.
+Keep the record of a predecessor: a component that runs, but was not started by this formula.
 
 ``k8s_rollout.adopt`` records it as the predecessor. Until the adoption is finished, the record stands in for a good generation
 where there is none: a rollback starts it again.

@@ -196,7 +196,7 @@ def remove(paths: list[str]) -> None:
 
 
 def traces(downloads: list[Download]) -> list[str]:
-    """Return the paths of all releases that the formula fetched on this node, and of the links to them."""
+    """Return the paths of all releases that the formula fetched on this machine, and of the links to them."""
     releases = [path for top in sorted({download["release_dir"] for download in downloads}) for path in _releases(top)]
     links = sorted(path for download in downloads for path in download["links"])
     prefixes = tuple(f"{release}/" for release in releases)

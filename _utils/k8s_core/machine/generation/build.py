@@ -35,7 +35,7 @@ NO_TEXT = "missing, or not a text."
 
 
 def digest(component: Component) -> str:
-    """Raises FormulaError with the pillar key or file that is missing; NotYetAvailable if an earlier step creates it."""
+    """Return the declared digest. Raises FormulaError for a missing key or file; NotYetAvailable if a step creates it."""
     return disk.digest_of(contents(component))
 
 

@@ -8,14 +8,14 @@ from k8s_core.system import files
 
 
 def mark(component: Component) -> Mark:
-    """Return the mark as etcd or the API server of this node knows it, or {}. The cluster exists if master or node says so."""
+    """Return the mark as the local etcd or API server knows it, or {}. The cluster exists if master or controller says so."""
     of_master = parsed((component["job"].pillar.get(component["pki"]["pillar"]) or {}).get(FILE))
-    of_node = parsed(files.text(_kept(component)))
-    if FOUNDED not in (of_master.get("state"), of_node.get("state")):
-        return of_master or of_node
-    since = (of_node if of_node.get("state") == FOUNDED else of_master).get("since")
-    of_node = {key: value for key, value in of_node.items() if not of_master or key not in PLACES}
-    return {**of_node, **of_master, "state": FOUNDED, "since": since}
+    own = parsed(files.text(_kept(component)))
+    if FOUNDED not in (of_master.get("state"), own.get("state")):
+        return of_master or own
+    since = (own if own.get("state") == FOUNDED else of_master).get("since")
+    own = {key: value for key, value in own.items() if not of_master or key not in PLACES}
+    return {**own, **of_master, "state": FOUNDED, "since": since}
 
 
 def newcomers(component: Component) -> list[str]:
@@ -70,7 +70,7 @@ def keep(component: Component, **facts: str | None) -> bool:
 
 
 def renumber(component: Component) -> None:
-    """Note on this node that its cluster is restored; see ``restored``."""
+    """Note on this controller that its cluster is restored; see ``restored``."""
     known = parsed(files.text(_kept(component)))
     wanted = restored(known, controllers(component))
     if known and known != wanted:

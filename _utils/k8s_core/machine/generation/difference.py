@@ -1,4 +1,4 @@
-"""What differs between the declared generation and the live one, in words fit for an operator."""
+"""Describe what differs between the declared generation and the live one, in words fit for an operator."""
 
 import difflib
 import re

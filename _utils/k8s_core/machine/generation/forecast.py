@@ -70,7 +70,7 @@ def _names(due: list[dict[str, Any]]) -> list[str]:
 
 
 def _forecast(component: Component) -> dict[str, Any]:
-    """Return what the master tells a test run of this node's files; {} for a real run."""
+    """Return what the master tells a test run of this controller's files; {} for a real run."""
     return component["job"].pillar.get(COMING, {}).get(component["minion"], {}) if component["job"].test else {}
 
 

@@ -1,4 +1,4 @@
-"""The keys that controllers use: a node reads their fingerprints from its live generations, and the master collects them."""
+"""Read the fingerprints of the keys that a controller's live generations use. The master collects them."""
 
 import os
 
@@ -13,7 +13,7 @@ from k8s_core.system.pki import fingerprints
 
 
 def in_use(components: Components) -> InUse:
-    """Return the fingerprints of this node's keys. Files that do not come from the master's directory are left out."""
+    """Return the fingerprints of this controller's keys. Files that do not come from the master's directory are left out."""
     encryption: dict[str, str] = {}
     trusted: dict[str, set[str]] = {}
     for component in components.values():

@@ -1,4 +1,4 @@
-"""What the live generation of a component says of it: its flags, address, unit and leader lease."""
+"""Read a component's flags, address, unit and leader lease from its live generation."""
 
 import os
 import urllib.parse
@@ -13,7 +13,7 @@ from k8s_core.model.util import net
 
 
 def own_urls(etcd: Instance, flags: Settings) -> list[str]:
-    """Return the URLs at which this node's member can be asked: for one of all addresses, the node's own."""
+    """Return the URLs at which this controller's member can be asked: for one of all addresses, the controller's own."""
     urls = []
     for url in filter(None, flags.get("listen-client-urls", "").split(",")):
         parts = urllib.parse.urlsplit(url)
@@ -75,7 +75,7 @@ def client_pair(flags: Settings) -> tuple[str, str] | None:
 def authority(component: Instance, flags: Settings) -> str | None:
     """
     Return the CA file to verify the component against; None if it makes its own certificate, and for controller manager and
-    scheduler: theirs is valid for no name of the node, so the gate compares it with the live one.
+    scheduler: theirs is valid for no name of the controller, so the gate compares it with the live one.
     """
     if component["name"] == "etcd":
         return str(flags["trusted-ca-file"])

@@ -1,5 +1,5 @@
 """
-Owners and modes: what is live belongs to the account that runs it.
+Check and fix owners and modes: what is live belongs to the account that runs it.
 
 Generations belong to root; their mode and group say who reads them. Everybody may pass the directories above them. So
 generations of several accounts can lie side by side, and no promotion, rollback or kill locks one of them out. The

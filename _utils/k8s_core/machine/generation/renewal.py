@@ -1,4 +1,4 @@
-"""A generation with the live settings and renewed certificates, for a component that does not get its declared one."""
+"""Make a generation with the live settings and renewed certificates, for a component that does not get its declared one."""
 
 import functools
 import os

@@ -1,4 +1,4 @@
-"""The text of a generation's ``start`` script and systemd unit."""
+"""Render a generation's ``start`` script and systemd unit."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The systemd unit and the process of a component, compared with its live generation."""
+"""Compare a component's systemd unit and process with its live generation."""
 
 import os
 

@@ -1,1 +1,1 @@
-"""A node with a kubelet: its files, its machine, and one change from the restart to the rollback."""
+"""This package manages a node: its files, its machine, and one change from the restart to the rollback."""

@@ -1,4 +1,4 @@
-"""The address ranges that a pod network has set up on this machine. They outlast the Node that they were assigned to."""
+"""Find the address ranges that a pod network has set up on this machine. They outlast the Node that they were assigned to."""
 
 import os
 import re

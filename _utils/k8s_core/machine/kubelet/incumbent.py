@@ -1,4 +1,4 @@
-"""What another installer's kubelet runs with. No value that may be a secret leaves the node."""
+"""Read what another installer's kubelet runs with. No value that may be a secret leaves the node."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""The kernel settings that a kubelet needs, which runtime.sls makes."""
+"""Check the kernel settings that a kubelet needs, which runtime.sls makes."""
 
 import glob
 import os

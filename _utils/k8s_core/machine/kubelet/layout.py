@@ -33,7 +33,7 @@ LOCK = "/run/kubernetes-node.lock"
 
 @contextlib.contextmanager
 def locked() -> Iterator[None]:
-    """The job of a master that was killed goes on, and the next one waits for it."""
+    """Hold the lock of this node's files. The job of a master that was killed goes on, and the next one waits for it."""
     with open(LOCK, "w", encoding="ascii", opener=files.private) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
@@ -152,7 +152,7 @@ def has_new_authorities() -> bool:
 
 
 def put_credentials(texts: Mapping[str, str]) -> None:
-    """A kubelet that was set up by hand is taken to run with the CAs that are in place."""
+    """Put the credentials in place. A kubelet that was set up by hand is assumed to run with the present CAs."""
     if not os.path.exists(TRUST):
         os.makedirs(HOME, exist_ok=True)
         files.write(TRUST, trust())

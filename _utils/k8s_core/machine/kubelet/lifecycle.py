@@ -30,7 +30,7 @@ UNDELIVERED = (
 
 
 def fetch(downloads: Sequence[Download]) -> None:
-    """Raises FormulaError."""
+    """Download the node's programs. Raises FormulaError."""
     for download in downloads:
         binaries.fix_permissions(download)
         if binaries.missing(download):
@@ -240,7 +240,7 @@ def _run(job: Job, name: str, expected: registration.Expectation, timeout_s: flo
 
 
 def _activate(name: str) -> dict[str, str]:
-    """What an interrupted change left may be of the live or of the good generation, so both count as previous."""
+    """Put a generation in place. An interrupted change may leave files of the live or the good one, so both are previous."""
     previous = [texts for texts in (layout.read("good"), layout.read("live")) if texts]
     was_interrupted = os.path.exists(layout.ACTIVATING)
     texts, known = layout.stored(name), {file for former in previous for file in former}

@@ -1,4 +1,4 @@
-"""What a node reports of itself. The master decides what speaks against a change."""
+"""Build a node's report of itself. The master decides what speaks against a change."""
 
 import glob
 import os
@@ -39,11 +39,12 @@ class Needs(TypedDict):
 
 @observations.once()
 def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Download]]) -> Machine:
-    """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
+    """Describe this machine, without a pillar, which would cost the master much. ``downloads`` is by architecture."""
     live, links = layout.read("live"), disk.links(layout.HOME)
     own = runtime(question["socket"], question.get("adopts_runtime", False))  # a question of release 1.1 lacks that
     arch, lacking = salt_minion.architecture(job), needs(job, question)
-    rows = [row for row in downloads.get(arch, []) if own["managed"] or row["name"] not in node_schema.RUNTIME_PROGRAMS]
+    unmanaged = () if own["managed"] else node_schema.RUNTIME_PROGRAMS
+    wanted = [download for download in downloads.get(arch, []) if download["name"] not in unmanaged]
     good, facts, unprepared = layout.read("good"), surroundings.facts(job), _unprepared(own, lacking, question["ipv6"])
     manifests = [layout.manifest(texts) for texts in (live, good)]
     runtime_units = ["containerd"] if node_schema.RUNTIME_CONFIG in live else []
@@ -73,7 +74,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "default_handler": handlers.default(files.text(layout.RUNTIME_CONFIG)),
         "stacks_profiles": kernel.stacks_profiles(),
         "package_lock": surroundings.package_lock() if unprepared else "",
-        "untrusted": next(filter(None, [files.untrusted(layout.HOME), *map(binaries.untrusted, rows), lacking["error"]]), ""),
+        "untrusted": next(filter(None, [files.untrusted(layout.HOME), *map(binaries.untrusted, wanted), lacking["error"]]), ""),
         "foreign": other,
         "foreign_settings": incumbent.settings() if other else {},
         "foreign_server": incumbent.server() if other else "",
@@ -81,7 +82,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "unprepared": unprepared,
         "has_plugin_update": plugins.has_update(),
-        "downloads": [row["name"] for row in rows if _needs_fetch(row)],
+        "downloads": [download["name"] for download in wanted if _needs_fetch(download)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,
         "unfinished": links["live"] != links["good"],
@@ -150,21 +151,21 @@ def _unprepared(own: Runtime, lacking: Needs, ipv6: bool) -> list[str]:
 
 
 def _advertised() -> list[str]:
-    """A kernel that forwards drops the routes that it has learned from routers, unless ``accept_ra`` is 2."""
+    """Return the interfaces that would lose their routes from routers: forwarding drops them unless ``accept_ra`` is 2."""
     routes = [line.split() for line in files.text("/proc/net/ipv6_route").splitlines()]
     interfaces = {route[9] for route in routes if route[1] == "00" and int(route[8], 16) & RTF_ADDRCONF}
     return sorted(name for name in interfaces if files.text(f"/proc/sys/net/ipv6/conf/{name}/accept_ra").strip() == "1")
 
 
 def _runs(unit: str, directory: str | None) -> bool:
-    """A binary that was replaced under the same name shows as deleted."""
+    """Tell whether a unit runs the binary in ``directory``. One that was replaced under its name shows as deleted."""
     process = processes.of_unit(unit)
     is_current = not directory or process.binary == os.path.realpath(f"{directory}/{unit}")
     return process.state == "active" and process.enabled and is_current
 
 
 def _server_error(url: str) -> str:
-    """Any response counts: the node may have no CA yet."""
+    """Return why an API server does not respond. Any response counts, because the node may have no CA yet."""
     host, port = net.place(url)
     try:
         https.request(str(host), port or 443, "/livez", None)

@@ -1,4 +1,4 @@
-"""Whether kube-proxy has current rules. Its process and its /healthz look healthy even if it has never written one."""
+"""Check whether kube-proxy has current rules. Its process and its /healthz look healthy even if it has never written one."""
 
 import contextlib
 import http.client

@@ -1,5 +1,5 @@
 """
-Whether containerd still reaches the registries of a node's images. A test pod cannot show that, as its image is there already.
+Check whether containerd still reaches the registries of a node's images. A test pod cannot show that: its image is present.
 
 The requests go through the CRI, as the kubelet's do. They name an image that the node has, by its digest, so they download
 nothing, and move no tag.
@@ -49,8 +49,9 @@ def loss(socket: str) -> str:
 
 def _sample() -> dict[str, str]:
     """Return some images of each registry that containers use, as ``NAME@DIGEST`` by tag. An imported one has no such name."""
-    rows = [line.split() for line in containerd.ctr("images", "list").splitlines()[1:]]
-    digests, used = {row[0]: row[2] for row in rows if len(row) > 2}, {*containerd.ctr("containers", "list").split()}
+    images = [line.split() for line in containerd.ctr("images", "list").splitlines()[1:]]
+    digests = {columns[0]: columns[2] for columns in images if len(columns) > 2}
+    used = {*containerd.ctr("containers", "list").split()}
     registries: dict[str, list[tuple[str, str]]] = {}
     for tag in sorted(used & digests.keys()):
         if (image := f"{re.sub(r'(:[^/@]+)?(@.*)?$', '', tag)}@{digests[tag]}") in digests:

@@ -1,4 +1,4 @@
-"""What only the machine can tell of its kubelet, container runtime and kube-proxy, whoever has installed them."""
+"""Check what only the machine can tell of its kubelet, container runtime and kube-proxy, whoever has installed them."""
 
 import os
 import re

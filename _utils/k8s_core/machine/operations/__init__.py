@@ -1,1 +1,1 @@
-"""What a controller does on request beside a rollout: restore, drill, reboot, repair and departure."""
+"""This package has a controller's part in the commands beside a rollout: restore, drill, reboot, repair and removal."""

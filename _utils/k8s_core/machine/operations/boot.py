@@ -15,7 +15,7 @@ BOOT_ID = "/proc/sys/kernel/random/boot_id"
 REQUIRED = "/run/reboot-required"
 KERNELS, CONTAINER = "/boot/vmlinu[xz]-*", "/run/systemd/container"
 UNIT = "kubernetes-reboot"
-DRAINING = f"/run/{UNIT}.lock"  # locked by the job that drains this node, which outlives a master that is killed
+DRAINING = f"/run/{UNIT}.lock"  # locked by the job that drains this controller, which outlives a master that is killed
 UP = ("initializing", "starting", "running", "degraded", "maintenance")  # late in a shutdown, systemd does not respond
 DELAY_S = 2  # in which the job's response reaches the master
 
@@ -31,7 +31,10 @@ def status() -> BootStatus:
 
 
 def is_required() -> bool:
-    """Ubuntu leaves a file, Debian only with unattended-upgrades. Red Hat's and SUSE's tool answers with its exit status."""
+    """
+    Tell whether the operating system asks for a reboot. Ubuntu leaves a file, Debian only with unattended-upgrades. Red Hat's and
+    SUSE's tool answers with its exit status.
+    """
     if os.path.exists(REQUIRED):
         return True
     if shutil.which("needs-restarting"):
@@ -40,7 +43,7 @@ def is_required() -> bool:
 
 
 def _has_newer_kernel() -> bool:
-    """Only the running flavour counts. Debian also updates a kernel under the same name."""
+    """Tell whether the running flavour has a newer kernel. Debian also updates a kernel under the same name."""
     running, booted = os.uname().release, time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
     images = {os.path.basename(path).partition("-")[2]: path for path in glob.glob(KERNELS) if os.path.isfile(path)}
     flavour, version = _kernel(running)
@@ -55,7 +58,7 @@ def _kernel(release: str) -> tuple[str, list[list[int]]]:
 
 
 def reboot_worker(boot_id: str) -> None:
-    """The master has evicted its pods. A repeated call does nothing."""
+    """Reboot a worker whose pods the master has evicted. A repeated call does nothing."""
     if status() == {"boot_id": boot_id, "pending": False}:
         schedule([])
 

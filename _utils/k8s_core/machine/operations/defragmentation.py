@@ -17,7 +17,7 @@ MIN_SHARE, MIN_BYTES = 0.1, 16 * MIB
 
 
 def due(etcd: Component) -> Usage | None:
-    """Return the usage of this node's member if it has space to free. Raises FormulaError if it does not respond."""
+    """Return the usage of this controller's member if it has space to free. Raises FormulaError if it does not respond."""
     usages = quota.ask(etcd, everybody=False)
     if not usages:
         raise FormulaError(f"the member of etcd on this controller does not respond. {etcdctl.must_answer()}")
@@ -31,7 +31,7 @@ def is_worth_it(member: Usage) -> bool:
 
 def run(etcd: Component, before: Usage) -> str:
     """
-    Defragment this node's member under the restart lock, while another one leads. Returns a message on what was done.
+    Defragment this controller's member under the restart lock, while another one leads. Returns a message on what was done.
 
     A full etcd is compacted first, and its alarm is disarmed as soon as all members have free space. Raises FormulaError if
     another member is unhealthy, or if etcd accepts no writes afterwards.

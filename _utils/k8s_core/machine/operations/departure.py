@@ -1,4 +1,4 @@
-"""Controllers that leave: their members of etcd, and what the formula made on their machines."""
+"""Remove a controller: its member of etcd, and what the formula made on its machine."""
 
 import os
 import shutil
@@ -62,7 +62,8 @@ def settle(component: Component, release: bool) -> list[MembershipChange]:
 
 def own_member(etcd: Component) -> MembershipChange | None:
     """
-    Return the change by which this node's member leaves etcd; None if it is not a member, or with ``rollout:ignore: [quorum]``.
+    Return the change by which this controller's member leaves etcd; None if it is not a member, or with ``rollout:ignore:
+    [quorum]``.
 
     Raises FormulaError if it is the last one, if its loss would cost the quorum, or if that cannot be known.
     """
@@ -92,7 +93,7 @@ def own_member(etcd: Component) -> MembershipChange | None:
 
 
 def leave(component: Component) -> MembershipChange | None:
-    """Let this node's member leave etcd, under the restart lock. Returns and raises what ``own_member`` does."""
+    """Let this controller's member leave etcd, under the restart lock. Returns and raises what ``own_member`` does."""
     change = own_member(component)
     if change:
         _make(component, change)
@@ -101,7 +102,7 @@ def leave(component: Component) -> MembershipChange | None:
 
 def left(component: Component) -> dict[str, str]:
     """
-    Return what the formula made of a component on this node: {what: what is done to it}; {} for nothing. A component that the
+    Return what the formula made of a component here: {what: what is done to it}; {} for nothing. A component that the
     formula did not start has nothing.
     """
     if not disk.is_installed(component) and not _places(component):

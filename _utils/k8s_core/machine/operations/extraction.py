@@ -76,7 +76,7 @@ class _Backup:
         self.unreadable: list[str] = []
 
     def read(self, resource: Resource, namespace: str, name: str) -> Iterator[Object]:
-        """A list fails as a whole for one damaged object, or one that a webhook would convert. Then each is read by itself."""
+        """Yield the objects. A list fails for one that is damaged or needs a webhook, and then each is read by itself."""
         seen = set()
         try:
             for version in resource.versions[:1]:

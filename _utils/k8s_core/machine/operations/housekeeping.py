@@ -1,4 +1,4 @@
-"""What a real run does on a node that has nothing to change, and a test run does not. None of it is reported as a change."""
+"""Tidy a controller that has nothing to change. A test run skips this, and none of it is reported as a change."""
 
 from k8s_core.errors import suppress
 from k8s_core.machine.backup import transfer
@@ -16,7 +16,7 @@ from k8s_core.system import pillar
 
 
 def run(job: Job, components: Components) -> None:
-    """Remove what killed runs left, and refresh what this node records and publishes. Never raises: the next run tries again."""
+    """Remove what killed runs left, and refresh what is recorded and published. Never raises: the next run tries again."""
     with suppress(Exception):
         build.sweep_drafts()
     with suppress(Exception):

@@ -1,5 +1,5 @@
 """
-What a controller does for the master in a backup and in a restore: steps, each of which can be repeated.
+Execute the master's orders in a backup and in a restore. Each is a step that can be repeated.
 
 Each takes the configuration's ``components`` and an order of the master, a dictionary with the ``name`` of the backup or
 restore, and returns a dictionary.
@@ -57,7 +57,7 @@ def step(job: Job, what: str, order: Order) -> dict[str, Any]:
 
 def save(components: Components, order: Order) -> dict[str, Any]:
     """
-    Make a snapshot ready to be fetched: of the cluster, or of the data that only this node's member has (``own``), or had
+    Make a snapshot ready to be fetched: of the cluster, or of the data that only this controller's member has (``own``), or had
     before a restore (``former``: its name). With ``quorum``, only a member of the cluster's quorum will do.
     """
     path = transfer.snapshot_path(components, order)
@@ -145,7 +145,7 @@ WINDOWS: dict[str, Callable[[Job, Order], dict[str, Any]]] = {"give": transfer.g
 
 def _save_own(component: Component, path: str) -> None:
     """
-    Make a snapshot of the data that this node's member has, with a quorum or without.
+    Make a snapshot of the data that this controller's member has, with a quorum or without.
 
     A member that was started without one does not respond; it is stopped for the copy, and so has written all that it has.
     """

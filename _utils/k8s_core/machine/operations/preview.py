@@ -1,4 +1,4 @@
-"""Which objects of the cluster a snapshot has, and how they differ from the present ones."""
+"""List the objects that a snapshot has, and how they differ from the present ones."""
 
 import collections
 from typing import Any

@@ -26,7 +26,7 @@ UNTOUCHED = "Nothing was touched."
 
 
 def move_aside(components: Components, key: str, test: bool, force: bool) -> str:
-    """See ``k8s_etcd.quarantine``."""
+    """Move an object out of etcd into a file; see ``k8s_etcd.quarantine``."""
     api = _api(components)
     if not _is_object_key(api, key) or not (entry := storage.fetch(api, key)):
         raise FormulaError(f"key: etcd has no object {key}. `salt-run k8s_rollout.status` names the key. {UNTOUCHED}")
@@ -48,7 +48,7 @@ def move_aside(components: Components, key: str, test: bool, force: bool) -> str
 
 
 def put_back(components: Components, path: str, test: bool, replace: bool) -> str:
-    """See ``k8s_etcd.unquarantine``."""
+    """Move an object from its file back into etcd; see ``k8s_etcd.unquarantine``."""
     api = _api(components)
     key, value = _load(api, path)
     present = storage.fetch(api, key)
@@ -86,7 +86,7 @@ def _directory(api: Component) -> str:
 
 
 def _path(api: Component, value: bytes) -> str:
-    """Two objects can have the same bytes."""
+    """Return an unused path for an object. Two objects can have the same bytes."""
     stamp = clock.compact(time.time())
     stem = os.path.join(_directory(api), f"{stamp}-{hashlib.sha256(value).hexdigest()[:12]}")
     namesakes = glob.glob(f"{glob.escape(stem)}*")

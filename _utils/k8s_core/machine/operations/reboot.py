@@ -19,7 +19,7 @@ HANDOVER_S = 15
 
 
 def reboot(job: Job, boot_id: str, overrides: Mapping[str, Any]) -> None:
-    """Drain this node, and let systemd reboot it in a moment. A repeated call does nothing. Raises FormulaError."""
+    """Drain this controller, and let systemd reboot it in a moment. A repeated call does nothing. Raises FormulaError."""
     if boot.status() != {"boot_id": boot_id, "pending": False}:
         return
     with open(boot.DRAINING, "w", encoding="ascii", opener=files.private) as lock:
@@ -61,7 +61,7 @@ def _drain(config: ControllerConfig) -> None:
 
 
 def _stop(components: Components) -> None:
-    """Each stops while what it needs still serves. The API server's shutdown delay lets load balancers turn away from it."""
+    """Stop each component while what it needs still serves. The API server's shutdown delay lets load balancers turn away."""
     for name in ("kube-scheduler", "kube-controller-manager", API, "etcd"):
         if name in components:
             processes.systemctl("stop", f"{name}.service")

@@ -1,4 +1,4 @@
-"""Repairs on one controller. They delete nothing."""
+"""Repair one controller. No repair deletes anything."""
 
 import math
 import time
@@ -38,7 +38,7 @@ def move_data_aside(etcd: Component) -> list[str]:
 
 
 def restart_apiserver(api: Component) -> str:
-    """The status leaves out the checks of an API server that does not serve, so the one that a restart depends on runs here."""
+    """Restart the API server if it can read its objects. The status does not check that of one that does not serve."""
     for finding in storage.findings(api, math.inf):
         if finding.cause not in OF_EXTENSIONS:
             raise FormulaError(f"{finding.explain(api['minion'])}. The API server was not restarted.")

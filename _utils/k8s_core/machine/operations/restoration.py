@@ -1,4 +1,4 @@
-"""A controller's steps in a restore. Each can be repeated."""
+"""Execute a controller's steps in a restore. Each can be repeated."""
 
 import os
 import time
@@ -44,7 +44,7 @@ def check(components: Components, order: Order) -> dict[str, Any]:
 
 def known(components: Components, order: Order) -> dict[str, Any]:
     """
-    Return the progress of this node, its live generations, the revision of its data (0 for none), ``whole``: whether all is
+    Return the progress of this controller, its live generations, the revision of its data (0 for none), ``whole``: whether all is
     live that can serve restored data, and ``joins``: whether the declared API server has more keys to read them with;
     and the ``keys`` in use.
 
@@ -93,7 +93,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
 
 
 def _present_keys(etcd: Component) -> preview.Stored | None:
-    """Return the keys of this node's member; None if it fails a short read. The list itself may take minutes."""
+    """Return the keys of this controller's member; None if it fails a short read. The list itself may take minutes."""
     with suppress(CommandExecutionError):
         access = etcdctl.environment(etcd)
         etcdctl.ask(etcd, ["get", "any", "--keys-only", "--consistency=s"], access)
@@ -169,7 +169,7 @@ def start(components: Components, order: Order) -> dict[str, Any]:
 
 
 def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
-    """All units start before any is waited for, so that they serve as soon as etcd has a quorum, whenever that is."""
+    """Start all units before waiting for any, so that they serve as soon as etcd has a quorum, whenever that is."""
     etcd, live = members.managed(components), _live(components)
     if exchange.is_touched(etcd, order["name"]):
         raise FormulaError("its previous data are moved aside, so it stays stopped")
@@ -196,7 +196,7 @@ def rollback(components: Components, order: Order) -> dict[str, Any]:
 
 
 def finish(components: Components, order: Order) -> dict[str, Any]:
-    """End the restore on this node, which states may touch again, and remove what it needs no more."""
+    """End the restore on this controller, which states may touch again, and remove what it needs no more."""
     etcd = members.managed(components)
     step = hold.noted(etcd, order["name"]).get("step")
     if step not in (None, restore.IN, restore.BACK):
@@ -231,7 +231,7 @@ def _last_backup(component: Component) -> dict[str, str]:
 
 
 def _revision(component: Component) -> int:
-    """Return the revision of this node's data, even if the member does not run; 0 for none."""
+    """Return the revision of this controller's data, even if the member does not run; 0 for none."""
     if processes.of_unit("etcd").pid:
         with suppress(CommandExecutionError, ValueError):
             return int(etcdctl.status(component, etcdctl.environment(component))["header"].get("revision", 0))

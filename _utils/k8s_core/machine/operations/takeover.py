@@ -1,4 +1,4 @@
-"""What a controller does for ``k8s_rollout.adopt``, apart from the change of each component (``rollout.promotion``)."""
+"""Do a controller's part of ``k8s_rollout.adopt``, apart from the change of each component (``rollout.promotion``)."""
 
 import contextlib
 import json
@@ -27,7 +27,7 @@ OWN_UNIT = "Written by the formula kubernetes_controller"
 
 
 def inspect(addresses: Collection[str] = ()) -> Inspection:
-    """Needs no pillar. A predecessor that does not run is reported as it was recorded."""
+    """Report the predecessors, without a pillar. One that does not run is reported as it was recorded."""
     components, installed, errors, texts = dict[str, Predecessor](), list[str](), [], dict[str, str]()
     for name in (API, MANAGER, SCHEDULER, "etcd"):
         record, is_own = adoption.load(name), OWN_UNIT in files.text(f"{service.UNITS}/{name}.service")
@@ -82,7 +82,7 @@ def _shared_directories(api: Predecessor) -> list[str]:
 
 
 def seal(inspection: Inspection, recipient: str) -> dict[str, str]:
-    """Only the process that has asked can read it, so the job cache and the event bus see no key."""
+    """Encrypt an inspection for the process that has asked, so that the job cache and the event bus see no key."""
     key = sealed.new_key()
     data = sealed.encrypt(key, 0, zlib.compress(json.dumps(inspection).encode()))
     return {"key": sealed.wrap(key, recipient), "data": sealed.as_text(data)}
@@ -98,7 +98,7 @@ def record(components: Components, places: Collection[str] = ()) -> list[str]:
     if inspection["errors"]:
         raise FormulaError(" ".join(inspection["errors"]))
     names = [name for name, component in components.items() if not disk.is_installed(component)]
-    if absent := [name for name in names if name not in inspection["components"]]:  # it ran when the master inspected the node
+    if absent := [name for name in names if name not in inspection["components"]]:  # it ran at the master's inspection
         raise FormulaError(
             f"{', '.join(absent)} does not run now, so its adoption could not be abandoned later. Wait until it has restarted."
         )

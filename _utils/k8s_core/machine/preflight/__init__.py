@@ -1,1 +1,1 @@
-"""What is wrong with a declaration, found before anything is prepared or touched."""
+"""This package finds what is wrong with a declaration, before anything is prepared or touched."""

@@ -1,4 +1,4 @@
-"""Which flags, feature gates and admission plugins a binary accepts: its ``--help`` as data."""
+"""Parse a binary's ``--help`` for the flags, feature gates and admission plugins that it accepts."""
 
 import os
 import re

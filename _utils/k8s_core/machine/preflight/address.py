@@ -22,7 +22,7 @@ def refusals(
     Return why the controllers cannot share ``address`` and ``port`` on ``interface``.
 
     ``controllers`` are the addresses of the others, previous ones too; one of them may hold the address. ``live_port`` is where
-    this node's load balancer listens now, if it has one.
+    this controller's load balancer listens now, if it has one.
     """
     moved = [] if "api-port" in ignore else _moved_port(address, port, live_port)
     return moved + _not_free(address, interface, controllers, may_be_held="holders" in ignore)

@@ -1,4 +1,4 @@
-"""Whether the machine has the disk space for a change, and the memory for its rehearsal."""
+"""Check whether the machine has the disk space for a change, and the memory for its rehearsal."""
 
 import os
 from collections.abc import Collection
@@ -14,7 +14,7 @@ FOR_DATA = 2  # of each MiB of etcd's data a rehearsal takes 1.1 for the copy, w
 
 
 def free_space(components: Components) -> list[Finding]:
-    """Unlike the health check, this also counts the directories that a rollout writes to."""
+    """Return the disks that lack space. Unlike the health check, this includes the directories that a rollout writes to."""
     directories, minimum = [], 0
     for component in components.values():
         directories += [component["home"], os.path.dirname(component["binary"]), *component["directories"]]

@@ -1,4 +1,4 @@
-"""Whether the certificates of a drafted generation fit their keys, CAs and uses."""
+"""Check whether the certificates of a drafted generation fit their keys, CAs and uses."""
 
 import os
 

@@ -35,7 +35,7 @@ TRUSTS = {
 
 def refusals(component: Component, directory: str) -> list[str]:
     """
-    Return how the generation drafted in ``directory`` would lock out clients of the good one on this node.
+    Return how the generation drafted in ``directory`` would lock out clients of the good one on this controller.
 
     A process that is to be adopted counts with its flags. Without a good generation there is nothing to protect, but pods must be
     able to reach the first one.
@@ -198,9 +198,9 @@ def _moved_port(component: Component, before: Settings, after: Settings) -> list
 
 
 def _lost_names(component: Component, before: Settings, after: Settings, services: list[str]) -> list[str]:
-    """Return an error if the declared certificate lacks names that the node needs, or that the present one has."""
+    """Return an error if the declared certificate lacks names that the controller needs, or that the present one has."""
     present, declared = ([files.text(path) for path in _certificates(flags)] for flags in (before, after))
-    own = {before.get(flag) for flag in ("advertise-address", "bind-address")}  # of a node that has another one now
+    own = {before.get(flag) for flag in ("advertise-address", "bind-address")}  # of a controller that has another one now
     lost, first = [name for name in pem.lost_names(present, declared) if name not in own], guarantees.first_addresses(services)
     addresses = lost and (apiserver.peek(component, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
     kept = [name for name in lost if name in addresses]  # pods ask there
@@ -208,7 +208,7 @@ def _lost_names(component: Component, before: Settings, after: Settings, service
 
 
 def _unknown_to_pods(component: Component, after: Settings) -> list[str]:
-    """Return an error if the certificate of a node's first API server lacks the node's names, or the address that pods use."""
+    """Return an error if a controller's first serving certificate lacks its names, or the address that pods use."""
     text = files.text(after.get("tls-cert-file", ""))
     ranges = guarantees.split(after.get("service-cluster-ip-range", []))
     address = guarantees.first_addresses(ranges)[:1]  # the Service `kubernetes` has no second family
@@ -217,7 +217,8 @@ def _unknown_to_pods(component: Component, after: Settings) -> list[str]:
 
 def _missing_names(component: Component, text: str, kept: list[str], others: list[str]) -> list[str]:
     """
-    Return one error, the same on each node, for the node's own names, ``kept`` and ``others``. Only ``others`` can be overridden.
+    Return one error, the same on each controller, for the controller's own names, ``kept`` and ``others``. Only ``others`` can be
+    overridden.
     """
     needed = pem.lacks(text, [san for san in component["pairs"].get("tls.crt", {}).get("sans") or [] if san]) + kept
     lacking = dict.fromkeys([*needed, *(others if "names" not in component["ignore"] else [])])

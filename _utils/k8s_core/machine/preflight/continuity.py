@@ -1,4 +1,4 @@
-"""Whether the declared API server would serve this cluster's data."""
+"""Check whether the declared API server would serve this cluster's data."""
 
 from k8s_core.machine.clients import readiness
 from k8s_core.machine.cluster import identity

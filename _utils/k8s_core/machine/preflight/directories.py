@@ -1,4 +1,4 @@
-"""Whether a component can have its directories without taking anything from others."""
+"""Check whether a component can have its directories without taking anything from others."""
 
 import os
 import stat

@@ -1,4 +1,4 @@
-"""The part of the preflight that needs no healthy cluster, for commands that repair one before they roll out the pillar."""
+"""Run the part of the preflight that needs no healthy cluster, for commands that repair one before their rollout."""
 
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,4 +1,4 @@
-"""Why etcd must not be changed on this node now."""
+"""Find why etcd must not be changed on this controller now."""
 
 import os
 import re
@@ -27,8 +27,8 @@ NO_ACCESS = (
 
 def refusals(etcd: Component, directory: str | None = None) -> list[str]:
     """
-    Return why etcd must not be changed on this node now: this member would lose its data, or the members are not the declared
-    ones.
+    Return why etcd must not be changed on this controller now: this member would lose its data, or the members are not the
+    declared ones.
 
     A member that does not respond is no reason (the restart lock counts those), nor is a change of ``controllers``, which a
     rollout makes. If no member responds, there is nothing to compare.
@@ -92,8 +92,8 @@ def access(components: Components, directory: str | None = None) -> list[str]:
     """
     Return an error unless a majority of etcd accepts the API server's client certificate: that in ``directory``, or the live one.
 
-    A cluster that is down can always be repaired: if this node's API server does not serve, only an external etcd that rejects
-    the certificate is an error.
+    A cluster that is down can always be repaired: if this controller's API server does not serve, only an external etcd that
+    rejects the certificate is an error.
     """
     component = components["kube-apiserver"]
     if "etcd" in component["ignore"] or not directory and not disk.flags(component["home"]):

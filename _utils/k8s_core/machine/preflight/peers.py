@@ -1,4 +1,4 @@
-"""Whether the other etcd members will accept connections from this one."""
+"""Check whether the other etcd members will accept connections from this one."""
 
 import ipaddress
 import socket

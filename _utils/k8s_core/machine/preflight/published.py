@@ -1,4 +1,4 @@
-"""What controllers publish in etcd about the keys and CAs that they accept, and the comparison with it."""
+"""Publish in etcd which keys and CAs a controller accepts, and compare a generation with what the others have published."""
 
 import json
 import os
@@ -19,14 +19,14 @@ from k8s_core.system import files
 from k8s_core.system.waiting import Deadline
 
 PUBLISHED = "published.json"
-EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
+EDITION = 2  # of the format of what is published: when it grows, each controller publishes again at once
 REPUBLISH_S = 3600  # etcd may have been restored from before
 TIMEOUT_S = 20
 OWN = ("service-account", "client-ca")
 
 
 def publish(components: Components, force: bool = False) -> bool:
-    """Tell the other controllers what the live generations of this node accept; see ``k8s_preflight.publish``."""
+    """Tell the other controllers what the live generations of this controller accept; see ``k8s_preflight.publish``."""
     api = components.get("kube-apiserver")
     live = {name: disk.links(component["home"])["live"] for name, component in components.items()}
     if not api or not live["kube-apiserver"]:
@@ -45,7 +45,7 @@ def publish(components: Components, force: bool = False) -> bool:
 
 
 def withdraw(component: Component) -> None:
-    """Delete what this node has published, before its API server is no longer the formula's."""
+    """Delete what this controller has published, before its API server is no longer the formula's."""
     if component["name"] == "kube-apiserver":
         files.remove(os.path.join(component["home"], PUBLISHED))
         etcdctl.ask(component, ["del", _record(component, component["minion"])], etcdctl.whole(component))
@@ -55,8 +55,8 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     """
     Return what the generations in ``drafts`` would encrypt or sign with that the other controllers do not accept yet.
 
-    Only what differs from this node's live generations is checked. Every declared controller that has published counts, whether
-    it runs or not; one that serves without having published is a refusal, too.
+    Only what differs from this controller's live generations is checked. Every declared controller that has published counts,
+    whether it runs or not; one that serves without having published is a refusal, too.
     """
     component = components.get("kube-apiserver") or next(iter(components.values()), None)
     if component is None or "overlap" in component["ignore"] or not component["api"]:
@@ -88,7 +88,7 @@ def _newly_written(components: Components, drafts: dict[str, str], live: str | N
 
 
 def _not_accepted_here(component: Component, credentials: dict[str, Credential], drafts: dict[str, str]) -> list[str]:
-    """Return the refusals by this node's own API server: what it does not accept, no other does."""
+    """Return the refusals by this controller's own API server: what it does not accept, no other does."""
     if component["name"] != "kube-apiserver":
         return []
     own = {name: credential for name, credential in credentials.items() if credential.kind in OWN}

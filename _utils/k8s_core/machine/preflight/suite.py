@@ -1,4 +1,4 @@
-"""The preflight: all checks of a node's declaration, before anything is prepared or touched."""
+"""Run the preflight: all checks of a controller's declaration, before anything is prepared or touched."""
 
 import functools
 from collections.abc import Callable, Iterable, Iterator

@@ -73,7 +73,7 @@ def writes(component: Component, directory: str | None = None) -> dict[str, over
 
 
 def accepts(components: Components, drafts: dict[str, str] | None = None) -> dict[str, list[str]]:
-    """Return the fingerprints that this node accepts, by kind. Generations in ``drafts`` count in place of the live ones."""
+    """Return the fingerprints that this controller accepts, by kind. Generations in ``drafts`` replace the live ones."""
     drafts = drafts or {}
     flags = {name: _flags(component, drafts.get(name)) for name, component in components.items()}
     api = flags.get("kube-apiserver", {})
@@ -84,7 +84,7 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
         for flag in names
         if flags.get(name, {}).get(flag)
     ]
-    # With these a node asks whether its neighbours are ready.
+    # With these a controller asks whether its neighbours are ready.
     serving = [
         set(_authorities("serving-ca", os.path.join(drafts.get(name) or f"{component['home']}/live", "ca.crt")))
         for name, component in components.items()
@@ -115,7 +115,7 @@ def before_adoption(component: Component) -> dict[str, list[str]]:
 
 
 def of_predecessor(component: Component) -> dict[str, list[str]]:
-    """Like ``before_adoption``, for the recorded API server, which may have stopped."""
+    """Return what ``before_adoption`` does, but for the recorded API server, which may have stopped."""
     return _shared(component, PREDECESSOR)
 
 

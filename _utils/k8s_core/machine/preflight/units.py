@@ -1,4 +1,4 @@
-"""What systemd would add to a component's unit, and what it would silently ignore."""
+"""Find what systemd would add to a component's unit, and what it would silently ignore."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""How far the declared releases may differ from the live ones, and from those of the other controllers."""
+"""Check how far the declared releases differ from the live ones, and from those of the other controllers."""
 
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.clients.neighbours import Neighbour
@@ -11,7 +11,7 @@ from k8s_core.model.util import messages
 
 
 def check_etcd_upgrade(component: Component) -> list[str]:
-    """Return ``etcd_upgrade_refusals`` for this node's member and the others that respond, if its minor release is to change."""
+    """Return ``etcd_upgrade_refusals`` for the local member and the others that respond, if its minor release is to change."""
     live = disk.release(component["home"])
     if not live or minor(live) >= minor(component["release"]):
         return []
@@ -21,7 +21,7 @@ def check_etcd_upgrade(component: Component) -> list[str]:
 
 
 def newer_than_api(component: Component) -> str | None:
-    """Return an error if a component would be newer than its node's live API server, which has to change first."""
+    """Return an error if a component would be newer than its controller's live API server, which has to change first."""
     if component["name"] in (API, "etcd") or not component["api"] or "skew" in component["ignore"]:
         return None
     live = disk.release(component["api"]["home"])
@@ -34,7 +34,7 @@ def newer_than_api(component: Component) -> str | None:
 
 
 def refusals(components: Components, others: dict[str, Neighbour]) -> list[str]:
-    """Return why the declared releases may not follow what is live on this node and on the other controllers."""
+    """Return why the declared releases may not follow what is live on this controller and on the other controllers."""
     declared = {name: component["release"] for name, component in components.items()}
     live = {name: disk.release(component["home"]) for name, component in components.items()}
     ignore = next((component["ignore"] for component in components.values()), [])

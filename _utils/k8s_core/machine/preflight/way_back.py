@@ -1,4 +1,4 @@
-"""Whether a declared generation can take the place of its predecessor, and give it back."""
+"""Check whether a declared generation can take the place of its predecessor, and give it back."""
 
 import os
 import re
@@ -21,7 +21,10 @@ FINISH = "Revert that, or finish the adoption first: `salt-run k8s_rollout.adopt
 
 
 def refusals(component: Component, directory: str) -> Iterator[str]:
-    """``directory`` has the draft. Old and new serve side by side during an adoption, and the old may follow until its end."""
+    """
+    Yield why a generation and its predecessor cannot replace each other. ``directory`` has the draft. Old and new serve side by
+    side during an adoption, and the old may follow until its end.
+    """
     if not (record := adoption.predecessor(component)):
         return
     name, is_pending = component["name"], bool(adoption.pending(component))
@@ -75,7 +78,10 @@ def _other_data(record: AdoptionRecord) -> Iterator[str]:
 
 
 def _closed_sockets(component: Component, flags: Settings) -> Iterator[str]:
-    """A rehearsal hides the sockets of an egress selector, and the gate passes without them. A predecessor may run as root."""
+    """
+    Yield an error for each socket that the API server may not use. A rehearsal hides the sockets of an egress selector, and the
+    gate passes without them. A predecessor may run as root.
+    """
     groups = {component["group"], *" ".join(listed(component["unit"]["Service"].get("SupplementaryGroups", []))).split()}
     for path in re.findall(r"udsName: ['\"]?([^\s'\"]+)", files.text(flags.get("egress-selector-config-file", ""))):
         status = os.stat(path)

@@ -1,1 +1,1 @@
-"""Observations of machine, components and cluster. They change nothing, and return findings."""
+"""This package observes machine, components and cluster. Its probes change nothing, and return findings."""

@@ -1,5 +1,5 @@
 """
-How a check runs. It returns what it has found, and raises if it cannot tell.
+Run a check. It returns what it has found, and raises if it cannot tell.
 
 Only this module catches that, so no error can pass for "nothing found".
 """
@@ -15,7 +15,7 @@ from k8s_core.model.controllers.causes import Finding
 
 Check = Callable[[], Finding | Iterable[Finding] | None]
 
-OF_API = (API, causes.READS)  # what a check needs that asks this node's API server
+OF_API = (API, causes.READS)  # what a check needs that asks this controller's API server
 
 
 def attempt(name: str, check: Check, needs: Iterable[str] = ()) -> list[Finding]:
@@ -37,7 +37,7 @@ def first(*checks: Check) -> Finding | None:
 
 
 def _reason(error: Exception) -> str:
-    """Other errors than these may quote a secret."""
+    """Return what may be shown of an error. Those of other types may quote a secret."""
     if isinstance(error, TimeoutError):
         return ""
     return (str(error) or type(error).__name__) if isinstance(error, (CommandExecutionError, OSError)) else origin(error)

@@ -1,4 +1,4 @@
-"""Whether this node's clock agrees with those of the other controllers."""
+"""Check whether this controller's clock agrees with those of the other controllers."""
 
 from collections.abc import Iterator, Mapping
 

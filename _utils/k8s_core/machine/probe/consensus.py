@@ -1,4 +1,4 @@
-"""What is wrong with the members of etcd as a whole, as etcd itself lists them. ``scan`` is as for ``survey.survey``."""
+"""Find what is wrong with the members of etcd as a whole, as etcd lists them. ``scan`` is as for ``survey.survey``."""
 
 import urllib.parse
 
@@ -20,7 +20,7 @@ PENDING = "`salt-run k8s_rollout.deploy` does that."
 
 
 def findings(components: Components, timeout_s: float = 0, scan: bool = True) -> list[Finding]:
-    """A member may be silent for ``timeout_s``, as another controller may be restarting its own."""
+    """Check the members. One may be silent for ``timeout_s``, as another controller may be restarting its own."""
     etcd, api = components.get(ETCD), components.get(API)
     if api and not api["etcd_managed"]:
         return _of_external(api)
@@ -40,7 +40,7 @@ def findings(components: Components, timeout_s: float = 0, scan: bool = True) ->
 
 
 def judge(etcd: Component, cluster: MemberSurvey) -> list[Finding]:
-    """The subject of a pending change of membership is its kind. All need this node's member, whose view is what they are."""
+    """Judge etcd as this controller's member sees it. The subject of a pending change of membership is its kind."""
     controllers, traces = cluster_mark.controllers(etcd), bootstrap.traces(cluster_mark.mark(etcd))
     results = [Finding(Cause.MEMBERS_DIFFER, error, needs=(ETCD, causes.SAME_DATA)) for error in faults.data_faults(cluster)]
     for error in faults.strangers(controllers, cluster["members"] or [], traces):
@@ -88,7 +88,7 @@ def external_server(api: Component, url: str) -> Check:
 
 
 def _of_external(api: Component) -> list[Finding]:
-    """The only fault is that the servers which the live API server asks are of several clusters."""
+    """Check an external etcd. Its only fault is that the servers which the live API server asks are of several clusters."""
     try:
         access = etcdctl.environment(api)
     except CommandExecutionError as exc:
@@ -108,7 +108,7 @@ def _of_external(api: Component) -> list[Finding]:
 
 
 def _denies_status(api: Component, access: etcdctl.Access) -> bool:
-    """The owner of an external etcd need not grant that. Then the check does not apply."""
+    """Tell whether etcd refuses to tell its status. The owner of an external etcd need not grant that."""
     try:
         etcdctl.status(api, access)
     except etcdctl.EtcdError as exc:

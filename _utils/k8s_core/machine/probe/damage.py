@@ -1,4 +1,4 @@
-"""What is wrong with this node's member of etcd. ``scan`` is as for ``survey.survey``."""
+"""Find what is wrong with this controller's member of etcd. ``scan`` is as for ``survey.survey``."""
 
 import collections
 import re
@@ -94,7 +94,7 @@ def slow_disk(etcd: Component) -> Finding | None:
 
 
 def _cut_off(etcd: Component, cluster: MemberSurvey) -> Finding | None:
-    """The others have a quorum. A member that starts without its peers does not respond, so only a running one does harm."""
+    """Report a running member that is cut off from the others' quorum. One that starts so does not respond, and does no harm."""
     own = _own_response(etcd, cluster)
     if own.get("state") == State.ANSWERS:
         return Finding(Cause.MEMBER_CUT_OFF) if not own.get("healthy") and leader.is_isolated(etcd) else None

@@ -1,4 +1,4 @@
-"""How the nodes of another installer find DNS and the API, as far as this controller's kubelet and API server tell."""
+"""Find out how the nodes of another installer reach DNS and the API, from this controller's kubelet and API server."""
 
 import re
 import socket

@@ -1,4 +1,4 @@
-"""Why a component fails its probe."""
+"""Find why a component fails its probe."""
 
 import time
 
@@ -90,6 +90,6 @@ def _of_kubernetes(component: Component, scan: bool) -> Finding | None:
 
 
 def _unreadable(api: Component, scan_s: float) -> Finding | None:
-    """Where reads fail for another reason, such as a KMS plugin, the probe's own response says more."""
+    """Return a finding for an unreadable object. For other causes, such as a KMS plugin, the probe's response says more."""
     unrelated = (Cause.READ_FAILS, *causes.OF_EXTENSIONS, *causes.UNKNOWN)
     return next((finding for finding in storage.findings(api, scan_s) if finding.cause not in unrelated), None)

@@ -1,4 +1,4 @@
-"""Admission webhooks and aggregated APIs that break the control plane."""
+"""Find the admission webhooks and aggregated APIs that break the control plane."""
 
 import json
 import re
@@ -65,7 +65,7 @@ def _owner(webhooks: Webhooks, name: str, error: str) -> str | None:
 
 def _stalled_webhook(webhooks: Webhooks, error: str) -> Finding | None:
     """
-    A webhook that hangs makes the dry run time out without its name. The API server logs that.
+    Find a hanging webhook in the API server's log. The dry run only times out, without the webhook's name.
 
     One that fails open only delays writes. Raises FormulaError if no webhook explains ``error``.
     """

@@ -1,4 +1,4 @@
-"""A process in a component's place that this formula did not start."""
+"""Find a process in a component's place that this formula did not start."""
 
 from k8s_core.machine.etcd import datadir
 from k8s_core.machine.generation import adoption, disk

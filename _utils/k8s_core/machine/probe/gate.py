@@ -95,7 +95,7 @@ def _process_error(component: Component, since: float | None) -> str:
         if unit.state != "activating":
             return f"process {unit.pid} is not {name}, but {unit.binary}"
         complaint = processes.complaint(unit_name, since=since) if unit.restarts else ""
-        message = f"process {unit.pid} has not started {name} yet, it is still {unit.binary}"  # for seconds, on a busy node
+        message = f"process {unit.pid} has not started {name} yet, it is still {unit.binary}"  # for seconds, on a busy machine
         return message + (f". The previous one exited: {complaint}" if complaint else "")
     if unit.binary and f"/{release}/" not in unit.binary and component["binary_managed"]:
         return f"process {unit.pid} runs {unit.binary}, not release {release}"
@@ -157,7 +157,7 @@ def wait(
 
 
 def _diagnose(component: Component) -> Finding | None:
-    """Of a generation that has yet to prove itself, only what cannot be its own fault is a cause."""
+    """Find why a component fails. For an unproven generation, only a cause that cannot be its own fault counts."""
     finding = None if "stands_for" in component else diagnosis.cause(component)
     links = disk.links(component["home"])
     outside = (*causes.OF_THE_CLUSTER, Cause.PORT_IN_USE, Cause.DISK_FULL)

@@ -1,4 +1,4 @@
-"""Whether the machine can run the components: disks that are mounted and reachable, and units that are not masked."""
+"""Check whether the machine can run the components: disks that are mounted and reachable, and units that are not masked."""
 
 import grp
 import os

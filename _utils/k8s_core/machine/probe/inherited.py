@@ -1,4 +1,4 @@
-"""What the next process of a component would find on this machine, and the running one did not."""
+"""Find what the next process of a component would meet on this machine, and the running one did not."""
 
 import glob
 import os
@@ -21,7 +21,7 @@ READ = re.compile(r".*(-file|config)")  # flags that name a file which the proce
 
 
 def findings(components: Components) -> list[Finding]:
-    """``components`` are those that are installed."""
+    """Return what would change or fail at the next start of the ``components``, which must be installed."""
     sources, results = environment() if components else {}, list[Finding]()
     for component in components.values():
         unit = processes.of_unit(component["name"])
@@ -72,7 +72,7 @@ def _new_settings(component: Component, unit: Process, sources: Mapping[str, str
 
 
 def inheritance(beginning: str, variable: str, origin: str) -> Finding:
-    """The next command does not print the value."""
+    """Return the finding for an inherited variable. Its next command does not print the value."""
     command = f"grep -no {variable} {origin}" if origin else f"systemctl unset-environment {variable}"
     detail = f"{beginning} {variable} from {origin or 'systemd'}. Remove it, or declare it in the component's unit."
     return Finding(Cause.HOST_SETTING, detail, command)

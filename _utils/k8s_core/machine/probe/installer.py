@@ -29,7 +29,7 @@ from k8s_core.system import files, https, namespaces, processes, run
 MANIFESTS = "/etc/kubernetes/manifests"
 MAX_FILE_BYTES = 128 << 10  # all of them have to fit into one of Salt's events
 AUTHORITY_FLAGS = ("client-ca-file", "requestheader-client-ca-file", "etcd-cafile", "trusted-ca-file", "root-ca-file")
-AUTHORITY_KEY = re.compile(r"(^|[-_.])ca[-_.]")  # in a file's name. Loading the keys of all nodes would take long
+AUTHORITY_KEY = re.compile(r"(^|[-_.])ca[-_.]")  # in a file's name. Loading the keys of all machines would take long
 PORTS: dict[str, int] = {API: 6443, MANAGER: 10257, SCHEDULER: 10259}  # without the flag
 
 

@@ -1,4 +1,4 @@
-"""Whether a component can bind its addresses."""
+"""Check whether a component can bind its addresses."""
 
 import errno
 import os

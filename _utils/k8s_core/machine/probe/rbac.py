@@ -1,4 +1,4 @@
-"""Whether the default RBAC objects that the control plane needs exist."""
+"""Check whether the default RBAC objects that the control plane needs exist."""
 
 import re
 from collections.abc import Iterator
@@ -51,7 +51,7 @@ CONTROLLER = "system:controller:"  # which others exist depends on release and f
 
 
 def missing_rbac(api: Instance, pattern: str = "") -> Finding | None:
-    """Only names that match ``pattern`` count."""
+    """Return a finding if default RBAC objects are missing. Only names that match ``pattern`` count."""
     flags = live.flags(api)
     if "RBAC" not in flags.get("authorization-mode", "") and not flags.get("authorization-config"):
         return None
@@ -75,12 +75,12 @@ def missing_rbac(api: Instance, pattern: str = "") -> Finding | None:
 
 
 def _is_default(metadata: dict[str, Any]) -> bool:
-    """Others use the names of Kubernetes' own objects, too, such as cloud providers."""
+    """Tell whether Kubernetes has created an object. Others, such as cloud providers, use its names, too."""
     return bool((metadata.get("labels") or {}).get("kubernetes.io/bootstrapping") == "rbac-defaults")
 
 
 def _edited_defaults(client: Client) -> Iterator[str]:
-    """The objects are read, not the authorizer asked: that of a new API server knows no roles for a moment."""
+    """Yield what was removed from the default objects. The authorizer is not asked: a new one knows no roles for a moment."""
     for name, rights in RIGHTS.items():
         role, binding = (client.find(f"{RBAC}/{kind}s/{name}", probe=True) for kind in ("clusterrole", "clusterrolebinding"))
         if binding and _is_reconciled(binding) and name not in [subject["name"] for subject in binding.get("subjects") or []]:
@@ -93,7 +93,7 @@ def _edited_defaults(client: Client) -> Iterator[str]:
 
 
 def _is_reconciled(document: dict[str, Any]) -> bool:
-    """An object that the operator has taken over is theirs, and a restart would not restore it."""
+    """Tell whether a restart would restore an object. It would not if the operator has taken it over."""
     return bool(document["metadata"].get("annotations", {}).get(AUTOUPDATE) != "false")
 
 

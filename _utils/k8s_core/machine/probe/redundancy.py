@@ -1,4 +1,4 @@
-"""Whether the other controllers are ready, so that a component of this one may be interrupted."""
+"""Check whether the other controllers are ready, so that a component of this one may be interrupted."""
 
 import itertools
 import os
@@ -70,7 +70,7 @@ def _ports(api: Instance) -> list[int]:
 
 
 def quorum_refusals(etcd: Component, directory: str | None = None) -> list[str]:
-    """Return an error if etcd, by its actual members, would lose its quorum without this node's."""
+    """Return an error if etcd, by its actual members, would lose its quorum without this controller's."""
     cluster = survey.survey(etcd, directory)
     if cluster["members"] is None:
         return []  # the neighbours say why

@@ -1,4 +1,4 @@
-"""Manifests that would start a static pod in the place of one of the formula's components."""
+"""Find the manifests that would start a static pod in the place of one of the formula's components."""
 
 import shlex
 

@@ -1,4 +1,4 @@
-"""How much free space the disks have that components write to."""
+"""Measure the free space of the disks that components write to."""
 
 import os
 from collections.abc import Iterable
@@ -36,8 +36,8 @@ def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
     return [Finding(Cause.DISK_FULL, error) for error in errors]
 
 
-def wanting(components: Components) -> list[Finding]:
-    """Return what ``short`` says of the directories that the components write to while they run."""
+def of_components(components: Components) -> list[Finding]:
+    """Return a finding for each file system that is short of space, among those that running components write to."""
     written = [directory for component in components.values() for directory in component["directories"]]
     try:
         return short(written, next((component["preflight"]["min_free_mib"] for component in components.values()), 0))

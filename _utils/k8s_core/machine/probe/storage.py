@@ -1,5 +1,5 @@
 """
-Why an API server cannot read stored objects. ``api`` is this node's.
+Find why an API server cannot read stored objects. ``api`` is this controller's.
 
 Kubernetes calls an object corrupt whenever reading it fails, also if a conversion webhook or a KMS plugin is down. Only ``judge``
 decides that the stored bytes are the cause, for the status and for the quarantine.
@@ -48,7 +48,8 @@ RECENT_S, SCAN_S = 120, 3
 
 def findings(api: Component, scan_s: float = SCAN_S) -> list[Finding]:
     """
-    The cache of a running API server hides an object whose key is gone, and logs one that it cannot decode.
+    Return the objects that the API server cannot read. The cache of a running API server hides an object whose key is gone, and
+    logs one that it cannot decode.
 
     With a ``scan_s`` of 0 only the log is read: etcd counts all keys of a range for each page of it, and writes wait for that.
     """
@@ -100,10 +101,10 @@ def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> 
             is_fetched = bool(FETCHED.search(error)) and not _is_plugin_down(api, value)
             return Finding(Cause.READ_FAILS, f"{key}: {_innermost(error)}", schema.API, uncertain=is_fetched)
     others = neighbours.read(api, path)
-    if readers := [node for node, response in others.items() if response and response["status"] == 200]:
+    if readers := [minion for minion, response in others.items() if response and response["status"] == 200]:
         detail = f"The API server of {', '.join(readers)} can read {key}. Compare their keys and releases."
         return Finding(Cause.MISSING_KEY, detail) if is_encrypted else Finding(Cause.READ_FAILS, detail, schema.API)
-    silent = [node for node, response in others.items() if not response or not _blames_bytes(response)]
+    silent = [minion for minion, response in others.items() if not response or not _blames_bytes(response)]
     if silent and is_encrypted:
         detail = (
             f"It cannot decrypt {key}. The API server of {', '.join(silent)} may have the key, but that could not be checked."
@@ -161,7 +162,7 @@ def _unlistable(api: Component, errors: dict[str, str], deadline: Deadline) -> I
 
 
 def _suspects(api: Component, resource: str, error: str, deadline: Deadline) -> Iterator[str]:
-    """Before 1.37, the error of a list does not name an object that cannot be decoded."""
+    """Yield the keys that may be damaged. Before 1.37, the error of a list does not name an undecodable object."""
     if match := STORAGE_KEY.search(error):
         root = schema.prefix(live.flags(api))
         yield match[1] if match[1].startswith(f"{root}/") else root + match[1]
@@ -181,7 +182,7 @@ def _failing(api: Component, resource: str, keys: Iterable[str]) -> Iterator[Fin
 
 
 def _logged(errors: dict[str, str]) -> Iterator[Finding]:
-    """The log does not tell whether the bytes are the cause, so this offers no quarantine."""
+    """Yield findings for logged errors. The log does not tell whether the bytes are the cause, so none offers a quarantine."""
     yield from (_conversion(resources, errors[resources[0]]) for resources in _by_webhook(errors))
     if resources := sorted(name for name, error in errors.items() if BAD_BYTES.search(error) and not CONVERSION.search(error)):
         detail = f"{schema.API} logged that it cannot read an object of {messages.some(resources, 2)}. Restart no API server."

@@ -1,4 +1,4 @@
-"""One short probe of all members of etcd, before a diagnosis that would otherwise wait for a dead one in each of its checks."""
+"""Probe all members of etcd briefly, so that a diagnosis does not wait for a dead one in each of its checks."""
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.clients import etcdctl
@@ -15,7 +15,7 @@ LEADER_S = 1  # a member without a leader says so at once
 
 
 def find_outages(components: Components) -> dict[Place, Outage]:
-    """Return the members that do not serve, and this node's API server if it has none left."""
+    """Return the members that do not serve, and this controller's API server if it has none left."""
     accesses: dict[str, Access] = {}
     for name in (name for name in (API, "etcd") if name in components and disk.is_installed(components[name])):
         with suppress(FormulaError):

@@ -1,4 +1,4 @@
-"""The address that the controllers share (``endpoint:managed``): does it result, and who may have it."""
+"""Check that the shared address (``endpoint:managed``) responds, and which machines hold it."""
 
 import os
 from collections.abc import Collection, Mapping
@@ -44,10 +44,10 @@ def live_address(api: Component) -> Address:
 
 def probe(shared: Address, api: Component, others: bool = True) -> Check:
     """
-    Probe the API servers through this node's load balancer and the shared address.
+    Probe the API servers through this controller's load balancer and the shared address.
 
-    Without ``others``, the address is skipped if another node holds it. So it is while the port changes (``rollout:ignore:
-    [api-port]``), as that node may still listen on the old one.
+    Without ``others``, the address is skipped if another controller holds it. So it is while the port changes (``rollout:ignore:
+    [api-port]``), as that controller may still listen on the old one.
     """
     units = {name: processes.of_unit(name) for name in UNITS}
     if not any(unit.pid for unit in units.values()) and is_unknown(api):
@@ -57,7 +57,7 @@ def probe(shared: Address, api: Component, others: bool = True) -> Check:
         return failed(f"{states}: see journalctl -u {idle[0]}", Cause.ENDPOINT)
     authority = os.path.join(api["home"], "live", "ca.crt")
     here = is_here(shared["address"])
-    places = ["127.0.0.1", shared["address"]]  # this node's load balancer, and that of the node which has the address
+    places = ["127.0.0.1", shared["address"]]  # this controller's load balancer, and that of the controller which has the address
     for address in places if here or others and "api-port" not in api["ignore"] else places[:1]:
         url = net.url(address, shared["port"])
         try:
@@ -102,7 +102,7 @@ def check(shared: Address, api: Component, timeout_s: float = 0) -> Check:
 
 
 def holders(address: str, api: Component) -> list[str]:
-    """Return the machines that have the address, as this node sees them; see ``identify``. Raises OSError."""
+    """Return the machines that have the address, as this controller sees them; see ``identify``. Raises OSError."""
     interface = link.interface_of(api["address"]) or ""
     macs = link.claimants(interface, api["address"], [address, *api["neighbours"].values()], REPLY_S)
     return identify(macs[address], {minion: macs[other] for minion, other in api["neighbours"].items()}, is_here(address))

@@ -1,1 +1,1 @@
-"""The prepared generations, started for seconds beside the cluster on a copy of its data."""
+"""This package starts the prepared generations for some seconds beside the cluster, on a copy of its data."""

@@ -1,4 +1,4 @@
-"""What a rehearsal is compared with: the configuration that runs now, on the same copy of the data."""
+"""Provide what a rehearsal is compared with: the configuration that runs now, on the same copy of the data."""
 
 import contextlib
 import os

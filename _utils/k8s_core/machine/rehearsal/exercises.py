@@ -1,5 +1,5 @@
 """
-What each component must do in a rehearsal: a sample of its real work.
+Make each component do a sample of its real work in a rehearsal.
 
 ``api`` is the API server in the sandbox, and ``revision`` the one at which etcd has all objects (``sandbox.leave_out``).
 """
@@ -156,7 +156,7 @@ def controllers(api: Component, components: Components, timeout_s: float) -> Non
     for _ in deadline.attempts(0.2):
         try:
             checks = [check for check in checks if not check[2]()]
-        except ExerciseFailed as exc:  # on a busy node a response may come too late
+        except ExerciseFailed as exc:  # on a busy machine a response may come too late
             log_ignored(exc)
             if deadline.is_over():
                 raise

@@ -1,5 +1,5 @@
 """
-The API server's calls to other machines, and how a rehearsal does without them.
+Find the API server's calls to other machines, and let a rehearsal do without them.
 
 The sandbox has no outside network, but Unix sockets work. Settings that need an outside response are changed in the copy of the
 generation; all others stay as declared. What a rehearsal misses for that reason is checked before it.

@@ -227,7 +227,7 @@ def _admit(client: Client, workload: Workload, pod: Object) -> tuple[Object, str
     """Ask the sandbox for a new pod like ``pod``. Returns it, and the error. Raises ApiError without a conclusive response."""
     request = workloads.next_pod(workload, pod)
     admitted, error = _create(client, workload, request)
-    if error.startswith("Internal error"):  # on a busy node, a plugin may time out once
+    if error.startswith("Internal error"):  # on a busy machine, a plugin may time out once
         admitted, error = _create(client, workload, request)
     if error:
         return request, "" if QUOTA.search(error) else error

@@ -27,7 +27,7 @@ NO_LIVE = "the live API server does not respond"
 
 
 def changes(api: Component, live: Component) -> bool:
-    """``api`` is the API server in the sandbox."""
+    """Tell whether ``api``, the API server in the sandbox, has another release than the live one."""
     return disk.release(live["home"]) not in (None, disk.release(api["home"]))
 
 

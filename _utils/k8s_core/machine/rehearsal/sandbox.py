@@ -1,6 +1,7 @@
 """
-The sandbox of a rehearsal: a network namespace with the node's addresses and no way out, and a throw-away etcd with a copy of
-the data. Units run the prepared generations in it as the real ones run. Everything is below /run; see ``scratch`` for the data.
+The sandbox of a rehearsal: a network namespace with the controller's addresses and no way out, and a throw-away etcd with a copy
+of the data. Units run the prepared generations in it as the real ones run. Everything is below /run; see ``scratch`` for the
+data.
 
 Everything in it runs in one slice with bounded memory and a low weight, so what serves comes first. If the machine runs out of
 memory, the kernel kills the rehearsal. ``clear`` removes whatever an earlier rehearsal left.
@@ -58,7 +59,7 @@ START_S = 50  # until an etcd has opened a large copy
 DELETE_S = 60  # one request may delete some 100,000 objects
 # Flags of an etcd that nobody keeps. A copy of full data has space for what a rehearsal writes.
 THROW_AWAY: dict[str, str | None] = {"unsafe-no-fsync": "true", "quota-backend-bytes": "-1"}
-# What the node's kernel lets an account bind: ports below 1024, addresses that the node lacks. A new network has the defaults.
+# What the kernel lets an account bind: ports below 1024, addresses that the controller lacks. A new network has the defaults.
 BINDING = ("ipv4/ip_unprivileged_port_start", "ipv4/ip_nonlocal_bind", "ipv6/ip_nonlocal_bind")
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -108,7 +109,8 @@ def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> st
     """
     Create an empty sandbox with ``addresses`` on its loopback. Returns the directory for a snapshot.
 
-    A node has one sandbox, for which this waits ``timeout_s`` plus ``SPARE_S``. Without ``directory``, the data are in memory.
+    A controller has one sandbox, for which this waits ``timeout_s`` plus ``SPARE_S``. Without ``directory``, the data are in
+    memory.
     """
     _lock(timeout_s + SPARE_S)
     clear()
@@ -118,7 +120,7 @@ def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> st
         _checked(["ip", "netns", "add", NAMESPACE])
         inside(_write_sysctls, {path: files.text(path) for path in map("/proc/sys/net/{}".format, BINDING)})
         _checked(["ip", "-n", NAMESPACE, "link", "set", "lo", "up"])
-        with open(f"{PLACE}/addresses", "w", encoding="ascii") as batch:  # a node with kube-ipvs0 has thousands
+        with open(f"{PLACE}/addresses", "w", encoding="ascii") as batch:  # a machine with kube-ipvs0 has thousands
             batch.writelines(f"addr add {address}/{128 if ':' in address else 32} dev lo\n" for address in addresses)
         _checked(["ip", "-n", NAMESPACE, "-batch", f"{PLACE}/addresses"])
         _install(scratch.UNIT, scratch.unit(directory))
@@ -149,7 +151,7 @@ def lost_lease(name: str, since: float) -> bool:
 
 
 def leave() -> None:
-    """Remove the sandbox and let another rehearsal of this node have it."""
+    """Remove the sandbox and let another rehearsal of this controller have it."""
     clear()
     if _STATE.lock:
         _STATE.lock.close()
@@ -183,7 +185,7 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     keys = [f"--prefix '{prefix}/{part}'" for part in (*LEFT_OUT, *(f"leases/{lease}" for lease in leases))]
     result = _delete(program, environment, keys)
     bulk = [f"--range '{prefix}/{kind}{first}' '{prefix}/{kind}{end}'" for kind in BULKY for first, end in OUTSIDE_KUBE_SYSTEM]
-    with suppress(etcdctl.EtcdError):  # if a busy node takes too long, components read more than they need
+    with suppress(etcdctl.EtcdError):  # if a busy machine takes too long, components read more than they need
         _delete(program, environment, bulk)
     deleted = any(response["Response"]["response_delete_range"].get("deleted") for response in result["responses"])
     return int(result["header"]["revision"]) - deleted

@@ -1,4 +1,4 @@
-"""Which generations passed a rehearsal, together with which others, and on which data."""
+"""Record which generations passed a rehearsal, together with which others, and on which data."""
 
 import json
 import os
@@ -28,7 +28,7 @@ def due(components: Components) -> dict[str, str]:
     Return the declared generations to rehearse together before any is promoted: {component: digest}.
 
     These are all that differ from what is live, unless they passed together, on the data that what is live now has written.
-    One that failed its gate is not tried again, so it takes no part. Nothing is due on a node where nothing of it runs yet,
+    One that failed its gate is not tried again, so it takes no part. Nothing is due on a controller where nothing of it runs yet,
     nor a controller if there is no API server for it.
     """
     if not any(disk.is_installed(component) or adoption.pending(component) for component in components.values()):
@@ -66,7 +66,7 @@ def needed(component: Component, generation: str) -> bool:
 
 
 def with_neighbours(component: Component) -> Components:
-    """Return the node's components, with this one as it is given."""
+    """Return the controller's components, with this one as it is given."""
     return {**pillar.components(component["job"]), component["name"]: component}
 
 

@@ -1,4 +1,4 @@
-"""The steps of a rehearsal: data, etcd, API server, controllers, checks."""
+"""Run the steps of a rehearsal: data, etcd, API server, controller manager and scheduler, and the checks."""
 
 import contextlib
 import functools
@@ -41,7 +41,7 @@ GATEWAY_TIMEOUT = 504
 BUSY = "A controller without a free processor core can cause this. Check its load, and run this again."
 # No kubelet reports to the sandbox. That must not make the controller manager taint their Nodes, or evict their pods.
 SILENT_KUBELETS: Settings = {"node-monitor-grace-period": "24h", "node-startup-grace-period": "24h"}
-# A leader has no rival in the sandbox. With the default deadline of 10 s, it would exit whenever the node is busy.
+# A leader has no rival in the sandbox. With the default deadline of 10 s, it would exit whenever the machine is busy.
 LONG_LEASE: Settings = {"leader-elect-lease-duration": "10m", "leader-elect-renew-deadline": "5m"}
 MAKE_ROOM = "Free up space there, or set kubernetes_controller:rollout:rehearsal:directory to a disk that has room."
 UNCHECKED = "The workloads were not checked against this change, because the API was down."
@@ -58,7 +58,7 @@ class LostLease(ExerciseFailed):
 
 
 def alone(component: Component) -> Passed:
-    """Like ``perform``, for one component."""
+    """Rehearse one component; see ``perform``."""
     passed = perform(stamps.with_neighbours(component), [component["name"]])
     for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
         progress.tell(component["job"], component["name"], "rehearsal", warning)
@@ -67,7 +67,8 @@ def alone(component: Component) -> Passed:
 
 def perform(components: Components, names: list[str], preview: bool = False) -> Passed:
     """
-    Prepare the declared generations of ``names``, and rehearse them together with the live ones of the node's other components.
+    Prepare the declared generations of ``names``, and rehearse them together with the live ones of the controller's other
+    components.
 
     A ``preview`` checks the workloads whatever changes, and lets no generation skip its next rehearsal. Raises Failed if a
     component is at fault, Harmful for a loss, NoSandbox if the machine is at fault, and FormulaError for any other reason.
@@ -157,7 +158,7 @@ def _etcd_servers(api: Component, generation: str) -> set[str]:
 
 def on_snapshot(components: Components, path: str, inspect: Callable[[Access], None], names: list[str]) -> Passed:
     """
-    Like ``perform``, but on the snapshot at ``path``, which is not modified. It precedes a restore.
+    Rehearse before a restore, as ``perform`` does, but on the snapshot at ``path``, which is not modified.
 
     ``inspect`` is called with the access to the copy before anything writes to it.
     """
@@ -282,7 +283,7 @@ def _generations(components: Components, names: list[str]) -> dict[str, str]:
 
 
 def _addresses(components: Components) -> list[str]:
-    """Return the addresses for the sandbox: all of the node, as a component may listen at any of them."""
+    """Return the addresses for the sandbox: all of the controller, as a component may listen at any of them."""
     job = next(iter(components.values()))["job"]
     own = [*job.functions["network.ip_addrs"](), *job.functions["network.ip_addrs6"]()]
     addresses = {component["address"] for component in components.values()} | set(own)

@@ -1,4 +1,4 @@
-"""The result of a rehearsal, and whether its report on the workloads refuses the change."""
+"""Word the result of a rehearsal, and decide whether its report on the workloads refuses the change."""
 
 import functools
 from collections.abc import Sequence

@@ -1,1 +1,1 @@
-"""What a controller reports: to the master, to the operator and to monitoring."""
+"""This package builds a machine's reports: to the master, to the operator and to monitoring."""

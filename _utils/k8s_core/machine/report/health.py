@@ -1,4 +1,4 @@
-"""The health of a node: its components, what they would need for a restart, etcd, certificates, shared address and backups."""
+"""Check a controller's health: its components, what a restart would need, etcd, certificates, shared address and backups."""
 
 import contextvars
 import functools
@@ -50,8 +50,8 @@ def run(
     cfg: ControllerConfig, timeout_s: float | None = None, scan_s: float | None = None, tasks: bool = True
 ) -> dict[str, Check]:
     """
-    Return what each check of this node found, by its name. One that fails has a ``finding``, and so has one that could not
-    run, unless another finding of this node explains that. ``tasks`` are the scheduled ones, such as backups.
+    Return what each check of this controller found, by its name. One that fails has a ``finding``, and so has one that could not
+    run, unless another finding of this controller explains that. ``tasks`` are the scheduled ones, such as backups.
 
     The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
     by then is returned.
@@ -161,7 +161,7 @@ def _component(component: Component, scan: bool) -> Results:
 
 
 def _machine(cfg: ControllerConfig) -> Results:
-    if shortages := space.wanting(cfg["components"]):
+    if shortages := space.of_components(cfg["components"]):
         yield "disk", _merged(shortages)
     for name, expiring in _expiring_certificates(cfg).items():
         message = "; ".join(f"{file}: {expiry.describe(facts)}" for file, facts in expiring.items())
@@ -181,7 +181,7 @@ def _objects(cfg: ControllerConfig, scan_s: float, on_request: bool) -> Results:
 
 
 def _of_cluster(cfg: ControllerConfig, scan_s: float, on_request: bool) -> list[Finding]:
-    """Aggregated APIs come and go with their pods, so they are checked only ``on_request``, and raise no alert."""
+    """Check the objects. Aggregated APIs come and go with their pods, so they count only ``on_request``, never for alerts."""
     api = cfg["components"].get(API)
     if not api or not disk.is_installed(api):
         return []
@@ -225,7 +225,7 @@ def _endpoint(cfg: ControllerConfig) -> Results:
 
 
 def _clock(cfg: ControllerConfig, on_request: bool = False) -> Results:
-    """On a schedule, it is no fault of this node that the other API servers are down."""
+    """Compare the clocks. On a schedule, it is no fault of this controller that the other API servers are down."""
     if api := cfg["components"].get(API):
         others = neighbours.neighbours(api)
         if findings := [*clocks.skewed(others, api["preflight"]["max_clock_skew_s"], here=api["minion"])]:
@@ -261,6 +261,6 @@ def of_members(job: Job, name: str = "etcd") -> dict[str, Any]:
 
 
 def before_reboot(config: ControllerConfig) -> list[str]:
-    """Return what the health check finds or could not tell. Overdue tasks and broken extensions keep no node from returning."""
+    """Return what the health check finds or could not tell, except overdue tasks and broken extensions, which stop no boot."""
     results = run(config, scan_s=math.inf, tasks=False).items()
     return [f"{name}: {check.message}" for name, check in results if check.finding and check.finding.cause not in OF_EXTENSIONS]

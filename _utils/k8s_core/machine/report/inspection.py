@@ -1,4 +1,4 @@
-"""What a controller reports to the master. The types are in ``model.controllers.status``."""
+"""Build a controller's response to the survey. The types are in ``model.controllers.status``."""
 
 import json
 import os
@@ -45,7 +45,7 @@ def survey(
     test: bool,
     pending: bool = False,
 ) -> ControllerStatus:
-    """``k8s_controller.survey`` documents the arguments."""
+    """Return this controller's status. ``k8s_controller.survey`` documents the arguments."""
     code = synced.installed(job.opts["extension_modules"])
     digest = synced.digest(json.dumps(code, sort_keys=True).encode())
     status: ControllerStatus = {
@@ -116,14 +116,14 @@ def _pending(job: Job, config: ControllerConfig, due: Collection[str], is_servin
 
 
 def _risks(config: ControllerConfig, is_serving: bool) -> list[str]:
-    """All controllers word a fault of the cluster alike, so that the master prints it once."""
+    """Return the risks. All controllers word a fault of the cluster alike, so that the master prints it once."""
     first = min(config["controllers"])
     findings = [risk for risk in risks(config) if is_serving or risk.cause not in UNKNOWN]  # an outage explains those
     return [risk.explain(first if risk.cause in OF_THE_CLUSTER else config["node"]["id"]) for risk in findings]
 
 
 def wait_for_state_runs(job: Job) -> None:
-    """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
+    """Wait for other state runs. A highstate, or the last step of a killed run, may be restarting what the survey reports."""
     waiting.until(lambda: not job.functions["saltutil.is_running"]("state.*"), STATE_RUN_S, 1)
 
 
@@ -167,7 +167,7 @@ def health(components: Components) -> Health:
 
 
 def cluster(components: Components) -> dict[str, Any]:
-    """Return what this node knows of its cluster: ``members``, ``etcd_cluster``, ``kube_system``."""
+    """Return what this controller knows of its cluster: ``members``, ``etcd_cluster``, ``kube_system``."""
     facts: dict[str, Any] = dict(identity.remember(components[API])) if API in components else {}
     if "etcd" in components:
         identity.learn(components["etcd"])  # at the bootstrap, there was no API server to name the cluster
@@ -192,7 +192,7 @@ def _served(place: tuple[str, int]) -> dict[str, str]:
 
 def standing(job: Job, known: transition.Known, lost: Collection[str]) -> MemberStatus:
     """
-    Return the state of this node's etcd member, and the changes of membership that lead to the declared controllers.
+    Return the state of this controller's etcd member, and the changes of membership that lead to the declared controllers.
 
     See ``transition.changes`` for ``known`` and ``lost``. The pillar that a minion caches may have an older mark than the master.
     """

@@ -26,7 +26,7 @@ HELP = {
     "pending": "Whether a component does not run as declared, so that a rollout would change it.",
     "failed": "Whether that change failed its gate before, and is not tried again by itself.",
     "cut_off": "Whether the last change of a component was interrupted; the next run continues it.",
-    "endpoint_holders": "How many machines hold the shared address, as this node sees it; 1 is healthy.",
+    "endpoint_holders": "How many machines hold the shared address, as this controller sees it; 1 is healthy.",
     "backup_timestamp_seconds": "When the last scheduled backup was made; 0 if there is none.",
     "proven_backup_timestamp_seconds": "When the newest backup that passed a drill was made; 0 if none did.",
     "task_success_timestamp_seconds": "When a renewal, backup, upload or drill last succeeded; 0 if none did.",

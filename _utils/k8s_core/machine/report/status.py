@@ -1,4 +1,4 @@
-"""A controller's part of ``k8s_rollout.status``."""
+"""Build a controller's part of ``k8s_rollout.status``."""
 
 import concurrent.futures
 import contextvars
@@ -134,7 +134,7 @@ def _state(name: str, check: Check, member: EtcdStatus | None) -> str:
 
 
 def _member(component: Component) -> EtcdStatus | None:
-    """A member tells this at once, also without a quorum."""
+    """Return the status of this controller's member. It tells that at once, also without a quorum."""
     if processes.of_unit(component["name"]).state == "active":
         with suppress(CommandExecutionError):  # the checks report it
             status = etcdctl.status(component, etcdctl.environment(component))

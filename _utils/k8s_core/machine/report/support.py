@@ -1,4 +1,4 @@
-"""A machine's part of the support archive. It is redacted here: a job's return passes the event bus and the job cache."""
+"""Collect a machine's part of the support archive. It is redacted here: a job's return passes the event bus and job cache."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -22,7 +22,7 @@ JOURNAL_S = 10
 
 
 def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
-    """The pillar is not resolved, so this also works where it is invalid."""
+    """Collect a controller's data for a bug report. The pillar is not resolved, so this also works where it is invalid."""
     releases = {name: disk.release(home) for name, home in homes.items()}
     report: dict[str, Any] = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
     present = salt_minion.refresh(job)
@@ -34,7 +34,7 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
 
 
 def of_kubelet() -> dict[str, Any]:
-    """Collect the journals of a node with a kubelet."""
+    """Collect the journals of a node."""
     secrets = layout.secrets()
     releases = {**versions.of_machine(), node_schema.KUBELET: layout.manifest(layout.read("live")).get("release")}
     return _with_journals(

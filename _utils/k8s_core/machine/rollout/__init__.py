@@ -1,1 +1,1 @@
-"""How a node gets from the declaration to a good generation."""
+"""This package takes a controller from the declaration to a good generation."""

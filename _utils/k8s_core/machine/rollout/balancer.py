@@ -35,7 +35,7 @@ CHECKS = {"haproxy": ["-c", "-f"], "keepalived": ["--config-test", "--use-file"]
 SOCKET = "/run/kubernetes-haproxy.sock"
 # If a reload fails, HAProxy keeps its previous configuration, and systemd does not notice. So the gate asks it.
 MARK = "\nglobal\n    stats socket {socket} mode 600 level admin\n    description {digest}\n"
-MOVE_S = 2  # until another node has the address
+MOVE_S = 2  # until another controller has the address
 FIRST_S, CHANGE_S = 75, 20  # how long the gate waits; shorter if clients may be waiting for the good generation
 Verb = Literal["start", "restart", "reload", "enable"]  # of systemctl
 
@@ -187,7 +187,7 @@ def _gate(api: Component, declared: Files, deadline: Deadline, served: bool) -> 
     """
     Wait until HAProxy has the live configuration and responds, and both programs keep running.
 
-    If the address ``served`` before, it has to respond wherever it is. If not, the node that has it may be repaired next.
+    If the address ``served`` before, it has to respond wherever it is. If not, the controller that has it may be repaired next.
     """
     if not waiting.until(lambda: _haproxy_has(declared), deadline.left_s, api["gate"]["interval_s"]):
         return failed("HAProxy did not load its configuration")

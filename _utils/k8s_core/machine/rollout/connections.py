@@ -1,5 +1,5 @@
 """
-What the API server reaches: kubelets, aggregated APIs and webhooks. No sandbox has them, so the gate compares them.
+Compare the kubelets, aggregated APIs and webhooks that the API server reaches before and after its restart. No sandbox has them.
 
 The result from before the restart is kept on disk, so that the run after an interrupted one can compare, too.
 """

@@ -149,7 +149,7 @@ def _drain(component: Component, record: AdoptionRecord) -> None:
 
 
 def _withdraw(name: str, record: AdoptionRecord) -> None:
-    """A unit goes before it stops, or another one that wants it could start it again."""
+    """Remove a predecessor. A unit is removed before it stops, or another one that wants it could start it again."""
     for path in filter(os.path.isfile, record["sources"]):
         record["sources"][path]["text"] = files.text(path)
     adoption.save(name, record)
@@ -178,7 +178,7 @@ def _wait_for_exit(component: Component, record: AdoptionRecord, pid: int) -> No
 
 
 def _wait(component: Component, record: AdoptionRecord, began: float) -> Check:
-    """The gate of a predecessor. It knows nothing of generations, so it only checks the probe and etcd's revision."""
+    """Run the gate of a predecessor. It knows nothing of generations, so it only checks the probe and etcd's revision."""
     gate, passes, error = component["gate"], 0, ""
     waiting.pause(gate["interval_s"])
     for _ in waiting.attempts(gate["timeout_s"] - gate["interval_s"], gate["interval_s"]):

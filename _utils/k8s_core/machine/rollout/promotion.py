@@ -308,7 +308,7 @@ def _revive(component: Component) -> Check | None:
 
 
 def _still_serves(component: Component, test: bool) -> StateReturn:
-    """A component that is as declared must also pass a short gate. A test run only waits out a stall."""
+    """Run a short gate for a component that is as declared. A test run only waits out a stall."""
     timeout_s = readiness.SILENCE_S if test else CATCH_UP_S
     check = gate.wait(component, timeout_s=timeout_s, consecutive=1)
     if check.ok:

@@ -26,7 +26,7 @@ def stop_and_promote(component: Component) -> str:
 
 
 def start(components: Components) -> list[str]:
-    """Start all components of this node, in systemd's own order, and wait for none. Returns their names."""
+    """Start all components of this controller, in systemd's own order, and wait for none. Returns their names."""
     hold.refuse_if_held(components)
     processes.start(*components)
     return list(components)

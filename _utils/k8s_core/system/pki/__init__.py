@@ -1,1 +1,1 @@
-"""Certificates, keys and kubeconfigs as files."""
+"""This package handles certificates, keys and kubeconfigs as files."""

@@ -1,4 +1,4 @@
-"""How many days the certificates of a node or of the master have left."""
+"""Find how many days the certificates of a machine or of the master have left."""
 
 import datetime
 import glob

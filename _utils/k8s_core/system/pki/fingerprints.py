@@ -48,14 +48,14 @@ def held(pki: Pki, texts: Texts) -> list[str]:
 
 def users(reports: Reports, name: str) -> list[str]:
     """Return the controllers that have an encryption key of this name."""
-    return [node for node, report in reports.items() if name in report["encryption"]]
+    return [minion for minion, report in reports.items() if name in report["encryption"]]
 
 
 def strangers(texts: Texts, reports: Reports, name: str) -> list[str]:
     """Return the controllers that have a CA, or a service-account key, which generating ``name`` would replace."""
     reference = os.path.basename(pairs.paths_of("", name)["public"])
     known = set() if name == pairs.SERVICE_ACCOUNT else _keys(texts, "authorities/*.crt", "brought/*")
-    return [node for node, report in reports.items() if {*report["trusted"].get(reference, ())} - known]
+    return [minion for minion, report in reports.items() if {*report["trusted"].get(reference, ())} - known]
 
 
 def errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
@@ -64,23 +64,23 @@ def errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
 
 
 def _encryption_errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
-    nodes: dict[str, list[str]] = {}
-    for node, report in reports.items():
+    users_by_error: dict[str, list[str]] = {}
+    for minion, report in reports.items():
         for name, fingerprint in report["encryption"].items():
-            path = secret_path(pki, texts, name, node)
+            path = secret_path(pki, texts, name, minion)
             if path not in texts:
-                nodes.setdefault(f"{path} is missing, but in use", []).append(node)
+                users_by_error.setdefault(f"{path} is missing, but in use", []).append(minion)
             elif of_secret(texts[path]) != fingerprint:
-                nodes.setdefault(f"{path} differs from the key in use", []).append(node)
-    return [f"{error} on {', '.join(names)}." for error, names in nodes.items()]
+                users_by_error.setdefault(f"{path} differs from the key in use", []).append(minion)
+    return [f"{error} on {', '.join(names)}." for error, names in users_by_error.items()]
 
 
-def secret_path(pki: Pki, texts: Texts, name: str, node: str) -> str:
+def secret_path(pki: Pki, texts: Texts, name: str, minion: str) -> str:
     """Return where an encryption key is, or else belongs. The pillar may have changed between managed and brought since."""
     file = pki["files"].get(name, name)
     brought = [f"brought/{file}"]
-    if f"brought/{node}/{file}" in texts:
-        brought.insert(0, f"brought/{node}/{file}")
+    if f"brought/{minion}/{file}" in texts:
+        brought.insert(0, f"brought/{minion}/{file}")
     paths = [f"shared/{name}", *brought] if pki["encryption"]["managed"] else [*brought, f"shared/{name}"]
     return next((path for path in paths if path in texts), paths[0])
 
@@ -92,7 +92,7 @@ def _pair_errors(pki: Pki, texts: Texts, reports: Reports) -> Iterator[str]:
         reference, managed = os.path.basename(paths["public"]), name in pairs.managed(pki)
         file = pki["files"].get(reference, reference)
         live = {key for report in reports.values() for key in report["trusted"].get(reference, ())}
-        # Nodes lag behind the master during a rotation, after a brought file was replaced, and after they were down.
+        # Controllers lag behind the master during a rotation, after a brought file was replaced, and after they were down.
         lost = live - present and live - present - _keys(texts, f"*/{reference}", f"*/{file}")
         paired = _keys(texts, paths["key"]) & _keys(texts, paths["public"], paths["next_public"])
         if lost or (live and managed and paths["mark"] not in texts and not live & present):

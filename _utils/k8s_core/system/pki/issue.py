@@ -141,7 +141,7 @@ def new_key(pki: KeyType) -> str:
 
 
 def read_text(path: str, expected: str = "PEM") -> str:
-    """``expected`` says what belongs there in place of a binary file; "" for any text."""
+    """Read a text file. ``expected`` says what belongs there in place of a binary file; "" for any text."""
     with open(path, "rb") as handle:
         data = handle.read()
     try:

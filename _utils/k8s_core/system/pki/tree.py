@@ -1,5 +1,5 @@
 """
-The machines and files that belong to one cluster, in its directory of certificates.
+List the machines and files that belong to one cluster, in its directory of certificates.
 
 That directory may also be the root of Salt's ``file_tree``, whose ``hosts/`` has links to the machines of other clusters. So
 nothing else lists ``hosts/``, or walks the directory.
