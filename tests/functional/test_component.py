@@ -79,7 +79,7 @@ def test_a_changed_flag_is_a_restart_and_exactly_that_flag(scheduler, testmode):
     assert scheduler.links() == {"live": live, "good": live}
 
 
-def test_what_can_be_reloaded_is_reloaded_by_touching_the_former_generation(apiserver, authorities, testmode):
+def test_reload_touches_the_files_of_the_former_generation(apiserver, authorities, testmode):
     apiserver.run()
     former = apiserver.home / "generations" / apiserver.digest()
     for path in former.iterdir():
@@ -96,7 +96,7 @@ def test_what_can_be_reloaded_is_reloaded_by_touching_the_former_generation(apis
     assert {path.stat().st_mtime > 1 for path in former.iterdir()} == {not testmode}
 
 
-def test_a_second_reload_reaches_a_process_that_watches_the_generation_it_started_from(apiserver, authorities):
+def test_second_reload_touches_the_generation_that_the_process_started_from(apiserver, authorities):
     apiserver.run()
     first = apiserver.home / "generations" / apiserver.digest()
     for _ in range(2):
@@ -108,7 +108,7 @@ def test_a_second_reload_reaches_a_process_that_watches_the_generation_it_starte
         assert all(path.stat().st_mtime > 1 for path in first.iterdir())
 
 
-def test_what_was_started_from_another_binary_is_not_reloaded_but_restarted(apiserver, authorities, testmode):
+def test_process_with_a_replaced_binary_is_restarted_instead_of_reloaded(apiserver, authorities, testmode):
     apiserver.run()
     apiserver.systemd.other_binary = True
     new = authorities["kubernetes"].issue("kube-apiserver", ["serverAuth"], ["10.8.0.101"])
@@ -132,7 +132,7 @@ def test_a_component_is_left_out_of_a_rollout_only_if_nothing_is_to_do(scheduler
     assert scheduler.minion.run(decision.due, components) == []
 
 
-def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in_the_rollout(scheduler, material, resolve):
+def test_stale_pillar_of_certificates_keeps_a_component_in_the_rollout(scheduler, material, resolve):
     def hear(job):
         scheduler.minion.opts["pillar"]["kubernetes_controller_pki"]["kubernetes-ca.crt"] = material["front-proxy-ca.crt"]
         return scheduler.minion.opts["pillar"]
@@ -145,7 +145,7 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
     assert scheduler.minion.run(inspection.survey, None, (), None, test=True)["due"] == [scheduler.name]
 
 
-def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(scheduler, testmode):
+def test_unchanged_component_is_only_checked_for_health(scheduler, testmode):
     scheduler.run()
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
@@ -264,7 +264,7 @@ def test_an_edited_disabled_or_opened_unit_and_a_strange_binary_are_repaired(sch
     assert scheduler.systemd.log == ["restart"] * (1 if testmode else 1 + restarts)
 
 
-def test_a_generation_that_somebody_edited_is_exchanged_and_left_for_him_to_see(scheduler, testmode, helpers):
+def test_edited_generation_is_replaced_and_kept_for_the_operator(scheduler, testmode, helpers):
     scheduler.run()
     name = scheduler.digest()
     with (scheduler.home / "live/scheduler.yaml").open("a") as file:
@@ -308,7 +308,7 @@ def test_a_run_killed_during_its_gate_is_finished_without_another_restart(schedu
         assert scheduler.links() == {"live": live, "good": live}
 
 
-def test_what_changes_on_all_controllers_together_stands_still_until_all_do_and_is_gated_then(scheduler, testmode):
+def test_simultaneous_change_is_gated_only_after_all_controllers_have_it(scheduler, testmode):
     scheduler.run()
     told = scheduler.minion.fake(processes.systemctl)
     changed, good = scheduler.declare({"settings": {"v": 4}}), scheduler.links()["good"]
@@ -327,7 +327,7 @@ def test_what_changes_on_all_controllers_together_stands_still_until_all_do_and_
     assert scheduler.links()["good"] == scheduler.digest(changed)
 
 
-def test_a_node_that_lost_its_power_before_its_unit_was_installed_gets_a_restart_with_the_new_one(scheduler, testmode):
+def test_power_cut_before_the_unit_is_installed_leads_to_a_restart(scheduler, testmode):
     """It booted with the old unit and the live generation, so its process is younger than the promotion."""
     scheduler.run()
     changed = scheduler.declare({"unit": {"Service": {"Nice": 5}}})
@@ -416,7 +416,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
 
 
 @pytest.mark.parametrize("why", ["passed before", "switched off"])
-def test_a_rehearsal_is_told_only_where_something_is_rehearsed(scheduler, why):
+def test_rehearsal_step_is_reported_only_if_it_runs(scheduler, why):
     scheduler.run()
     rehearsal = {"rollout": {"rehearsal": {"enabled": why != "switched off"}}}
     changed = scheduler.components(rehearsal, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
@@ -446,7 +446,7 @@ def test_what_does_not_pass_its_rehearsal_is_not_promoted(scheduler):
     assert scheduler.systemd.log == ["restart"]
 
 
-def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
+def test_running_component_gets_more_time_than_one_hanging_request_takes(scheduler):
     """Else an API server that is only busy is restarted without the restart lock and whatever its neighbours are."""
     scheduler.run()
     hangs_s = https.TIMEOUT_S
@@ -529,7 +529,7 @@ RENEWED = {  # what a scheduled renewal finds in manual mode, and whether it wai
 
 
 @pytest.mark.parametrize("found", RENEWED)
-def test_a_scheduled_renewal_promotes_nothing_but_renewed_certificates_in_manual_mode(scheduler, authorities, testmode, found):
+def test_scheduled_renewal_in_manual_mode_promotes_only_certificates(scheduler, authorities, testmode, found):
     layers = [{"rollout": {"mode": "renewals"}}, {"scheduler": {"files": {"shared.key": {"pki": ["service-account.key"]}}}}]
     files, other, waits = scheduler.minion.opts["pillar"]["kubernetes_controller_pki"], {**RENEWED[found][0]}, RENEWED[found][1]
 
@@ -584,7 +584,7 @@ def test_manual_mode_starts_what_is_good_where_nothing_runs(scheduler, testmode)
 
 
 @pytest.mark.parametrize("pillar_says", ["another", "live", "good"])
-def test_manual_mode_ends_a_run_that_was_cut_off_but_promotes_nothing_that_was_not_released(scheduler, testmode, pillar_says):
+def test_manual_mode_finishes_an_interrupted_run_but_promotes_nothing_new(scheduler, testmode, pillar_says):
     manual = {"rollout": {"mode": "manual"}}
     wanted = {name: scheduler.components(manual, {"scheduler": {"settings": {"v": v}}})["kube-scheduler"]
               for name, v in {"good": 3, "live": 4, "another": 5}.items()}  # fmt: skip
@@ -621,7 +621,7 @@ def test_a_failed_gate_fails_with_the_reason_and_leaves_good(scheduler):
     assert scheduler.links()["good"] == scheduler.digest(changed)
 
 
-def test_a_first_start_that_misses_its_gate_tells_the_others_what_it_accepts(scheduler):
+def test_failed_first_start_still_publishes_the_keys_that_it_accepts(scheduler):
     """It may serve a moment later. The next run asked for that, and refused to go on with the founding."""
     scheduler.systemd.sick = "no answer"
     ret = scheduler.run()
@@ -664,7 +664,7 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
 
 
 @pytest.mark.parametrize("held", [True, False])
-def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, held):
+def test_failure_is_remembered_unless_the_restart_lock_was_lost(scheduler, held):
     scheduler.run()
     changed = scheduler.declare({"settings": {"v": 4}})
     scheduler.minion.fake(readiness.serves, return_value=True)
@@ -682,7 +682,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     assert known == ({scheduler.digest(changed): "no answer"} if held else {})
 
 
-def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again(apiserver):
+def test_rollback_holds_the_restart_lock_until_load_balancers_have_settled(apiserver):
     apiserver.run()
     apiserver.minion.fake(readiness.serves, return_value=True)
     apiserver.gets_turn().return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
@@ -698,7 +698,7 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
     assert apiserver.systemd.steps[-4:] == ["go_back", "settle", "failed", "release"]
 
 
-def test_what_failed_before_is_not_tried_again_but_the_good_generation_is_started_where_nothing_runs(scheduler, testmode):
+def test_failed_generation_is_skipped_and_the_good_one_is_started(scheduler, testmode):
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
     name = scheduler.minion.run(store.prepare, changed)
@@ -749,7 +749,7 @@ def test_a_foreign_process_is_an_error_and_not_touched_until_it_is_adopted(sched
 
 
 @pytest.mark.parametrize("serves", [True, False])
-def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(scheduler, serves):
+def test_adoption_needs_the_restart_lock_only_for_a_serving_process(scheduler, serves):
     scheduler.systemd.restart("kube-scheduler")  # whatever it is, it was not the formula
     adopted = scheduler.components({"rollout": {"adopt": True}})["kube-scheduler"]
     staged = f"{scheduler.home}/generations/{scheduler.digest(adopted)}"
@@ -774,7 +774,7 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
 
 
 @pytest.mark.parametrize("missing", ["material", "binary"])
-def test_what_is_not_there_yet_is_an_error_for_real_and_unknowable_in_test_mode(scheduler, testmode, missing):
+def test_missing_input_is_an_error_but_unknown_in_a_dry_run(scheduler, testmode, missing):
     if missing == "binary":
         Path(scheduler.component["binary"]).unlink()
         what = f"{scheduler.component['binary']}: No such file or directory. Apply kubernetes_controller.binaries first"
@@ -788,7 +788,7 @@ def test_what_is_not_there_yet_is_an_error_for_real_and_unknowable_in_test_mode(
     assert ret.unknown is testmode
 
 
-def test_what_no_step_before_mends_is_an_error_in_test_mode_too(scheduler, testmode):
+def test_error_that_no_earlier_step_fixes_fails_a_dry_run_too(scheduler, testmode):
     scheduler.component["files"]["extra.yaml"] = {"pillar": "nowhere:at-all"}
     ret = scheduler.try_(testmode, again=False)
     assert (ret.result, ret.changes) == (False, {})
@@ -811,7 +811,7 @@ def test_an_error_after_the_promotion_is_a_way_back_and_not_remembered(scheduler
     assert scheduler.links()["good"] == scheduler.digest(changed)
 
 
-def test_a_place_that_cannot_be_written_is_a_sentence(scheduler):
+def test_unwritable_directory_is_reported_without_a_traceback(scheduler):
     scheduler.home.parent.mkdir(parents=True, exist_ok=True)
     scheduler.home.write_text("a file")
     ret = scheduler.run()
@@ -847,7 +847,7 @@ def logging(apiserver):
     return apiserver, log
 
 
-def test_owners_and_modes_of_what_is_live_are_mended_without_a_restart(logging, testmode):
+def test_owners_and_modes_of_live_files_are_fixed_without_a_restart(logging, testmode):
     apiserver, log = logging
     shutil.chown(apiserver.home, "root", "games")
     apiserver.home.chmod(0o750)
@@ -869,7 +869,7 @@ def test_owners_and_modes_of_what_is_live_are_mended_without_a_restart(logging, 
 
 
 @pytest.mark.parametrize("why", ["stopped", "another flag", "manual", "failed before", "not rehearsed"])
-def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, testmode, why):
+def test_owners_are_fixed_even_with_another_change_or_a_refusal(logging, testmode, why):
     apiserver, log = logging
     layers = [{"settings": {"v": 4}}] if why not in ("stopped",) else []
     component = apiserver.declare(*layers)
@@ -892,7 +892,7 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
     assert log.owner() == ("games" if testmode else "daemon")
 
 
-def test_what_cannot_be_mended_is_a_failure_and_nothing_is_promoted(logging):
+def test_failure_to_fix_owners_stops_the_promotion(logging):
     apiserver, log = logging
     links = apiserver.links()
     apiserver.minion.fake(owners.fix_ownership, side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
@@ -902,7 +902,7 @@ def test_what_cannot_be_mended_is_a_failure_and_nothing_is_promoted(logging):
     assert (apiserver.links(), apiserver.systemd.log) == (links, ["restart"])
 
 
-def test_another_account_gets_what_the_component_writes_with_the_promotion(logging, testmode):
+def test_promotion_gives_the_components_files_to_the_new_account(logging, testmode):
     apiserver, log = logging
     component = apiserver.declare(BIN)
     ret = apiserver.try_(testmode, component)
@@ -934,7 +934,7 @@ def test_they_go_back_with_a_failed_gate(logging):
     assert apiserver.links() == {"live": good, "good": good}
 
 
-def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generation(logging):
+def test_good_generation_is_started_even_if_owners_cannot_be_restored(logging):
     apiserver, log = logging
     good = apiserver.links()["good"]
     apiserver.minion.fake(owners.fix_ownership, side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
@@ -945,7 +945,7 @@ def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generatio
 
 
 @pytest.mark.parametrize("pillar", ["as it was killed", "as before"])
-def test_a_run_killed_between_promotion_and_owners_is_finished_or_taken_back(logging, testmode, pillar):
+def test_run_killed_before_it_changed_owners_is_finished_or_rolled_back(logging, testmode, pillar):
     apiserver, log = logging
     component = apiserver.declare(BIN)
     apiserver.promote(component)
@@ -956,7 +956,7 @@ def test_a_run_killed_between_promotion_and_owners_is_finished_or_taken_back(log
     assert [(path.owner(), path.group()) for path in (log.parent, log)] == [(owner, owner)] * 2
 
 
-def test_a_process_of_the_account_that_was_taken_back_is_restarted(apiserver, testmode):
+def test_process_is_restarted_if_its_account_was_rolled_back(apiserver, testmode):
     """The run that took it back was killed before its restart."""
     apiserver.run()
     apiserver.systemd.other_account = True

@@ -218,7 +218,7 @@ WRONG = {
 
 
 @pytest.mark.parametrize("wrong", WRONG)
-def test_pairs_that_were_withdrawn_are_taken_back(node, apply, testmode, pki, tmp_path, helpers, wrong):
+def test_withdrawn_key_pairs_are_reused(node, apply, testmode, pki, tmp_path, helpers, wrong):
     hosts = tmp_path / "pki/hosts"
     before = {path: path.read_text() for path in hosts.rglob("*") if path.is_file()}
     node.state("k8s_pki.managed", **pki(WRONG[wrong]))

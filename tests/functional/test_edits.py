@@ -145,7 +145,7 @@ def test_renewal_keeps_a_certificate_of_another_ca_for_the_same_names(scheduler,
     assert (certificate(scheduler), edited(scheduler)) == (pair.crt, [scheduler.home / "live/tls.crt"])
 
 
-def test_edited_component_gets_a_certificate_from_which_the_pillar_has_removed_a_name(scheduler, authorities):
+def test_edited_component_gets_a_certificate_with_fewer_names(scheduler, authorities):
     issue_for_scheduler(scheduler, authorities, 20, ("kube-scheduler", "old.example"))
     scheduler.run()
     path, text = edit(scheduler, "start")

@@ -90,7 +90,7 @@ def test_objects_under_another_key_are_written_anew_once(node, apply, testmode, 
         assert store.objects[key] == (value if testmode else f"{NOW}content of {key.rpartition('/')[2]}")
 
 
-def test_many_objects_go_over_one_connection_and_one_that_breaks_is_not_the_end(node, live, tmp_path, https_server, authorities):
+def test_rewrite_reuses_one_connection_and_survives_its_loss(node, live, tmp_path, https_server, authorities):
     """Thousands of Secrets took a TLS handshake each, twice."""
     store, broken, connections = Store(tmp_path / "store.json"), [], set()
     content = json.dumps({"metadata": {"annotations": {"für": "平仮名"}}}, ensure_ascii=False)
@@ -152,7 +152,7 @@ def test_an_etcd_that_does_not_answer_is_a_failure_in_both_modes(node, apply, te
     assert ret.comment == "Cannot read from etcd: context deadline exceeded"
 
 
-def test_a_live_configuration_that_is_gone_is_a_sentence_in_both_modes(node, apply, testmode, component, store):
+def test_missing_live_configuration_is_an_error_in_both_modes(node, apply, testmode, component, store):
     path = Path(component["home"]) / "live/encryption.yaml"
     path.unlink()
     ret = apply(testmode, node, STATE, "under the present key", api=component)

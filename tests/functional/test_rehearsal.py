@@ -138,7 +138,7 @@ def test_what_differs_is_rehearsed_once_with_the_others_as_they_are_live(node, a
         assert stamps(component)[digest]["data"] == "empty"
 
 
-def test_the_stage_has_all_addresses_of_the_node_as_a_component_may_listen_at_any(node, stage, live, declare):
+def test_sandbox_has_all_addresses_of_the_controller(node, stage, live, declare):
     node.fake("network.ip_addrs", return_value=["10.8.0.101", "192.0.2.5"])
     node.fake("network.ip_addrs6", return_value=["2001:db8::5", "fe80::1"])
     assert node.state(STATE, NAME, components=declare(CHANGED)).result is True
@@ -198,7 +198,7 @@ def test_a_member_gives_the_copy_where_the_api_servers_identity_does_not(node, s
     assert ret.comment.startswith("kube-scheduler passed on a copy of the data")
 
 
-def test_data_that_are_too_large_are_told_with_the_way_without_a_copy(node, stage, live, declare):
+def test_error_about_too_much_data_suggests_an_empty_rehearsal(node, stage, live, declare):
     complaint = "etcd holds 4711 MiB"
     node.fake(etcd_snapshot.save, side_effect=CommandExecutionError(complaint))
     node.fake(readiness.serves, return_value=True)
@@ -261,7 +261,7 @@ def test_nothing_is_rehearsed_where_there_is_nothing_to_protect(node, apply, tes
     assert stage.started == []
 
 
-def test_who_does_not_pass_is_named_and_not_stamped(node, stage, live, declare):
+def test_failing_component_is_named_and_not_marked_as_rehearsed(node, stage, live, declare):
     stage.sick["kube-scheduler"] = "no process"
     components = declare(CHANGED)
     for _ in range(2):
@@ -276,7 +276,7 @@ def test_who_does_not_pass_is_named_and_not_stamped(node, stage, live, declare):
     assert node.state(STATE, NAME, components=components).result is True
 
 
-def test_a_stage_that_cannot_be_built_is_a_sentence(node, stage, live, declare):
+def test_sandbox_that_cannot_be_built_is_reported_without_a_traceback(node, stage, live, declare):
     node.fake(sandbox.build, side_effect=CommandExecutionError("ip: no such command"))
     ret = node.state(STATE, NAME, components=declare(CHANGED))
     assert (ret.result, ret.changes) == (False, {})
@@ -290,7 +290,7 @@ def test_a_copy_that_finds_no_room_says_so(node, stage, live, declare):
     assert reason in node.state(STATE, NAME, components=declare(CHANGED)).comment
 
 
-def test_what_is_missing_fails_for_real_and_is_not_knowable_in_test_mode(node, apply, testmode, stage, live, declare):
+def test_missing_input_is_an_error_but_unknown_in_a_dry_run(node, apply, testmode, stage, live, declare):
     del node.opts["pillar"]["kubernetes_controller_pki"]["scheduler.key"]
     ret = apply(testmode, node, STATE, NAME, again=False, components=declare(CHANGED))
     assert (ret.result, ret.changes) == (None if testmode else False, {})

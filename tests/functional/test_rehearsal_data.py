@@ -68,7 +68,7 @@ def test_large_data_do_not_make_the_change_answer_for_a_lost_node(simulation, re
 
 
 @pytest.mark.parametrize("plural", ["serviceaccounts", "daemonsets"])
-def test_large_data_hide_no_harm_behind_what_was_deleted_after_the_snapshot(simulation, rehearse, large_data, plural):
+def test_deletions_after_the_snapshot_hide_no_harm_in_large_data(simulation, rehearse, large_data, plural):
     simulation.admit, simulation.meanwhile = rejects_if_declared, lambda data: data[plural].clear()
     assert is_refused_for(rehearse(), "violates PodSecurity")
 
@@ -112,7 +112,7 @@ def test_later_rejection_by_the_cluster_excuses_no_harm(simulation, rehearse):
     assert is_refused_for(rehearse(), "violates PodSecurity")
 
 
-def test_workload_that_is_broken_is_compared_without_controller_manager_and_scheduler(simulation, rehearse):
+def test_broken_workload_is_compared_on_etcd_and_api_server_alone(simulation, rehearse):
     simulation.cluster.data["serviceaccounts"].clear()
     result = rehearse()
     assert result.result and not result.warnings

@@ -258,7 +258,7 @@ def test_the_oldest_releases_go_but_none_that_a_generation_runs_from(node, apply
     assert sorted(str(path) for path in releases.iterdir()) == sorted([*left, str(releases / "not-of-the-formula")])
 
 
-def test_what_a_killed_fetch_left_goes_and_one_at_work_stays(node, apply, testmode, tmp_path):
+def test_files_of_a_killed_download_are_removed_but_not_of_a_running_one(node, apply, testmode, tmp_path):
     gone = subprocess.Popen(["true"])
     gone.wait()
     directory = tmp_path / "opt/1.39.0/bin"
@@ -335,7 +335,7 @@ def test_what_a_kubeconfig_changes_in_is_told(node, apply, testmode, kubeconfig,
     assert (ret.result, ret.changes) == (expected(testmode), changes)
 
 
-def test_an_exchanged_key_is_told_without_the_key(node, apply, testmode, kubeconfig, material):
+def test_replaced_key_is_reported_without_its_content(node, apply, testmode, kubeconfig, material):
     node.state("k8s_kubeconfig.managed", **kubeconfig)
     node.opts["pillar"][PKI]["admin.key"] = material["scheduler.key"]
     ret = apply(testmode, node, "k8s_kubeconfig.managed", **kubeconfig)
@@ -353,7 +353,7 @@ def test_a_missing_credential_fails_naming_it_unless_a_step_before_makes_it(node
     assert "/nowhere/admin.key: No such file or directory" in ret.comment
 
 
-def test_a_credential_that_no_step_mends_fails_in_test_mode_too(node, testmode, kubeconfig, tmp_path):
+def test_invalid_credential_fails_a_dry_run_too(node, testmode, kubeconfig, tmp_path):
     (tmp_path / "admin.crt").write_bytes(b"\x30\x82\xff")
     asked = {**kubeconfig, "certificate": str(tmp_path / "admin.crt"), "mended_before": True}
     ret = node.state("k8s_kubeconfig.managed", test=testmode, **asked)
@@ -361,7 +361,7 @@ def test_a_credential_that_no_step_mends_fails_in_test_mode_too(node, testmode, 
     assert ret.comment == f"{tmp_path}/admin.crt: not a text (DER?). Put PEM there."
 
 
-def test_a_server_without_an_address_is_told_when_it_is_written(node, apply, testmode, kubeconfig):
+def test_unresolvable_server_causes_a_warning_when_it_is_written(node, apply, testmode, kubeconfig):
     ret = apply(testmode, node, "k8s_kubeconfig.managed", **{**kubeconfig, "server": "https://k8s.invalid:6443"})
     assert "points to https://k8s.invalid:6443, but k8s.invalid has no address on this machine (" in ret.warnings[0]
     assert node.state("k8s_kubeconfig.managed", **kubeconfig).warnings == []
@@ -373,7 +373,7 @@ def test_an_owner_that_does_not_exist_is_a_failure(node, kubeconfig):
     assert "nobody-of-that-name" in ret.comment
 
 
-def test_a_place_that_cannot_be_written_is_a_sentence(node, kubeconfig):
+def test_unwritable_directory_is_reported_without_a_traceback(node, kubeconfig):
     Path(kubeconfig["name"]).parent.write_text("a file")
     ret = node.state("k8s_kubeconfig.managed", **kubeconfig)
     assert ret.result is False
@@ -402,7 +402,7 @@ def test_a_node_whose_declaration_fits_passes(node, apply, testmode, components)
     )
 
 
-def test_what_does_not_fit_fails_in_both_modes_and_tells_all(node, apply, testmode, components, material):
+def test_preflight_reports_all_errors_in_both_modes(node, apply, testmode, components, material):
     node.opts["pillar"][PKI] |= {"scheduler.key": material["admin.key"], "apiserver.crt": material["admin.crt"]}
     resolved = components({"scheduler": {"settings": {"profilling": False}}}, binaries=False)
     components()
@@ -417,7 +417,7 @@ def test_what_does_not_fit_fails_in_both_modes_and_tells_all(node, apply, testmo
     assert ret.comment.endswith("\nNothing was touched.")
 
 
-def test_what_is_missing_fails_for_real_and_is_not_knowable_in_test_mode(node, apply, testmode, components):
+def test_missing_input_is_an_error_but_unknown_in_a_dry_run(node, apply, testmode, components):
     del node.opts["pillar"][PKI]["etcd-ca.crt"]
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components())
     assert (ret.result, ret.changes) == (None if testmode else False, {})
@@ -446,9 +446,7 @@ FOREVER = {
 
 
 @pytest.mark.parametrize("fault", FOREVER)
-def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_what_is_to_come(
-    node, testmode, components, fault
-):
+def test_dry_run_reports_real_errors_beside_inputs_that_are_still_to_come(node, testmode, components, fault):
     layer, change, said = FOREVER[fault]
     resolved = components(layer)
     change(resolved)
@@ -461,7 +459,7 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
     assert [line.startswith("Not known yet: ") for line in missing] == [testmode]
 
 
-def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, components):
+def test_failing_preflight_check_does_not_hide_the_errors_of_the_others(node, components):
     component = components()["kube-apiserver"]
     for part in (
         etcd_safety.access,
@@ -481,7 +479,7 @@ def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sen
     assert [part for part in said if part not in ret.comment] == []
 
 
-def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, components, monkeypatch):
+def test_draft_on_a_full_disk_is_an_error_and_leaves_no_key(node, components, monkeypatch):
     real = os.fdopen
 
     def full(handle, mode="r", *args, **kw):
@@ -522,9 +520,7 @@ def test_a_good_component_is_not_asked_again(node, components, edited):
     check.assert_not_called()
 
 
-def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_nothing_is_to_be_asked(
-    node, testmode, tmp_path, monkeypatch
-):
+def test_next_run_removes_the_draft_of_a_killed_preflight(node, testmode, tmp_path, monkeypatch):
     """Keys are in it. What belongs to a process that lives stays."""
     # In /run, a test of another process would sweep it.
     monkeypatch.setattr(build, "DRAFT", f"{tmp_path}/draft")
@@ -536,7 +532,7 @@ def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_no
     assert (gone.exists(), alive.exists()) == (testmode, True)
 
 
-def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, apply, testmode, components):
+def test_faults_of_all_components_and_the_controller_are_reported_at_once(node, apply, testmode, components):
     resolved = components(
         {"scheduler": {"settings": {"profilling": 1}}, "controller_manager": {"settings": {"nope": 1}}}, binaries=False
     )
@@ -570,7 +566,7 @@ def test_a_machine_without_systemd_is_a_sentence(node, components):
     assert ret.comment == "System has not been booted with systemd\nNothing was touched."
 
 
-def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, components):
+def test_silent_neighbour_and_deprecated_flag_are_reported(node, components):
     component = components()["kube-apiserver"]
     store.promote(component["home"], node.run(store.prepare, component))
     node.fake(neighbours.neighbours, return_value={"controller-2": Neighbour(message="timed out")})
@@ -616,7 +612,7 @@ def test_what_was_never_installed_is_not_ready(node, components):
 
 
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
-def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, components, testmode, kind, result):
+def test_lasting_membership_fault_fails_a_dry_run_too(node, components, testmode, kind, result):
     node.fake(gate.wait, return_value=Check("fine", seconds=0.1))
     node.fake(
         consensus.findings,
@@ -628,7 +624,7 @@ def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one
     assert ret.comment.splitlines()[-1] == "NOT OK a member is a learner"
 
 
-def test_what_a_node_remembers_and_cannot_be_read_is_nothing(node, components):
+def test_unreadable_failures_and_rehearsal_stamps_count_as_absent(node, components):
     component = components()["kube-apiserver"]
     store.promote(component["home"], node.run(store.prepare, component))
     for text in ("null", "[]", '{"a": 1'):
@@ -740,28 +736,28 @@ def test_a_refused_dry_run_hides_no_difference(node, api):
         (None, {**ROLE, "kind": "Rolle"}, "the API server knows no Rolle in rbac.authorization.k8s.io/v1"),
     ],
 )
-def test_what_the_api_server_refuses_is_told_in_test_mode_too(node, testmode, api, refuse, document, says):
+def test_refusal_by_the_api_server_fails_a_dry_run_too(node, testmode, api, refuse, document, says):
     api.refuse = refuse
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=document)
     assert (ret.result, ret.changes) == (False, {})
     assert says in ret.comment
 
 
-def test_while_the_api_server_is_to_change_a_test_run_does_not_know_what_it_will_refuse(node, testmode, api, components):
+def test_refusal_is_unknown_in_a_dry_run_while_the_api_server_is_to_change(node, testmode, api, components):
     api.refuse = {"status": 404, "body": "no such group"}
     node.fake(pillar.load, return_value={"components": components()})
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=ROLE)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
 
 
-def test_without_an_api_server_an_object_is_not_knowable(node, testmode, components):
+def test_object_is_unknown_in_a_dry_run_without_an_api_server(node, testmode, components):
     component = components(binaries=False)["kube-apiserver"]
     ret = node.state("k8s_object.applied", "reader", test=testmode, api=component["api"], document=ROLE)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert "no generation of the API server is live" in ret.comment
 
 
-def test_an_answer_that_is_no_object_and_a_name_that_is_no_path_are_sentences(node, testmode, api):
+def test_response_without_json_is_an_error_and_names_are_quoted_in_paths(node, testmode, api):
     api.refuse = {"status": 200, "body": "<html>a proxy</html>"}
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=ROLE)
     assert (ret.result, "not a JSON object: <html>" in ret.comment) == (False, True)
@@ -815,7 +811,7 @@ def test_a_certificate_that_is_declared_otherwise_gets_a_new_key_with_it(node, a
     assert (tmp_path / "pki/authorities/kubernetes-ca.crt").read_text() == authority
 
 
-def test_a_renewal_that_is_asked_for_makes_every_leaf_anew_and_nothing_else(node, apply, testmode, pki, tmp_path):
+def test_requested_renewal_replaces_all_leaf_certificates_and_nothing_else(node, apply, testmode, pki, tmp_path):
     node.state("k8s_pki.managed", **pki())
     rows = pki()["pki"]["certificates"]
     leaves = {row[part]: Path(row[part]).read_bytes() for row in rows for part in ("key", "path")}
@@ -839,7 +835,7 @@ def test_a_renewal_that_is_asked_for_makes_every_leaf_anew_and_nothing_else(node
     ],
     ids=["key lost", "certificate lost", "another key"],
 )
-def test_a_pair_that_is_broken_is_mended_with_the_key_that_is_there_or_a_new_one(node, apply, testmode, pki, spoil, key_why, why):
+def test_broken_pair_is_repaired_with_its_key_or_a_new_one(node, apply, testmode, pki, spoil, key_why, why):
     node.state("k8s_pki.managed", **pki())
     row, other = pki()["pki"]["certificates"][:2]
     spoil({**row, "other": Path(other["key"]).read_text()})
@@ -939,9 +935,7 @@ def as_nobody():
 
 
 @pytest.mark.parametrize("closed", ["", "brought", "brought/etcd-ca.crt", "authorities"])
-def test_what_root_put_there_is_told_with_the_command_that_gives_it_to_the_master(
-    node, apply, testmode, pki, bring, tmp_path, closed
-):
+def test_error_about_files_of_root_names_the_chown_command(node, apply, testmode, pki, bring, tmp_path, closed):
     """It was called missing, and the operator was to put it where it was."""
     for path in (tmp_path, tmp_path.parent):
         path.chmod(path.stat().st_mode | 0o055)
@@ -960,9 +954,7 @@ def test_what_root_put_there_is_told_with_the_command_that_gives_it_to_the_maste
 
 
 @pytest.mark.parametrize("place", ["brought", "brought/controller-1"])
-def test_an_etcd_that_was_external_gets_a_ca_of_the_masters_and_gives_it_up_again(
-    node, apply, testmode, pki, bring, tmp_path, place
-):
+def test_etcd_has_a_managed_ca_only_while_it_is_managed(node, apply, testmode, pki, bring, tmp_path, place):
     share, ca = tmp_path / f"pki/hosts/controller-1/{PKI}", bring(place)
     assert node.state("k8s_pki.managed", **pki(EXTERNAL)).result is True
     ret = apply(testmode, node, "k8s_pki.managed", **pki())
@@ -1016,7 +1008,7 @@ def test_a_key_that_was_brought_is_never_made_anew(node, apply, testmode, pki, t
         "all are accepted",
     ],
 )
-def test_keys_that_the_other_controllers_do_not_know_are_refused_before_anything_runs(
+def test_keys_unknown_to_other_controllers_are_refused_before_a_first_start(
     node, apply, testmode, pki, tmp_path, new_authority, texts, says
 ):
     """In a first rollout all preflights can end before one API server serves: all was green, and tokens were refused."""
@@ -1147,7 +1139,7 @@ def test_an_inner_sls_answers_for_the_outer_state(minion, testmode, tmp_path, fu
     assert list(ret.changes) == (["The pillar of this run is handed on"] if changed else [])
 
 
-def test_of_an_inner_sls_the_states_that_only_required_what_failed_are_not_told(minion, tmp_path):
+def test_inner_sls_reports_the_failed_state_but_not_its_dependents(minion, tmp_path):
     failing = "This is good:\n  test.fail_without_changes:\n    - comment: It is not.\n"
     (tmp_path / "inner.sls").write_text(f"{failing}And so is this:\n  test.nop:\n    - require:\n      - test: This is good\n")
     ret = minion({"kubernetes_controller": {}}, file_roots=[tmp_path]).state("k8s_sls.applied", "inner")
@@ -1187,7 +1179,7 @@ TWO = {"controllers": {"controller-2": "10.8.0.102"}}
         ({"controllers": {"controller-2": None}}, "../../controller-2/*/*"),
     ],
 )
-def test_what_is_declared_no_more_is_kept_and_leaves_the_shares(node, apply, testmode, pki, tmp_path, layer, gone):
+def test_undeclared_files_are_archived_and_leave_the_host_directories(node, apply, testmode, pki, tmp_path, layer, gone):
     node.state("k8s_pki.managed", **pki(TWO))
     share = tmp_path / f"pki/hosts/controller-1/{PKI}"
     files = {path.resolve() for path in share.glob(gone)} | {path for path in (tmp_path / "pki/hosts").glob(f"*/{PKI}/{gone}")}
@@ -1298,7 +1290,7 @@ def test_what_the_operator_puts_into_a_share_for_a_row_of_his_stays_there(node, 
     assert node.state("k8s_pki.managed", **pki(layer)).changes == {}
 
 
-def test_what_is_brought_in_der_and_a_row_that_no_certificate_can_have_are_sentences(node, testmode, pki, tmp_path):
+def test_der_file_and_impossible_certificate_are_reported_as_errors(node, testmode, pki, tmp_path):
     layer = {"pki": {"authorities": {"front-proxy": {"managed": False}}}}
     brought = tmp_path / "pki/brought"
     brought.mkdir(parents=True)

@@ -46,7 +46,7 @@ def test_a_controller_that_is_declared_again_gets_what_it_had(node, apply, testm
     assert share() == ({} if testmode else before)
 
 
-def test_what_does_not_fit_is_made_anew_and_a_renewal_by_force_ends_that_the_former_comes_back(node, pki, share, tmp_path):
+def test_withdrawn_pair_is_not_reused_if_unfit_or_after_a_forced_renewal(node, pki, share, tmp_path):
     withdraw(node, pki)
     moved, kept = {"controllers": {"controller-2": "10.8.0.112"}}, tmp_path / "pki/kept"
     assert node.state("k8s_pki.managed", **pki(moved)).result is True
@@ -78,7 +78,7 @@ def all_but_kept(tmp_path, helpers):
 
 
 @pytest.mark.parametrize("slip", [*SLIPS, "controller", "no controller"])
-def test_a_refused_pillar_is_taken_back_and_the_former_needs_nothing(node, pki, all_but_kept, slip):
+def test_files_of_a_refused_pillar_are_taken_back(node, pki, all_but_kept, slip):
     """As often as it is tried. What it asked for is used again if the fault was not the pillar's."""
     new = {"controllers": {"controller-3": "10.8.0.103"}}
     declared = pki(TWO, {**SLIPS, "controller": new, "no controller": GONE}[slip])
@@ -109,7 +109,7 @@ def test_what_was_due_or_lost_stays_if_the_pillar_is_refused(node, pki, share, t
     assert "key2" not in share() and (tmp_path / "pki/shared/key2").read_text() == key
 
 
-def test_what_is_to_be_brought_and_is_missing_is_told_before_anything_is_written(node, pki, all_but_kept):
+def test_missing_brought_file_is_reported_before_anything_is_written(node, pki, all_but_kept):
     node.state("k8s_pki.managed", **pki(TWO))
     before = all_but_kept()
     brought = {
@@ -138,7 +138,7 @@ def test_a_pillar_that_asked_for_other_certificates_leaves_nothing_behind(node, 
     assert all_but_kept() == before
 
 
-def test_of_many_pillars_the_latest_four_come_back_and_none_is_lost(node, pki, share, tmp_path):
+def test_files_of_the_last_four_pillars_are_reused_and_none_is_lost(node, pki, share, tmp_path):
     shares = []
     for number in range(102, 108):
         assert node.state("k8s_pki.managed", **pki({"controllers": {"controller-2": f"10.8.0.{number}"}})).result is True
@@ -166,7 +166,7 @@ def test_a_run_that_was_cut_off_between_key_and_certificate_is_finished(node, pk
     assert share() == before
 
 
-def test_what_was_withdrawn_and_is_damaged_is_made_anew(node, pki, share, tmp_path):
+def test_damaged_withdrawn_pair_is_issued_again(node, pki, share, tmp_path):
     withdraw(node, pki)
     (tmp_path / f"pki/kept/withdrawn/hosts/controller-2/{PKI}/scheduler.key").write_text("no key\n")
     ret = node.state("k8s_pki.managed", **pki(TWO))

@@ -74,7 +74,7 @@ def test_a_worker_with_an_ipv6_address_gets_commands_that_a_shell_takes():
     assert "  ssh root@fd00::9 install " in said
 
 
-def test_another_server_is_told_before_it_is_written(master, config, made, testmode):
+def test_change_to_an_unresolvable_server_is_reported_before_it_is_written(master, config, made, testmode):
     file = made / "hosts/worker-1/kubernetes_worker/bootstrap.kubeconfig"
     before, server = file.read_text(), "https://127.0.0.1:6443"
     ret = master.state("k8s_pki.worker", cfg=config(), server=server, test=testmode, **WORKER)
@@ -86,7 +86,7 @@ def test_another_server_is_told_before_it_is_written(master, config, made, testm
     assert said.startswith("The kubeconfig of worker-1 points to https://k8s.invalid, but k8s.invalid has no address")
 
 
-def test_the_certificate_is_renewed_and_the_ca_exchanged_with_those_of_the_controllers(master, config, made):
+def test_worker_certificate_and_ca_follow_those_of_the_controllers(master, config, made):
     before, pki = certificate(made), config()["pki"]
     assert master.state("k8s_pki.managed", name="pki", pki=pki).changes == {}
     assert master.state("k8s_pki.managed", name="pki", pki=pki, force=True).result
@@ -125,7 +125,7 @@ def test_what_is_no_node_gets_nothing(master, config, made, helpers, worker, say
         ({"pki": {"authorities": {"kubernetes": {"managed": False}}}}, "the master lacks this CA's key"),
     ],
 )
-def test_without_a_ca_that_signs_there_is_one_sentence(master, config, layer, says):
+def test_missing_signing_ca_is_one_clear_error(master, config, layer, says):
     ret = master.state("k8s_pki.worker", cfg=config(layer), **WORKER)
     assert ret.result is False
     assert says in ret.comment
@@ -235,9 +235,7 @@ def test_any_other_worker_is_named_until_it_has_its_certificate(master, config, 
     assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []
 
 
-def test_a_kubelet_with_a_certificate_of_its_own_is_left_alone_and_a_silent_one_is_named(
-    master, config, made, kubelet, new_authority
-):
+def test_renewal_skips_a_self_managed_kubelet_and_names_a_silent_one(master, config, made, kubelet, new_authority):
     kubelet(new_authority("another"))
     assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []
     (made / "hosts/worker-1/kubernetes_worker/kubelet.yaml").write_text("port: 1")

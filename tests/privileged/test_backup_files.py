@@ -556,7 +556,7 @@ def test_existing_directory_keeps_its_mode(take):
 
 
 @pytest.mark.parametrize(("when", "delay_s"), [("02:00", 1800), ("*:0/3", 120), ("2020-01-01", 1800)])
-def test_last_controller_gets_its_turn_before_the_next_backup(when, delay_s):
+def test_last_controller_starts_its_backup_before_the_next_one_is_due(when, delay_s):
     assert timer.delay({"backups": {"schedule": when}, "place": 2, "controllers": 3}, time.time()) == delay_s
 
 

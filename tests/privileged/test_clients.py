@@ -106,7 +106,7 @@ def test_an_issuer_or_audience_that_tokens_have_is_not_dropped(clients, before, 
     assert [line for kind in refused for line in clients.refused(after, ignore(*{"issuers", "audiences"} - {kind}))] == found
 
 
-def test_a_refused_issuer_is_told_with_its_cause_and_the_way(clients):
+def test_refusal_of_an_issuer_names_its_cause_and_the_fix(clients):
     clients.good()
     (line,) = clients.refused({"cluster": {"domain": "k8s.local"}})
     assert line.startswith(
@@ -169,7 +169,7 @@ def test_a_ca_that_vouches_for_clients_is_not_switched_off(clients):
     assert clients.refused(SIGNER_OFF, ignore("client-ca")) == []
 
 
-def test_a_ca_that_is_switched_off_goes_on_to_be_trusted_by_the_way_that_the_refusal_names(clients, node, material):
+def test_disabled_ca_stays_trusted_with_the_settings_that_the_refusal_names(clients, node, material):
     clients.good()
     node.opts["pillar"][PKI]["former-signer.crt"] = material["signer-ca.crt"]
     row = {"pki": ["kubernetes-ca.crt", "former-signer.crt"]}
@@ -200,7 +200,7 @@ def test_a_cluster_of_one_is_as_strict_with_its_ca(clients, node, new_authority)
     assert overrides(clients.refused(alone)) == ["client-ca"]
 
 
-def test_a_ca_that_has_expired_may_go_and_takes_nobodys_place(clients, node, material, new_authority):
+def test_expired_ca_may_be_dropped(clients, node, material, new_authority):
     expired = new_authority("kubernetes-ca", days=(-9, -1))
     trusting(node, kubernetes=material["kubernetes-ca.crt"] + expired.crt)
     clients.good()
@@ -249,7 +249,7 @@ def test_the_service_range_is_kept_and_may_get_a_second_family(clients, before, 
     assert clients.refused(ranges(after), ignore("service-cidr")) == []
 
 
-def test_a_service_range_that_is_what_the_cluster_has_stored_mends_a_flag(clients):
+def test_service_range_that_the_cluster_has_stored_may_correct_the_flag(clients):
     clients.good(ranges("10.96.0.0/16"))
     assert overrides(clients.refused()) == ["service-cidr"]
     clients.stored["servicecidrs"] = {"cidrs": ["10.32.0.0/16"]}
@@ -301,7 +301,7 @@ def test_a_pod_range_that_is_not_handed_out_may_change(clients):
     assert clients.refused(off, ranges(pods="10.201.0.0/16"), name=C) == []
 
 
-def test_a_pod_range_that_is_handed_out_again_is_the_one_that_nodes_have(clients):
+def test_reenabled_pod_range_must_match_the_one_that_nodes_have(clients):
     """In two rollouts: nothing is handed out, and then another range."""
     clients.good({"controller_manager": {"settings": {"allocate-node-cidrs": False}}})
     moved = ranges(pods="10.77.0.0/16")
@@ -423,7 +423,7 @@ def test_a_name_that_clients_may_use_is_not_dropped(clients, certified, node):
     assert clients.refused() == [], "which is told by itself"
 
 
-def test_the_names_that_a_certificate_lacks_are_one_short_sentence_that_is_the_same_on_each_node(clients, certified):
+def test_missing_certificate_names_are_one_short_error_on_all_controllers(clients, certified):
     """It was three, with up to a dozen names, and each node's own among them."""
     certified(*NAMES, "localhost", "127.0.0.1", "kubernetes.default", "kubernetes.default.svc")
     clients.good()
@@ -551,7 +551,7 @@ def test_pods_get_a_ca_that_vouches_for_the_api_server(clients, records):
     assert checked(clients, strange, {"controller_manager": {"settings": {"v": 3}}}) == [], "a cluster that works so goes on"
 
 
-def test_a_root_vouches_for_what_an_intermediate_signed_that_is_served_with_it(new_authority):
+def test_root_ca_verifies_a_certificate_served_with_its_intermediate(new_authority):
     root = new_authority("company-root")
     middle = new_authority("company-k8s", root)
     served = middle.issue("kube-apiserver", ["serverAuth"]).crt
@@ -581,7 +581,7 @@ def test_the_preflight_tells_what_would_be_cut_off_also_in_test_mode(clients, no
 @pytest.mark.parametrize(
     ("sans", "lost"), [(["DNS:k8s.example.org"], "{address}, 10.32.0.1, kubernetes, {id}, so"), (["DNS:kubernetes"], "")]
 )
-def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(clients, node, records, certified, sans, lost):
+def test_dry_run_checks_the_names_of_a_future_certificate_but_not_its_dates(clients, node, records, certified, sans, lost):
     certified("kubernetes", "controller-1", "10.8.0.101", "10.32.0.1", days=(-9, -1))
     clients.good()
     certified("what a refused rollout left")
@@ -648,7 +648,7 @@ def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_cer
 
 
 @pytest.mark.parametrize(("owner", "free"), [("10.8.0.103", True), ("10.8.0.77", False)])
-def test_a_former_controller_may_have_the_address_still_and_of_a_stranger_the_operator_reads_what_to_do(node, owner, free):
+def test_former_controller_may_hold_the_address_but_a_stranger_is_refused(node, owner, free):
     known = ("10.8.0.102", "10.8.0.103", "10.8.0.77")
     macs = {address: {f"02:{address[-2:]}"} for address in known}
     node.fake(vip.is_here, return_value=False)

@@ -46,7 +46,7 @@ def put(binary, strange=b""):
     scratch.rename(binary)
 
 
-def test_a_process_that_was_started_from_another_binary_is_found_once_the_right_one_is_back(node, started):
+def test_process_of_another_binary_is_detected_after_the_binary_is_restored(node, started):
     component, pid = started(b"strange")
     put(Path(component["binary"]))
     assert service.replaced(component, pid) is True
@@ -100,23 +100,21 @@ def listening():
         ("::1", "127.0.0.1", False),
     ],
 )
-def test_who_listens_on_another_address_does_not_hold_the_port(listening, held, asked, counts):
+def test_listener_on_another_address_does_not_hold_the_port(listening, held, asked, counts):
     port = listening(held)
     holder = processes.listener(port, asked)
     assert (holder.pid == os.getpid()) if counts else holder is None
 
 
-@pytest.mark.parametrize("component", ["kube-apiserver", "etcd", S])
-def test_a_load_balancer_on_the_port_of_another_address_is_nobody_in_the_place_of_a_component(
-    node, components, monkeypatch, listening, component
-):
-    row = {**components()[component], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
+@pytest.mark.parametrize("name", ["kube-apiserver", "etcd", S])
+def test_load_balancer_on_another_address_is_no_foreign_process(node, components, monkeypatch, listening, name):
+    component = {**components()[name], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
     node.fake(processes.of_unit, return_value=Process("inactive"))
     for address, found in (("127.0.0.1", False), ("127.0.0.2", True)):
-        row |= {"address": address, "settings": {"bind-address": address}}
-        said = foreign.process(row)
+        component |= {"address": address, "settings": {"bind-address": address}}
+        said = foreign.process(component)
         assert bool(said) is found
-        assert not found or f"port {row['port']} is held by process {os.getpid()}" in said
+        assert not found or f"port {component['port']} is held by process {os.getpid()}" in said
 
 
 def test_a_static_pod_is_adopted_with_its_flags(node, components, tmp_path):

@@ -118,7 +118,7 @@ def test_a_founding_that_was_cut_off_and_a_restored_snapshot_go_on(etcd, refused
     assert refused(cut_off) == []
 
 
-def test_bare_nodes_and_what_was_moved_away_as_the_docs_say_are_in_nobodys_way(etcd, refused):
+def test_bare_controllers_and_data_moved_aside_are_not_refused(etcd, refused):
     component = etcd()
     assert refused(component) == []
     log(Path(component["settings"]["data-dir"]).parent / "etcd.before-1800000000/wal")
@@ -193,7 +193,7 @@ def test_an_etcd_that_is_stopped_is_known_by_its_unit(etcd, refused, node, tmp_p
 
 
 @pytest.mark.parametrize("same", [False, True], ids=["another directory", "declared"])
-def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_alone(etcd, running, tmp_path, monkeypatch, same):
+def test_foreign_etcd_can_be_adopted_only_with_its_data_directory_declared(etcd, running, tmp_path, monkeypatch, same):
     by_flag(running, tmp_path / "srv/etcd")
     component = etcd()
     if same:
@@ -214,7 +214,7 @@ def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_
     ],
     ids=["all", "all, and each has both", "all, and restored", "one of them", "one alone"],
 )
-def test_members_that_all_moved_at_once_are_told_the_way_back(node, components, monkeypatch, had, data, healthy, parted):
+def test_refusal_of_members_that_all_moved_names_the_restore_command(node, components, monkeypatch, had, data, healthy, parted):
     """Each knew the others at their former addresses, and nothing named the reason."""
     mark = {"state": "founded", "since": "then", "nodes": had, "members": {"controller-1": "1f2e", "controller-2": "2f2e"}}
     monkeypatch.setitem(node.opts["pillar"][PKI], "cluster.json", json.dumps(mark))

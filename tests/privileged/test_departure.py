@@ -137,7 +137,7 @@ def test_a_member_whose_loss_would_cost_the_quorum_stays(node, installed, found,
         assert (ret.result, ret.changes) == ((None, {"1111": change}) if change else (True, {}))
 
 
-def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(node, components, monkeypatch):
+def test_dead_members_are_removed_first_and_running_ones_last(node, components, monkeypatch):
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(CLUSTER)
     component = components({"controllers": {"controller-3": None}})["etcd"]
     etcd, made = {"found": heard(3)}, []

@@ -142,7 +142,7 @@ def test_a_leader_hands_over_to_the_member_that_lags_least(node, components, tmp
     assert [(line[0], line[-1]) for line in moved] == [(own, member) for member in asked]
 
 
-def test_a_leader_that_listens_at_several_urls_hands_over_to_another_member_all_the_same(node, components, tmp_path):
+def test_leader_with_several_urls_hands_over_to_another_member(node, components, tmp_path):
     urls = ["https://10.8.0.101:2379", "https://127.0.0.1:2379"]
     component = {**components({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
     store.promote(component["home"], node.run(store.prepare, component))
@@ -237,7 +237,7 @@ def listener(tmp_path, authorities, new_authority):
     ],
     ids=["ours", "who does not know our CA", "whose CA we do not know", "no TLS", "who is not ready"],
 )
-def test_who_refuses_an_identity_is_told_from_who_is_not_ready(node, components, monkeypatch, listener, who, how):
+def test_refused_identity_is_distinguished_from_a_member_that_is_not_ready(node, components, monkeypatch, listener, who, how):
     """Members that wait for the others to found a cluster listen and say nothing, not even a handshake."""
     url, access = listener(**who)
     assert etcdctl.greeting(url, access, 0.5)[0] == how

@@ -39,7 +39,7 @@ def test_owner_and_mode_come_first_and_the_name_after_the_content_is_on_disk(tmp
     assert list(tmp_path.iterdir()) == [written]
 
 
-def test_what_is_there_keeps_its_owner_and_one_that_fails_leaves_it_as_it_was(tmp_path, monkeypatch):
+def test_write_keeps_the_owner_and_a_failed_write_keeps_the_file(tmp_path, monkeypatch):
     path = tmp_path / "file"
     path.write_text("before")
     os.chown(path, 65534, 65534)
@@ -53,13 +53,13 @@ def test_what_is_there_keeps_its_owner_and_one_that_fails_leaves_it_as_it_was(tm
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_an_account_that_is_not_there_is_told_and_nothing_is_written(tmp_path):
+def test_unknown_account_is_an_error_and_nothing_is_written(tmp_path):
     with pytest.raises(LookupError, match="nobody-of-this-name"):
         files.write(str(tmp_path / "file"), "text", user="nobody-of-this-name")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_what_a_killed_writer_left_goes_with_the_next_write_and_what_one_at_work_has_stays(tmp_path):
+def test_write_removes_temporary_files_of_dead_writers_only(tmp_path):
     gone = subprocess.Popen(["true"])
     gone.wait()
     (tmp_path / f".new-{gone.pid}-abc").write_text("half a")

@@ -85,19 +85,19 @@ def test_so_many_answers_in_a_row_are_asked_for(world, consecutive, probed):
     assert world.probed == probed
 
 
-def test_an_answer_that_fails_in_between_begins_the_count_anew(world):
+def test_failed_probe_resets_the_count_of_successes(world):
     world.answers = lambda second: second != 2
     assert world.wait(window_s=0).ok is True
     assert world.second == 5
 
 
-def test_an_answer_that_fails_in_the_window_begins_the_window_anew(world):
+def test_failed_probe_restarts_the_window(world):
     world.answers = lambda second: second != 4
     assert world.wait().ok is True
     assert world.second == 10
 
 
-def test_one_that_never_answers_three_times_in_a_row_does_not_pass(world):
+def test_gate_fails_without_three_successes_in_a_row(world):
     world.answers = lambda second: second % 3
     found = world.wait()
     assert found.ok is False
@@ -105,13 +105,13 @@ def test_one_that_never_answers_three_times_in_a_row_does_not_pass(world):
     assert 60 <= world.second < 65
 
 
-def test_one_that_answers_until_the_time_is_up_and_never_long_enough_is_called_not_steady(world):
+def test_flapping_component_is_reported_as_not_steady(world):
     world.answers = lambda second: second % 6
     found = world.wait(window_s=10, timeout_s=20)
     assert (found.ok, found.message) == (False, "not steady: served (journal: panic: no such host)")
 
 
-def test_a_process_that_comes_and_goes_ends_the_gate_long_before_the_time_is_up(world):
+def test_crash_loop_ends_the_gate_early(world):
     world.answers = lambda second: False
     world.units = lambda second: UNIT._replace(restarts=second // 2)
     found = world.wait()
@@ -125,7 +125,7 @@ def test_a_unit_that_systemd_gave_up_ends_the_gate_at_once(world):
     assert world.second == 0
 
 
-def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, node):
+def test_other_holder_of_the_port_is_named_and_the_generation_is_not_blamed(world, node):
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
     assert world.wait().blames_generation is True
@@ -197,13 +197,13 @@ def test_the_journal_of_the_replaced_process_is_not_quoted(node, world, restarts
     assert complaint.call_args.kwargs == {"since": since}
 
 
-def test_while_a_gate_fails_its_reason_is_told_now_and_then(world):
+def test_failing_gate_reports_its_reason_periodically(world):
     world.answers, told = lambda second: second >= 40, []
     assert world.wait(tell=told.append).ok
     assert told == ["connection refused"] * 2
 
 
-def test_a_late_start_passes_and_the_time_without_an_answer_is_told(world):
+def test_late_start_passes_and_its_downtime_is_reported(world):
     world.answers = lambda second: second >= 20
     found = world.wait()
     assert (found.ok, found.downtime_s, found.seconds) == (True, 19.0, 25.0)
@@ -242,12 +242,12 @@ def test_the_former_process_does_not_count(probe):
 
 
 @pytest.mark.parametrize("status", [500, 503, 401, 301])
-def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
+def test_only_status_200_passes_and_the_failed_check_is_named(probe, status):
     found = probe(status)
     assert (found.ok, "[-]leaderElection failed" in found.message) == (False, True)
 
 
-def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, components):
+def test_withheld_reason_of_a_failed_check_is_fetched_with_credentials(node, components):
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
     node.fake(readiness.probe, return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
@@ -269,12 +269,12 @@ def test_another_program_in_the_components_place_does_not_count(probe):
     assert "is not kube-scheduler" in probe(binary="/usr/bin/nc").message
 
 
-def test_a_process_in_which_systemd_only_prepares_the_start_is_not_called_another_program(probe):
+def test_systemd_executor_is_not_reported_as_another_program(probe):
     said = "process 7 has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd-executor"
     assert probe(state="activating", binary="/usr/lib/systemd/systemd-executor").finding.detail == said
 
 
-def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichever_moment_it_is_asked(probe, node):
+def test_crash_loop_is_always_reported_with_the_journal(probe, node):
     node.fake(processes.complaint, return_value="failed to repair WAL")
     said = probe(state="activating", binary="/usr/lib/systemd/systemd", restarts=39).message
     assert said.endswith(
@@ -282,7 +282,7 @@ def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichev
     )
 
 
-def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_the_source(node):
+def test_journal_line_is_quoted_without_its_stack_trace(node):
     reason = '{"level":"fatal","msg":"failed to repair WAL","error":"unexpected EOF"'
     said = SimpleNamespace(stdout=f'started\n{reason},"stacktrace":"go.etcd.io/etcd"}}\nFailed to start\n', stderr="")
     node.fake(run.program, return_value=said)
@@ -298,7 +298,7 @@ def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_th
         (11, "", "by nobody"),
     ],
 )
-def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have_taken_it(node, components, age_s, holder, said):
+def test_expired_lease_is_a_fault_only_after_time_for_an_election(node, components, age_s, holder, said):
     """CI met the moment between two leaders: the former one had been restarted 15 s before."""
     component = components()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
@@ -320,6 +320,6 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
         ("panic: no such host", "panic: no such host"),
     ],
 )
-def test_the_same_complaint_is_the_same_sentence_on_each_controller(node, line, said):
+def test_same_complaint_reads_the_same_on_each_controller(node, line, said):
     node.fake(run.program, return_value=SimpleNamespace(stdout=f"{line}\n    a help text\n", stderr=""))
     assert processes.complaint("kube-apiserver", since=1) == said

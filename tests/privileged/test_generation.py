@@ -196,7 +196,7 @@ def test_a_file_whose_declared_mode_changes_is_a_new_generation(scheduler, compo
     }
 
 
-def test_another_group_is_a_new_generation_that_no_look_at_owners_hides(scheduler, components):
+def test_another_group_makes_a_new_generation_and_a_restart(scheduler, components):
     scheduler.live()
     changed = components({"scheduler": {"user": "bin", "group": "bin"}})["kube-scheduler"]
     found = scheduler.minion.run(difference.differences, changed)
@@ -229,7 +229,7 @@ def test_a_disk_that_is_full_leaves_nothing_behind(scheduler, helpers):
 
 
 @pytest.mark.parametrize("blocked", ["home", "generations"])
-def test_a_place_that_cannot_be_written_is_a_sentence(scheduler, blocked):
+def test_unwritable_directory_is_named_in_the_error(scheduler, blocked):
     path = scheduler.home if blocked == "home" else scheduler.home / "generations"
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("a file")
@@ -413,7 +413,7 @@ def assert_no_secrets(text, material):
             assert not [form for form in forms if form in text], name
 
 
-def test_a_certificate_change_is_told_by_subject_serial_and_date(apiserver, authorities):
+def test_certificate_change_shows_subject_serial_and_date(apiserver, authorities):
     apiserver.live()
     new = authorities["kubernetes"].issue("new-one", ["serverAuth"], ["10.8.0.101"])
     set_pillar(apiserver.minion, "apiserver.crt", new.crt)
@@ -423,14 +423,14 @@ def test_a_certificate_change_is_told_by_subject_serial_and_date(apiserver, auth
     assert found["tls.crt"]["new"].startswith("CN=new-one, serial ")
 
 
-def test_a_second_certificate_of_a_bundle_is_told_too(apiserver, new_authority):
+def test_change_of_the_second_certificate_in_a_bundle_is_reported(apiserver, new_authority):
     apiserver.live()
     set_pillar(apiserver.minion, "signer-ca.crt", new_authority("new-signer").crt)
     found = apiserver.minion.run(difference.differences, apiserver.component)["files"]["client-ca.crt"]
     assert found["old"] != found["new"]
 
 
-def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_it(node, components, authorities):
+def test_structured_file_with_a_certificate_is_shown_as_a_diff(node, components, authorities):
     def declared(url):
         document = {
             "kind": "AuthenticationConfiguration",

@@ -31,7 +31,7 @@ def live(node, component):
 
 
 @pytest.mark.parametrize("section", ["controller_manager", "scheduler"])
-def test_a_generation_that_is_taken_back_to_is_asked_for_the_lease_that_it_takes_itself(node, components, section):
+def test_rolled_back_generation_is_checked_for_its_own_lease(node, components, section):
     name = section.replace("_", "-")
     live(node, components({section: {"settings": {"leader-elect-resource-name": "mine"}}})[f"kube-{name}"])
     declared = components({section: {"settings": {"leader-elect": False}}, **ALONE})[f"kube-{name}"]
@@ -40,7 +40,7 @@ def test_a_generation_that_is_taken_back_to_is_asked_for_the_lease_that_it_takes
     assert generation_live.lease(declared) == ""
 
 
-def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(node, components):
+def test_lease_is_read_from_the_live_or_the_rehearsed_configuration(node, components):
     component = live(
         node, components({"scheduler": {"config": {"leaderElection": {"leaderElect": False}}}, **ALONE})["kube-scheduler"]
     )
@@ -111,8 +111,8 @@ def status(node, components, resolve, monkeypatch):
         context["retcode"] = int(component["name"] in sick)  # as each command that Salt itself runs does
         return (failed if component["name"] in sick else Check)("as said")
 
-    def asked(sick=(), order=PARTS, ending=None, members=(), resolved=None):
-        resolved = resolved or components(binaries=False)
+    def asked(sick=(), order=PARTS, ending=None, members=(), declared=None):
+        resolved = declared or components(binaries=False)
         cfg = {**resolve(), "components": {name: resolved[name] for name in order}, "pki": {"days_warning": 60}}
         node.fake(pillar.load, return_value=cfg)
         node.fake(expiry.expiry, return_value=ending or {})
@@ -151,9 +151,7 @@ def test_certificates_that_end_and_members_that_differ_are_an_exit_status(status
         ("scheduler", "kube-scheduler", {"enabled": False}),
     ],
 )
-def test_the_certificates_of_what_goes_on_though_it_is_switched_off_do_not_end_unseen(
-    node, resolve, authorities, tmp_path, key, name, off
-):
+def test_certificates_of_a_disabled_but_running_component_are_checked(node, resolve, authorities, tmp_path, key, name, off):
     home = tmp_path / "home"
     (home / "live").mkdir(parents=True)
     (home / "live/server.crt").write_text(authorities["etcd"].issue("etcd", days=(-300, 9)).crt)
@@ -174,7 +172,7 @@ def test_the_certificates_of_what_goes_on_though_it_is_switched_off_do_not_end_u
 
 
 @pytest.mark.parametrize(("behind_s", "wrong"), [(0, False), (-3600, True), (3600, True), (None, False)])
-def test_a_clock_that_is_wrong_is_told_although_nothing_is_to_change(status, node, behind_s, wrong):
+def test_wrong_clock_is_reported_even_without_a_pending_change(status, node, behind_s, wrong):
     other = Neighbour(clock=None if behind_s is None else 10000.0 - behind_s, here=10000.0, serves=True)
     asked = node.fake(neighbours.neighbours, return_value={"controller-2": other, "controller-3": Neighbour()})
     code, table = status()
@@ -229,11 +227,11 @@ def leave_free(monkeypatch):
 
 
 @pytest.mark.parametrize(("free_mib", "code"), [(0, 1), (199, 1), (200, 0)])
-def test_a_full_disk_is_told_while_etcd_still_answers(status, leave_free, components, free_mib, code):
+def test_full_disk_is_reported_while_etcd_still_responds(status, leave_free, components, free_mib, code):
     """All was green at 0 bytes free; etcd ended when it needed the next file of its log."""
     leave_free(free_mib)
     declared = components({"rollout": {"preflight": {"min_free_mib": 200}}}, binaries=False)
-    found, table = status(resolved=declared)
+    found, table = status(declared=declared)
     assert found == code
     assert table["etcd"].startswith("ok")
     assert table.get("disk", "").startswith("NOT OK") is bool(code)
@@ -241,7 +239,7 @@ def test_a_full_disk_is_told_while_etcd_still_answers(status, leave_free, compon
     assert not code or f": {free_mib} MiB free, expected at least 200 " in table["disk"]
 
 
-def test_a_disk_that_cannot_be_asked_is_not_healthy_and_the_rest_is_told_all_the_same(status, monkeypatch):
+def test_unreadable_disk_is_unhealthy_and_hides_no_other_result(status, monkeypatch):
     def statvfs(path):
         raise OSError(5, "Input/output error", path)
 

@@ -87,9 +87,7 @@ def test_a_disk_of_somebody_else_may_be_off(unfit, scheduler):
     ],
     ids=["noexec", "read-only"],
 )
-def test_a_disk_that_is_mounted_in_a_way_that_does_not_serve_is_named_as_that(
-    unfit, scheduler, place, monkeypatch, flag, says, names
-):
+def test_unsuitable_mount_is_reported_with_its_reason(unfit, scheduler, place, monkeypatch, flag, says, names):
     real = os.statvfs
     monkeypatch.setattr(
         os, "statvfs", lambda path: SimpleNamespace(f_flag=flag) if str(path).startswith(str(place)) else real(path)
@@ -227,7 +225,7 @@ def test_variables_of_systemd_that_etcd_takes_for_flags_are_refused(units, compo
     ],
     ids=str,
 )
-def test_a_file_that_a_component_cannot_write_to_is_told_with_the_directory_to_declare(resolve, layer, says, monkeypatch):
+def test_error_about_an_unwritable_file_names_the_directory_to_declare(resolve, layer, says, monkeypatch):
     component = resolve({"apiserver": layer})["components"]["kube-apiserver"]
     monkeypatch.setattr(preflight_units, "_is_open", lambda path: path == "/run/pipe")
     component["settings"]["audit-log-path"] = component["settings"]["audit-log-path"].replace("PIPE", "/run/pipe")

@@ -50,7 +50,7 @@ def data(uid="uid-1", cluster="c1", empty=False, clusters=None):
         "the id alone", "two clusters",
     ],
 )  # fmt: skip
-def test_a_declaration_that_leads_to_other_data_is_one_sentence(judged, known, declared, words):
+def test_declaration_that_leads_to_other_data_is_one_error(judged, known, declared, words):
     said = judged(known, declared, LIVE, dict(LIVE))
     assert (
         (len(said) == 1 and words in said[0] and said[0].startswith("kubernetes_controller:etcd:servers: "))

@@ -28,11 +28,11 @@ def told(node, monkeypatch):
     return ask
 
 
-def promoted(node, row, good=True):
-    generation = node.run(store.prepare, row)
-    store.promote(row["home"], generation)
+def promoted(node, component, good=True):
+    generation = node.run(store.prepare, component)
+    store.promote(component["home"], generation)
     if good:
-        store.promote(row["home"], generation, link="good")
+        store.promote(component["home"], generation, link="good")
     return generation
 
 
@@ -41,9 +41,9 @@ def of_component(found):
 
 
 def test_a_component_that_runs_as_declared(node, components, told):
-    row = components()[NAME]
-    promoted(node, row)
-    found = told({NAME: row})
+    component = components()[NAME]
+    promoted(node, component)
+    found = told({NAME: component})
     assert of_component(found) == {"pending": 0, "failed": 0, "cut_off": 0}
     assert found[f'healthy{{check="{NAME}"}}'] == 1
     assert found['healthy{check="members of etcd (1)"}'] == 0
@@ -60,17 +60,17 @@ def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, compo
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 1, "cut_off": 0}
 
 
-def test_a_change_that_was_cut_off_and_one_that_cannot_be_built(node, components, told):
-    row = components()[NAME]
-    promoted(node, row, good=False)
-    assert of_component(told({NAME: row}))["cut_off"] == 1
-    assert of_component(told({NAME: {**row, "binary": "/none"}}))["pending"] == 1
+def test_metrics_show_an_interrupted_and_an_unbuildable_change(node, components, told):
+    component = components()[NAME]
+    promoted(node, component, good=False)
+    assert of_component(told({NAME: component}))["cut_off"] == 1
+    assert of_component(told({NAME: {**component, "binary": "/none"}}))["pending"] == 1
 
 
 def test_the_free_space_of_what_etcd_writes_to(node, components, told):
-    row = components()["etcd"]
-    (directory,) = row["directories"]
-    assert told({"etcd": row})[f'free_bytes{{component="etcd",directory="{directory}"}}'] >= 0
+    component = components()["etcd"]
+    (directory,) = component["directories"]
+    assert told({"etcd": component})[f'free_bytes{{component="etcd",directory="{directory}"}}'] >= 0
 
 
 def test_a_pillar_with_errors_is_a_failed_check(told):

@@ -76,7 +76,7 @@ def test_whatever_the_umask_is_a_component_can_pass_to_its_files(api, umask, tmp
     assert owners.drift_of(api.component) == {}
 
 
-def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api, components, helpers):
+def test_preparing_for_another_account_changes_no_existing_file(api, components, helpers):
     api.live()
     api.write()
     os.chown(api.home, *ids("games"))  # as an earlier release of the formula left it
@@ -88,7 +88,7 @@ def test_what_is_prepared_for_another_account_changes_nothing_that_is_there(api,
     assert {path: after[path] for path in before} == before
 
 
-def test_what_a_component_writes_goes_over_with_the_promotion_and_back(api, components):
+def test_written_files_change_owner_with_promotion_and_rollback(api, components):
     api.live()
     rotated = api.write(api.directory / "audit-1.log")
     former, other = api.home / "live", components({"apiserver": {"user": "bin", "group": "bin"}})["kube-apiserver"]
@@ -120,7 +120,7 @@ DAMAGE = {
 
 
 @pytest.mark.parametrize("damage", DAMAGE)
-def test_what_is_astray_is_told_and_mended_where_it_is(api, damage, helpers):
+def test_wrong_owners_are_reported_and_fixed_in_place(api, damage, helpers):
     directory = api.live()
     api.write(api.directory / "audit-1.log")
     places = {"home": api.home, "live": directory, "directory": api.directory, "log": api.write()}
@@ -180,7 +180,7 @@ def test_a_link_that_a_component_may_have_laid_is_not_followed(api, tmp_path):
     assert of(tmp_path / "etc") == "daemon:daemon 0750"
 
 
-def test_what_cannot_be_mended_is_told_after_all_that_can(api):
+def test_owner_that_cannot_be_fixed_is_reported_after_the_rest_is_fixed(api):
     api.live()
     other = {
         **api.component,
@@ -192,7 +192,7 @@ def test_what_cannot_be_mended_is_told_after_all_that_can(api):
     assert of(api.directory) == "daemon:daemon 0750"
 
 
-def test_an_account_that_is_gone_is_a_sentence_and_nothing_to_compare_with(api):
+def test_missing_account_is_no_drift_but_an_error_when_owners_are_fixed(api):
     unit = api.live() / "unit"
     unit.write_text(unit.read_text().replace("User=daemon", "User=renamed"))
     assert owners.drift_of(api.component) == {}
@@ -200,7 +200,7 @@ def test_an_account_that_is_gone_is_a_sentence_and_nothing_to_compare_with(api):
         owners.fix_ownership(api.component)
 
 
-def test_much_that_is_astray_is_told_in_short_and_mended_in_whole(api):
+def test_many_wrong_owners_are_summarized_and_all_fixed(api):
     api.live()
     for number in range(50):
         api.write(api.directory / f"audit-{number}.log", "games")
@@ -209,7 +209,7 @@ def test_much_that_is_astray_is_told_in_short_and_mended_in_whole(api):
     assert len(owners.fix_ownership(api.component)) == 50
 
 
-def test_what_lay_in_a_closed_home_is_closed_by_itself_before_all_may_pass(api):
+def test_files_in_a_private_home_are_closed_before_the_home_is_opened(api):
     api.live()
     (api.home / "ca.key").write_text("of another tool")
     (api.home / "ca.key").chmod(0o644)

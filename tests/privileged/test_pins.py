@@ -132,7 +132,7 @@ def test_what_the_master_hands_out_is_not_pinned(node, cluster):
     assert {pin.section for pin in node.run(commands_pins.collect, cfg, {"amd64"}, None)} == {"etcd"}
 
 
-def test_what_is_installed_without_a_pin_is_told_before_and_not_after(resolve, tmp_path):
+def test_missing_pin_is_reported_only_before_the_installation(resolve, tmp_path):
     cfg = resolve({"release_dir": f"{tmp_path}/kubernetes", "etcd": {"release_dir": f"{tmp_path}/etcd"}})
     (said,) = downloads.notes(cfg, os.path.exists)
     assert said.startswith("Not verified: kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, etcd. No checksum")

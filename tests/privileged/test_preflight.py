@@ -239,7 +239,7 @@ OWN = {"encryption": None, "pillar": "kubernetes_controller_pki:own"}
 
 
 @pytest.mark.parametrize("text", ["{0}\tsecret: {1}\n", "{0}        secret: '{1}\n", "{1}\n", "[{1}]\n"])
-def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, components, material, text):
+def test_invalid_encryption_configuration_is_reported_once_among_other_errors(node, components, material, text):
     """The whole state as an operator sees it: its comment goes to the events and the job cache."""
     live(node, components()["kube-apiserver"])
     node.fake(foreign.process, return_value=None)
@@ -261,7 +261,7 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
     assert material["encryption-key1"][:8] not in ret.comment
 
 
-def test_a_kubeconfig_that_is_none_is_told_without_its_key(node, components, material):
+def test_invalid_kubeconfig_is_reported_without_its_key(node, components, material):
     text = kubeconfig.render(
         "https://x", "c", "me", *(material[name] for name in ("kubernetes-ca.crt", "scheduler.crt", "scheduler.key"))
     )
@@ -275,7 +275,7 @@ def test_a_kubeconfig_that_is_none_is_told_without_its_key(node, components, mat
     assert base64.b64encode(material["scheduler.key"].encode()).decode()[:20] not in line
 
 
-def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, components, material):
+def test_draft_is_private_and_refers_to_its_own_files(node, components, material):
     component = components({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
     leftover = Path("/run/kubernetes-controller-draft-999999999-x")
     leftover.mkdir()
@@ -326,7 +326,7 @@ def test_a_live_url_that_is_none_is_passed_over(node, components):
 BOTH = {"listen-client-urls": ["https://{address}:2379", "https://{address}:12379"]}
 
 
-def test_a_port_that_etcd_would_leave_is_refused_with_the_way_and_the_override(node, components):
+def test_refusal_of_a_changed_etcd_port_names_the_steps_and_the_override(node, components):
     assert etcd_ports(node, components, {"client_port": 12379}) == [], "nothing is live yet"
     go_live(node, components, {})
     client, peer = problems(node, components({"etcd": {"client_port": 12379, "peer_port": 12380}})["etcd"])
@@ -450,7 +450,7 @@ def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkey
 @pytest.mark.parametrize(
     "content", [b"", b"\0" * 100, b"\x7fELF" + b"\0" * 100, b"#!/bin/sh\nexit 0\n", b"#!/bin/sh\nkill -SEGV $$\n"], ids=range(5)
 )
-def test_a_damaged_binary_is_one_sentence_naming_file_and_release(node, components, content):
+def test_error_about_a_damaged_binary_names_file_and_release(node, components, content):
     component = components()["kube-scheduler"]
     Path(component["binary"]).write_bytes(content)
     (found,) = problems(node, component)
@@ -465,7 +465,7 @@ def test_a_binary_that_is_not_managed_is_not_said_to_be_fetched(node, components
 
 
 @pytest.mark.parametrize("at", ["at --help", "when it starts"])
-def test_a_binary_that_is_ended_by_the_kernel_is_to_be_asked_again_and_not_removed(node, scheduler, at):
+def test_binary_killed_by_the_kernel_is_not_called_damaged(node, scheduler, at):
     killed = "kill -KILL $$\n"
     (found,) = problems(node, scheduler(killed, help=HELP if at == "when it starts" else killed))
     assert found.endswith("did not finish: it was killed by SIGKILL (is the machine busy, or out of memory?). Run this again.")
@@ -495,7 +495,7 @@ def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, 
 
 
 @pytest.mark.parametrize("at", ["at --help", "when it starts"])
-def test_a_binary_that_talks_without_end_is_ended_and_does_not_fill_the_minion(node, scheduler, at):
+def test_binary_with_endless_output_is_stopped_at_the_limit(node, scheduler, at):
     endless, before = "exec yes and on and on\n", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     (found,) = problems(node, scheduler(endless, help=HELP if at == "when it starts" else endless))
     assert found.endswith(" output exceeded 4 MiB.")
@@ -536,7 +536,7 @@ def klog(text):
         ('echo \'{"level":"fatal","error":"no"}\'; exit 2\n', ":settings: kube-scheduler 1.37.2 refuses it: no."),
     ],
 )
-def test_what_a_dry_run_says_is_one_sentence_with_its_pillar_key(node, scheduler, script, says):
+def test_complaint_of_a_binary_is_one_error_with_its_pillar_key(node, scheduler, script, says):
     found = problems(node, scheduler(script, {"v": 2, "leader-elect": True}))
     assert len(found) == (0 if says is None else 1), found
     for line in found:
@@ -551,7 +551,7 @@ esac; done
 """
 
 
-def test_each_unknown_gate_and_plugin_is_told_and_an_old_gate_only_warned_of(node, scheduler):
+def test_unknown_gates_and_plugins_are_errors_and_old_gates_are_warnings(node, scheduler):
     layer = {"feature-gates": {"WachList": True, "Nope": False, "WatchList": True}, "enable-admission-plugins": ["PodSecurty"]}
     found = problems(node, scheduler(GATES, layer))
     key, who = "kubernetes_controller:scheduler:settings", "kube-scheduler 1.37.2"
@@ -603,7 +603,7 @@ exit 0
 @pytest.mark.parametrize(
     ("flag", "refused"), [("listen-client-urls", False), ("cipher-suites", False), ("auth-token", False), ("data-dir", True)]
 )
-def test_of_etcd_whose_help_has_no_types_its_words_tell_what_takes_a_list(node, components, flag, refused):
+def test_list_flags_of_etcd_are_recognized_by_their_help_text(node, components, flag, refused):
     component = components()["etcd"]
     Path(component["binary"]).write_text(f"#!/bin/sh\n{ETCD_HELP}")
     found = problems(node, {**component, "settings": {flag: "a,b"}, "joined": [flag], "pairs": {}, "files": {}})
@@ -871,12 +871,12 @@ def moving(node, components):
     return errors
 
 
-def test_a_managed_etcd_with_the_restored_data_takes_the_place_of_an_external_one_while_the_api_servers_are_stopped(moving):
+def test_restored_etcd_replaces_an_external_one_only_without_api_servers(moving):
     assert moving(serves=False) == []
     assert any(line.startswith("kubernetes_controller:etcd:servers: 0 of 3 accept") for line in moving(serves=True))
 
 
-def test_a_managed_etcd_without_the_data_is_never_founded_in_the_place_of_an_external_one(moving, node):
+def test_empty_managed_etcd_never_replaces_an_external_one(moving, node):
     node.opts["file_client"] = "remote"
     try:
         (line,) = moving(serves=False, data=False)

@@ -112,7 +112,7 @@ def etcdctl(node, components, tmp_path_factory):
     return made
 
 
-def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
+def test_full_etcd_refuses_the_restart_lock_and_the_error_names_the_fixes(node, etcdctl):
     component, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd cannot store") as raised:
         node.run(restart_lock.acquire, component)

@@ -59,7 +59,7 @@ def test_nothing_is_due_where_nothing_runs_or_nothing_changed(node, components):
     assert due(node, resolved) == []
 
 
-def test_what_passed_alone_takes_part_again_with_what_did_not(node, components):
+def test_rehearsed_component_is_rehearsed_again_with_one_that_is_due(node, components):
     promote(node, components())
     resolved = components(settings(apiserver=3, scheduler=3))
     stamp(node, resolved, A)
@@ -107,7 +107,7 @@ def test_what_passed_before_something_else_became_live_is_rehearsed_again(node, 
     assert node.run(stamps.needed, old[A], node.run(build.digest, old[A]))
 
 
-def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(node, components):
+def test_rehearsal_on_empty_data_is_repeated_once_there_is_real_data(node, components):
     """As in mode manual while etcd is down: a wrong encryption key passes on empty data, and later its gate."""
     promote(node, components())
     changed, empty = settings(apiserver=3), {"rollout": {"rehearsal": {"data": "empty"}}}
@@ -126,7 +126,7 @@ def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(no
     assert due(node, resolved) == []
 
 
-def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_the_end(node, components):
+def test_rehearsal_on_empty_data_stays_valid_while_a_cluster_is_repaired(node, components):
     """etcd serves again first, then the API server: neither makes what passed together with them void."""
     promote(node, components())
     resolved = components(settings(apiserver=3, controller_manager=3))
@@ -141,7 +141,7 @@ def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_th
         serving.add(name)
 
 
-def test_while_a_rollout_brings_them_to_the_node_one_after_another_nothing_is_rehearsed_again(node, components):
+def test_promoting_components_one_by_one_repeats_no_rehearsal(node, components):
     promote(node, components())
     resolved = components(settings(apiserver=3, scheduler=3))
     node.fake(pillar.load, return_value={"components": resolved})
@@ -152,7 +152,7 @@ def test_while_a_rollout_brings_them_to_the_node_one_after_another_nothing_is_re
         promote(node, {name: resolved[name]})
 
 
-def test_what_passed_with_one_that_failed_its_gate_is_rehearsed_again_with_the_good_one(node, components):
+def test_rehearsal_is_repeated_if_a_fellow_component_was_rolled_back(node, components):
     promote(node, components())
     resolved = components(settings(apiserver=3, controller_manager=3))
     node.fake(pillar.load, return_value={"components": resolved})
@@ -181,7 +181,7 @@ def test_one_component_alone_is_rehearsed_with_the_others_as_they_are(node, comp
     }
 
 
-def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, components):
+def test_resources_that_are_no_longer_declared_as_encrypted_are_read_too(node, components):
     def encrypted(*resources):
         entry = {"resources": list(resources), "providers": [{"secretbox": {"keys": ["encryption-key1"]}}, {"identity": {}}]}
         return components({"encryption": [entry]})
@@ -225,7 +225,7 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
         (200, "ok", None, ""),
     ],
 )
-def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status, why, told, ends):
+def test_error_about_a_stopped_kms_plugin_says_to_start_it(node, status, why, told, ends):
     """It was to correct its declaration, and once its data were called damaged."""
     node.fake(apiserver.request, lambda api, path, **words: {"status": status, "body": f"dial unix /a: {why}"})
     if not told:
@@ -291,7 +291,7 @@ def test_the_pod_of_a_rehearsal_does_not_wait_for_those_that_wait_already(node):
     assert made["Pod"]["spec"]["priorityClassName"] == first["metadata"]["name"]
 
 
-def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
+def test_lost_response_is_requested_again_until_the_timeout(node):
     """A controller that had to show its work was judged by a traceback."""
     asked = []
 

@@ -86,7 +86,7 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     assert said.endswith("; /readyz returned 500)")
 
 
-def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
+def test_running_component_that_is_briefly_silent_counts_as_serving(node, prepared, server):
     component, _ = prepared(A, 1)
     store.promote(component["home"], node.run(store.prepare, component))
     process = node.fake(processes.of_unit, return_value=Process(pid=7))
@@ -97,7 +97,7 @@ def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
     assert readiness.serves(component, timeout_s=60) is False
 
 
-def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
+def test_restart_lock_is_released_if_its_holder_cannot_be_recorded(node, prepared):
     component, _ = prepared(A, 6443)
     store.promote(component["home"], node.run(store.prepare, component))
     etcdctl, holder = Path(component["home"]) / "etcdctl", Path(component["home"]) / "pid"
@@ -114,7 +114,7 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     assert not Path("/proc", holder.read_text().strip()).exists()
 
 
-def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, server, monkeypatch):
+def test_neighbour_that_drips_bytes_counts_as_not_ready(node, prepared, server, monkeypatch):
     """It sent one byte every now and then, and held the restart lock of this node for ever."""
     monkeypatch.setattr(https, "TIMEOUT_S", 0.5)
     component, _ = prepared(A, server(drips_s=TIMEOUT_S))
@@ -125,7 +125,7 @@ def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, serv
     assert said.startswith("controller-2 is not ready (")
 
 
-def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
+def test_lock_holder_is_not_blocked_by_its_own_warnings(node, prepared):
     """In a long outage etcdctl warns again and again; a full pipe stopped it, and the restart lock with it."""
     component, _ = prepared(A, 6443)
     store.promote(component["home"], node.run(store.prepare, component))
@@ -146,7 +146,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
     assert turn.runs() is False
 
 
-def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question_is_for_the_own_member_alone(node, prepared):
+def test_only_the_restart_lock_of_etcd_uses_the_neighbours_as_endpoints(node, prepared):
     """Else the restart lock ends while the member that holds it restarts, and its failure counts as one of the network."""
     component, _ = prepared("etcd", 2379, key="client_port")
     component |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
@@ -169,7 +169,7 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     assert clients_etcdctl.environment(component) == own
 
 
-def test_the_turn_for_an_api_server_is_kept_by_the_servers_that_it_has_itself(node, prepared):
+def test_restart_lock_of_an_api_server_uses_its_own_etcd_servers(node, prepared):
     component, staged = prepared(A, 6443)
     assert node.run(clients_etcdctl.whole, component, staged) == clients_etcdctl.environment(component, staged)
 
@@ -177,20 +177,20 @@ def test_the_turn_for_an_api_server_is_kept_by_the_servers_that_it_has_itself(no
 # -- anonymous requests are off -----------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("component", [A, S])
+@pytest.mark.parametrize("name", [A, S])
 @pytest.mark.parametrize("nobody", [401, 403])
-def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node, prepared, server, component, nobody):
+def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node, prepared, server, name, nobody):
     port = server(nobody=nobody)
-    api, row = (prepared(name, port, section="apiserver")[0] for name in (A, component))
-    for one in (api, row):
+    api, component = (prepared(each, port, section="apiserver")[0] for each in (A, name))
+    for one in (api, component):
         store.promote(one["home"], node.run(store.prepare, one))
-    assert node.run(redundancy.refusals, row) == []
+    assert node.run(redundancy.refusals, component) == []
 
 
 @pytest.mark.parametrize(
     ("answers", "serves"), [({"nobody": 401}, True), ({"status": 500, "nobody": 401}, False), ({"status": 401}, False)]
 )
-def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_formula(node, prepared, server, answers, serves):
+def test_api_server_without_anonymous_access_is_probed_with_credentials(node, prepared, server, answers, serves):
     """It counted as one that does not serve, and so was interrupted without the restart lock."""
     component, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
     store.promote(component["home"], node.run(store.prepare, component))
@@ -210,7 +210,7 @@ def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_for
         (None, False),
     ],
 )
-def test_what_is_to_be_adopted_serves_when_it_answers_anything_but_its_own_error(prepared, server, answers, serves):
+def test_foreign_process_serves_unless_it_responds_with_its_own_error(prepared, server, answers, serves):
     component, staged = prepared(A, 1 if answers is None else server(**answers))
     assert readiness.foreign_serves(component, staged) is serves
 
@@ -221,21 +221,19 @@ def test_an_etcd_to_be_adopted_is_asked_as_the_member_that_replaces_it(prepared,
     assert readiness.foreign_serves(component, staged) is serves
 
 
-@pytest.mark.parametrize("component", [A, S])
-def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_something_is_adopted(
-    node, prepared, server, component
-):
+@pytest.mark.parametrize("name", [A, S])
+def test_adoption_probes_closed_neighbours_with_the_api_servers_identity(node, prepared, server, name):
     port = server(nobody=401)
     api, staged = prepared(A, port)
-    if component == S:
+    if name == S:
         store.promote(api["home"], node.run(store.prepare, api))
-        row, staged = prepared(S, port, section="apiserver")
+        component, staged = prepared(S, port, section="apiserver")
     else:
-        row = api
-    assert node.run(redundancy.refusals, row, staged) == []
+        component = api
+    assert node.run(redundancy.refusals, component, staged) == []
 
 
-def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(prepared):
+def test_restart_lock_is_requested_with_the_prepared_identity(prepared):
     component, staged = prepared(A, 6443)
     environment = clients_etcdctl.environment(component, staged)
     assert environment["ETCDCTL_CERT"] == f"{staged}/etcd-client.crt"

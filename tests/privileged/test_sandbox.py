@@ -71,7 +71,7 @@ def test_the_bounds_are_written_in_a_section_that_systemd_reads(place, tmp_path,
     assert text.endswith("[Slice]\nCPUWeight=20\nIOWeight=20\nMemoryMax=777M\nMemorySwapMax=0\n")
 
 
-def test_the_copy_is_restored_and_changed_within_the_bounds_of_the_stage(node, place):
+def test_copy_is_restored_and_edited_within_the_limits_of_the_sandbox(node, place):
     for name in ("etcdutl", "etcdctl"):
         program(place / name, NOTE.format(place=place) + f'echo "$ETCDCTL_ENDPOINTS" >> {place}/environment\n{ANSWER}')
     assert restore(place) == str(place / "copy/data")
@@ -124,7 +124,7 @@ def test_a_component_may_take_as_long_to_start_as_its_rehearsal(components):
     assert sandbox._low_priority(api)["TimeoutStartSec"] > 300
 
 
-def test_what_a_program_says_there_is_the_reason_and_a_killed_one_had_no_memory(node, place):
+def test_error_quotes_the_program_and_a_kill_counts_as_out_of_memory(node, place):
     program(place / "etcdutl", "echo some; echo 'Error: no space' >&2; exit 3\n")
     with pytest.raises(CommandExecutionError, match="^.*/etcdutl snapshot restore .*: Error: no space$"):
         restore(place)
@@ -165,7 +165,7 @@ def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, 
         snapshot.keep(kept, "etcd-3.7.3")
 
 
-def test_what_reads_the_data_has_the_rights_of_its_component_and_nothing_goes_over_to_it(place):
+def test_data_are_restored_as_the_components_account_without_a_chown(place):
     """The data may be somebody's who took etcd over; and what root gives away by its path could have been exchanged."""
     program(place / "etcdutl", "mkdir data && id -un > data/who && ln -s /etc/shadow data/member\n")
     before = os.stat("/etc/shadow")

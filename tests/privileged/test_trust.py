@@ -119,7 +119,7 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
     assert (asked.call_count, wrote.call_count) == (1, 1)
 
 
-def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, node, components):
+def test_published_record_is_checked_hourly_and_on_request(cluster, node, components):
     cluster.live()
     node.run(published.publish, components())
     memory = next(iter(components().values())) and f"{components()[A]['home']}/published.json"
@@ -138,7 +138,7 @@ def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, no
     assert len(cluster.etcd) == 1
 
 
-def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, components):
+def test_record_of_an_older_formula_is_published_again_at_once(cluster, node, components):
     cluster.live()
     node.run(published.publish, components())
     memory = f"{components()[A]['home']}/published.json"
@@ -223,7 +223,7 @@ def test_a_key_exchanged_under_its_name_is_another_key(cluster, node, material):
 
 
 @pytest.mark.parametrize("garbage", ["garbage", "[1]", "resources: '", "\udcff"])
-def test_what_is_live_and_unreadable_knows_nothing_and_is_repaired(cluster, node, components, garbage):
+def test_unreadable_live_configuration_does_not_block_its_repair(cluster, node, components, garbage):
     """A reload of garbage, and the node died before the way back: the pillar is right again, and its key is judged anew."""
     cluster.live()
     cluster.all_published()
@@ -383,7 +383,7 @@ def test_a_ca_renewed_with_its_key_is_the_same(authorities, material):
 # -- who counts -------------------------------------------------------------------------------------------------------
 
 
-def test_one_that_serves_without_a_record_is_not_known(cluster):
+def test_serving_controller_without_a_published_record_is_refused(cluster):
     cluster.live()
     cluster.published("controller-2", keys("encryption-key2"))
     (line,) = cluster.refusals(keys("encryption-key2"), names=[A])
@@ -472,7 +472,7 @@ def test_the_others_of_a_cluster_that_is_taken_over_accept_its_tokens(taken_over
     assert taken_over(keys("key1", kind="aescbc"), **unreadable) == [], "what cannot be told is not refused"
 
 
-def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, monkeypatch):
+def test_undeclared_adoption_is_refused_with_the_setting_to_use(cluster, monkeypatch):
     monkeypatch.setattr(published, "TIMEOUT_S", 0)
     first, *_ = cluster.refusals()
     assert "has not published what it accepts" in first

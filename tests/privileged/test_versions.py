@@ -69,7 +69,7 @@ def test_releases_move_as_the_version_skew_policy_says(declared, live, others, s
     assert skew.version_refusals(declared, live, others, ["skew", "downgrade"]) == []
 
 
-def test_an_etcd_that_goes_back_is_told_so_before_the_override():
+def test_refusal_of_an_etcd_downgrade_explains_before_it_names_the_override():
     (said,) = skew.version_refusals({"etcd": "3.6.16"}, {"etcd": "3.7.3"}, {})
     before, _, after = said.partition("run `etcdctl downgrade enable 3.6` on one controller, and wait until ")
     assert "3.7.3 is live" in before

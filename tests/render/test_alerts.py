@@ -41,7 +41,7 @@ def test_the_alerts_ask_for_metrics_that_are_there():
     assert asked <= set(metrics.HELP)
 
 
-def test_the_scrape_configuration_is_one_that_prometheus_takes(tmp_path):
+def test_prometheus_accepts_the_scrape_configuration(tmp_path):
     text = (ROOT / "monitoring/prometheus.yaml").read_text().replace("/etc/prometheus", str(tmp_path))
     (tmp_path / RULES.name).write_text(RULES.read_text())
     for path in set(re.findall(r"\S+/kubernetes_controller/\S+", text)):
@@ -51,7 +51,7 @@ def test_the_scrape_configuration_is_one_that_prometheus_takes(tmp_path):
     assert f"{len(ALERTS)} rules found" in promtool("check", "config", tmp_path / "prometheus.yaml")
 
 
-def test_the_pillar_of_the_docs_is_one_that_the_formula_takes(resolve):
+def test_formula_accepts_the_monitoring_pillar_of_the_docs(resolve):
     """And it leads to what the scrape configuration asks: the port of etcd's metrics, and the certificate on the master."""
     blocks = re.findall(r"^```yaml\n(.*?)^```", (ROOT / "docs/monitoring.md").read_text(), re.M | re.S)
     declared = [yaml.safe_load(block).get("kubernetes_controller") for block in blocks]

@@ -126,7 +126,7 @@ def values_without_effect(declared, resolved, path=()):
 
 
 @EACH
-def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve):
+def test_formula_accepts_each_pillar_of_the_docs(document, resolve):
     given = [yaml.safe_load(text.replace("age1…", AGE)) for words, text in blocks(document) if words.startswith("yaml")]
     for line in code(document):
         given += [json.loads(text) for text in re.findall(r"pillar='(\{.*?\})'", line) if "…" not in text]

@@ -37,7 +37,7 @@ def names_core(text):
         ("cmd.run", False),
     ],
 )
-def test_names_of_the_core_are_told_from_other_dotted_names(text, expected):
+def test_only_names_of_the_core_are_recognized(text, expected):
     assert names_core(text) is expected
 
 

@@ -123,7 +123,7 @@ def test_each_sls_can_be_applied_by_itself(rendering, sls):
     assert chunks
 
 
-def test_an_account_that_is_there_is_left_as_it_is_and_only_a_missing_one_is_made(rendering, testmode):
+def test_existing_account_is_left_alone_and_a_missing_one_is_created(rendering, testmode):
     one = rendering({"apiserver": {"user": "operator", "group": "operators"}})
     facts = {"uid": 1000, "gid": 100, "groups": ["users"], "home": "/home/operator", "shell": "/bin/bash", "fullname": "O"}
     accounts = {"operator": {"name": "operator", **facts}}
@@ -162,7 +162,7 @@ def test_existing_log_directory_only_becomes_passable(rendering, tmp_path, befor
 
 
 @pytest.mark.parametrize("is_managed", [True, False])
-def test_needrestart_is_told_of_the_units_before_a_package_is_installed(rendering, is_managed):
+def test_needrestart_exempts_the_units_before_a_package_is_installed(rendering, is_managed):
     external = {"etcd": {"managed": False, "servers": ["https://10.8.0.9:2379"]}}
     pillar = {"endpoint": {"managed": True, "address": "10.8.0.100"}, "rollout": {"ignore": ["declared"]}}
     minion = rendering(pillar if is_managed else pillar | external)
@@ -281,7 +281,7 @@ ENDED = {
 @pytest.mark.parametrize(
     ("sls", "ended"), [("backups", [*ENDED][:1]), ("endpoint", [*ENDED][1:]), ("handover", [*ENDED][1:]), ("clean", [*ENDED])]
 )
-def test_what_is_not_declared_any_more_ends_and_a_node_that_may_not_be_cleaned_keeps_it(rendering, sls, ended):
+def test_undeclared_units_are_removed_unless_cleaning_is_refused(rendering, sls, ended):
     one = rendering({"rollout": {"ignore": ["declared"]}})
     one.fake("file.file_exists", return_value=True)
     high = one.render(f"kubernetes_controller.{sls}")[1]
@@ -360,7 +360,7 @@ def test_packages_for_the_shared_address_are_there_before_anything_is_touched(re
     assert installed == ["haproxy", "keepalived"]
 
 
-def test_without_a_master_the_certificates_are_made_once_and_never_for_a_cluster_that_lost_them(rendering, tmp_path, monkeypatch):
+def test_masterless_certificates_are_created_once_and_not_after_a_loss(rendering, tmp_path, monkeypatch):
     def apply():
         chunks, errors = one.low("kubernetes_controller.certificates")
         assert errors == []

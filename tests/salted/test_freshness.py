@@ -132,7 +132,7 @@ def ask(client, formula):
     return client.cmd("*", "k8s_rotation.status", [str(formula.directory / "job")], timeout=TIMEOUT_S)
 
 
-def test_a_runner_finds_the_core_on_a_master_that_was_never_synced_and_after_each_edit(master, formula):
+def test_runner_finds_the_current_core_without_a_sync(master, formula):
     run = master.salt_run_cli(timeout=TIMEOUT_S)
     for _ in range(2):
         formula.edit()
@@ -146,7 +146,7 @@ def test_a_sync_counts_for_the_next_states_of_the_same_run_and_for_the_next_job(
         assert ask(client, formula) == dict.fromkeys(MINIONS, edition)
 
 
-def test_a_run_that_is_under_way_goes_on_with_what_it_has_and_other_jobs_have_the_next(client, formula):
+def test_running_job_keeps_its_core_while_new_jobs_get_the_synced_one(client, formula):
     former = ask(client, formula)["processes"]
     for name in MINIONS:
         (formula.directory / name / "said").unlink(missing_ok=True)

@@ -25,6 +25,6 @@ def test_a_workers_job_imports_no_code_of_the_master_or_the_control_plane(minion
     assert [name for name in modules if name.startswith(NOT_FOR_WORKERS)] == []
 
 
-def test_a_controllers_survey_imports_no_code_of_the_master_and_no_client_for_downloads(minion):
+def test_a_controllers_survey_imports_neither_the_masters_code_nor_requests(minion):
     modules = minion.load("k8s_controller.survey").modules
     assert [name for name in modules if name.startswith(("k8s_core.master", "requests"))] == []

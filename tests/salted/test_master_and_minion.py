@@ -107,7 +107,7 @@ BAD = {
         for column, sls in enumerate([DEPLOY, PKI])
     ],
 )
-def test_a_master_whose_pillar_lacks_something_is_told_in_one_sentence(salted, helpers, kind, sls, mode):
+def test_incomplete_pillar_of_the_master_is_one_error(salted, helpers, kind, sls, mode):
     declared, sentence = BAD[kind]
     salted.pillar(declared)
     states, status = salted.orchestrate(sls, *mode)
@@ -119,7 +119,7 @@ def test_a_master_whose_pillar_lacks_something_is_told_in_one_sentence(salted, h
     assert helpers.tree(salted.pki) == {}
 
 
-def test_a_test_run_of_the_rollout_changes_nothing_and_names_the_minion_that_was_never_synced(salted, helpers):
+def test_dry_run_of_the_rollout_names_the_unsynced_minion(salted, helpers):
     salted.orchestrate(PKI, "test=True")
     states, _ = salted.orchestrate(DEPLOY, "test=True")
     assert states[SURVEY]["result"] is None
@@ -128,14 +128,14 @@ def test_a_test_run_of_the_rollout_changes_nothing_and_names_the_minion_that_was
     assert salted.functions() == []
 
 
-def test_a_test_run_on_a_minion_that_was_never_synced_changes_nothing_and_says_what_to_run(salted):
+def test_dry_run_on_an_unsynced_minion_names_the_sync_command(salted):
     states = salted.apply("kubernetes_controller.encryption", "test=True")
     assert f"{UNKNOWABLE} `salt {MINION} saltutil.sync_all`" in said(states)
     assert not any(state["changes"] for state in states.values())
     assert salted.functions() == []
 
 
-def test_a_minion_that_was_never_synced_gets_the_modules_by_state_apply_and_the_states_of_the_same_run_use_them(salted):
+def test_state_apply_syncs_the_modules_and_uses_them_in_the_same_run(salted):
     sls = "kubernetes_controller.encryption"
     states = salted.apply(sls)
     assert all(state["result"] for state in states.values()), said(states)
@@ -183,7 +183,7 @@ def test_certificates_are_made_once(synced, helpers):
         assert helpers.tree(synced.pki) == made
 
 
-def test_a_cluster_with_a_name_has_files_of_its_own_and_its_minion_gets_them_by_a_link(synced):
+def test_named_cluster_has_its_own_files_which_its_minion_gets_by_a_link(synced):
     """The other one names a controller that does not exist, and has a fault."""
     own = {**synced.declared, "pki": {"directory": f"{synced.directory}/a", "file_tree": str(synced.pki)}}
     own |= {"rollout": {"record_dir": f"{synced.directory}/records-a"}}

@@ -35,7 +35,7 @@ areas:
       - tests/privileged/test_backup_files.py
       - tests/privileged/test_generation.py
       - tests/functional/test_states.py
-      - -k test_backup_rules or and_prunes or preparing or generations_are_pruned or oldest_releases or killed_fetch
+      - -k test_backup_rules or and_prunes or preparing or generations_are_pruned or oldest_releases or killed_download
   signatures:
     code:
       master/backup/signing.py: [own_signer, ensure_key, sign, signer, trusted, _load, _fingerprint]
@@ -56,7 +56,7 @@ areas:
       - >-
         -k test_a_plan or each_step or left_out or one_that_is_ahead or cannot_be_rotated or expired_ca or cannot_be_made_is or
         first_rollout or lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or
-        killed_anywhere or pair_that_is_lost_is or half_a_next or stolen_pair
+        killed_anywhere or pair_that_is_lost_is or half_a_next or stolen_pair or has_no_stages
   rotation-steps:
     code:
       master/workflows/rotate.py: [steps]

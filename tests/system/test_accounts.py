@@ -28,7 +28,7 @@ def change(answer):
     return changes
 
 
-def test_another_account_is_prepared_without_harm_promoted_and_taken_back(cluster):
+def test_another_account_is_prepared_promoted_and_rolled_back(cluster):
     node, before = cluster.nodes[0], owners(cluster.nodes[0])
     cluster.pillar({**K8SAPI, **SHORT_REHEARSAL})
     answer = cluster.apply(sls=PREPARES, target=node.name)[node.name]
@@ -64,7 +64,7 @@ chown root:root /var/lib/etcd/member/wal/*.wal
 """
 
 
-def test_owners_and_modes_put_wrong_by_hand_are_mended_without_a_restart_of_what_runs(cluster):
+def test_wrong_owners_and_modes_are_fixed_without_a_restart(cluster):
     """etcd runs on with them. The API server is restarted, and ends at once."""
     node, before = cluster.nodes[1], owners(cluster.nodes[1])
     processes = cluster.processes()

@@ -127,7 +127,7 @@ def etcd(**settings):
     ],
     ids=str,
 )
-def test_what_a_binary_refuses_is_one_sentence_with_its_pillar_key(ask, wrong, says):
+def test_refusal_by_a_binary_is_one_error_with_its_pillar_key(ask, wrong, says):
     name, layer = wrong
     answer = ask(name, layer)
     assert len(answer["errors"]) == 1, answer

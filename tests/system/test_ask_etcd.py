@@ -96,12 +96,12 @@ def test_a_majority_is_enough_and_less_is_refused_while_this_node_serves(ask, me
     assert ask(*dead, serves=False) == []
 
 
-def test_a_ca_that_did_not_sign_etcds_certificate_is_told(ask, authorities):
+def test_ca_that_did_not_sign_etcds_certificate_is_reported(ask, authorities):
     (line,) = ask(**{"etcd-ca.crt": authorities["front-proxy"].crt})
     assert "certificate verify failed (TLS)" in line
 
 
-def test_what_was_put_is_got_and_a_reason_is_an_exception(node, components, real_binaries, ask, member):
+def test_stored_value_is_read_back_and_failures_raise(node, components, real_binaries, ask, member):
     ask()
     component = {
         **components({"etcd": {"managed": False, "servers": [member]}})["kube-apiserver"],
@@ -178,7 +178,7 @@ def small(node, components, real_binaries):
     process.wait()
 
 
-def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_has_room(node, small):
+def test_full_etcd_is_readable_refuses_the_lock_and_recovers_with_more_room(node, small):
     access = node.run(etcdctl.environment, small)
     assert node.run(quota.state, small)[0] is True
     put, value = [small["etcdctl"], "put", "/a"], b"x" * 10**6

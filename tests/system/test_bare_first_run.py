@@ -82,7 +82,7 @@ def test_test_mode_on_bare_nodes_changes_nothing_and_names_what_to_run(bare_shar
     assert len(answers) == len(bare_shared.nodes)
 
 
-def test_a_node_without_certificates_is_told_which_and_how_to_make_them(bare_shared):
+def test_error_names_the_missing_certificates_and_how_to_create_them(bare_shared):
     answers = bare_shared.apply()
     assert len(answers) == len(bare_shared.nodes)
     for minion, answer in answers.items():
@@ -120,7 +120,7 @@ def roll_out_and_kill_the_second_minion(cluster, *args):
     new_master.wait_for_minions(cluster.lab)
 
 
-def test_foreign_processes_stay_until_handed_over_and_a_killed_first_rollout_is_finished(bare_shared):
+def test_first_rollout_spares_foreign_processes_and_survives_a_kill(bare_shared):
     bare_shared.make_pki()
     first, second, _ = bare_shared.nodes
     unit_path = "/etc/systemd/system/kube-scheduler.service"

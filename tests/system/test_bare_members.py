@@ -159,9 +159,7 @@ def test_a_data_directory_that_is_gone_is_no_reason_to_start_without_data(bare_s
     assert bare_shared.health()[0] == 0
 
 
-def test_two_bare_controllers_found_no_empty_cluster_while_the_third_is_off_and_the_survivors_data_come_back(
-    bare_shared, recipe, shell
-):
+def test_bare_controllers_do_not_bootstrap_while_the_one_with_data_is_off(bare_shared, recipe, shell):
     """The worst of all: 34 states succeeded, and what they had founded was an empty cluster with the ids of the old one."""
     survivor, *lost = bare_shared.nodes
     names = ",".join(node.name for node in lost)
@@ -243,7 +241,7 @@ def test_a_greater_quota_reaches_a_full_etcd_by_a_rollout(bare_shared, recipe, s
     assert rolled_out(bare_shared)[0]  # so that etcd has no reason to restart in the next test
 
 
-def test_a_controller_that_is_not_declared_any_more_leaves_and_its_machine_is_clean(bare_shared, shell):
+def test_undeclared_controller_leaves_and_its_machine_is_cleaned(bare_shared, shell):
     first, _, last = bare_shared.nodes
     names = [node.name for node in bare_shared.nodes[:-1]]
     declare(bare_shared, *names)

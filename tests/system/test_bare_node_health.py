@@ -70,7 +70,7 @@ def metrics(cluster, function, target):
     return cluster.salt(function, target=target)[target]
 
 
-def test_forwarding_that_is_off_is_named_and_mended(cluster):
+def test_disabled_forwarding_is_reported_and_fixed(cluster):
     shell(cluster, "worker-2", "sysctl -w net.ipv4.ip_forward=0; echo 'net.ipv4.ip_forward = 0' >/etc/sysctl.d/99-hardening.conf")
     now, at_boot = expect(cluster, ("worker-2", "NodeForwardingOff"), ("worker-2", "NodeHostSetting"))
     assert "net.ipv4.ip_forward is 0" in now["message"] and "99-hardening.conf undoes" in at_boot["message"]
@@ -108,7 +108,7 @@ def test_closed_port_of_a_kubelet_is_a_problem(cluster):
     expect(cluster)
 
 
-def test_flushed_firewall_is_mended_by_the_next_commands(cluster):
+def test_flushed_firewall_is_fixed_by_the_suggested_commands(cluster):
     apply(cluster, workload("DaemonSet", "ingress", {"ports": [{"containerPort": 8080, "hostPort": 8088}]}))
     request = "curl --silent --max-time 3 http://10.8.0.201:8088/ || true"
     try:

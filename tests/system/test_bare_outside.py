@@ -191,7 +191,7 @@ def is_asked_about(cluster, user):
     return f"SubjectAccessReview {user}" in heard(cluster.lab.master, "webhook_server")
 
 
-def test_authorization_and_admission_are_configured_and_an_audit_webhook_may_be_silent(cluster, declare, docs, webhook):
+def test_rollout_configures_webhooks_and_tolerates_a_silent_audit_webhook(cluster, declare, docs, webhook):
     denying = docs["authorization"].replace("NoOpinion", "Deny")
     declare(denying, docs["admission"], webhooks={"authorization": webhook(), "audit": webhook(SILENT_PORT)})
     runner(cluster, DEPLOY)

@@ -43,7 +43,7 @@ def assert_never_touched(node):
         assert not (node.root / path).exists(), f"{node.name}: {path}"
 
 
-def test_a_minion_that_was_never_synced_becomes_a_control_plane_by_one_state_apply_on_etcd_3_6(bare_shared, only):
+def test_one_state_apply_makes_an_unsynced_minion_a_controller_on_etcd_3_6(bare_shared, only):
     binaries.ensure(etcd=[OLDEST_ETCD])
     node = only("controller-2")
     bare_shared.make_pki()  # which brings the modules to it

@@ -131,7 +131,7 @@ def signed(cluster, tmp_path):
     cluster.kubectl("delete", "csr", name)
 
 
-def test_a_certificate_that_the_cluster_signed_is_the_signers_and_is_accepted_everywhere(cluster, signed):
+def test_certificate_from_the_signer_is_accepted_by_all_api_servers(cluster, signed):
     path, key = signed
     certificate = x509.load_pem_x509_certificate(path.read_bytes())
     authorities = cluster.lab.master.root / "srv/kubernetes_controller/pki/authorities"

@@ -342,7 +342,7 @@ def roll_out(cluster, declared):
     assert done.returncode == 0, done.stdout[-3000:]
 
 
-def test_a_controller_that_was_off_when_it_left_does_not_take_the_address_and_joins_again(endpoint):
+def test_controller_removed_while_off_takes_no_address_and_can_rejoin(endpoint):
     (gone,) = holders(endpoint)
     gone.disconnect()
     gone.kill()

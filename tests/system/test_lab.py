@@ -145,7 +145,7 @@ def test_boot_heals_a_lab_that_is_half_there(alone, damage):
     assert_all_answer(alone)
 
 
-def test_a_lab_is_changed_by_nobody_while_a_killed_command_still_runs_what_it_began(alone, tmp_path):
+def test_lab_stays_locked_while_children_of_a_killed_command_run(alone, tmp_path):
     begun, ended = tmp_path / "begun", tmp_path / "ended"
     last = f"touch {begun}; sleep 5; touch {ended}"
     program = f"from kclab.lab import Lab, run\nwith Lab({NAME!r})._alone(): run(['sh', '-c', {last!r}])"

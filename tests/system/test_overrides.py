@@ -176,7 +176,7 @@ def test_an_audit_policy_of_ones_own_decides_what_is_logged(story):
     assert line["level"] == "RequestResponse"
 
 
-def test_the_audit_log_begins_anew_at_its_size_and_what_was_written_is_kept(story, tmp_path):
+def test_audit_log_rotates_at_its_size_and_keeps_the_old_entries(story, tmp_path):
     """CIS 1.2.19. A megabyte here; request and answer of each of these objects are logged in full."""
     (tmp_path / "large").write_text("x" * 200_000)
     words = ["create", "configmap", "large", "--dry-run=server", f"--from-file={tmp_path}/large"]

@@ -35,7 +35,7 @@ def refused(cluster, target=NODE):
     return sentences
 
 
-def test_all_that_the_binaries_do_not_accept_is_told_at_once(cluster):
+def test_all_settings_that_the_binaries_refuse_are_reported_at_once(cluster):
     cluster.pillar(
         {
             "apiserver": {
@@ -63,7 +63,7 @@ def test_all_that_the_binaries_do_not_accept_is_told_at_once(cluster):
     assert len(said) == 6, said
 
 
-def test_each_controller_publishes_fingerprints_and_one_that_is_alone_with_a_new_key_is_refused(cluster):
+def test_key_that_other_controllers_have_not_published_is_refused(cluster):
     assert set(cluster.salt("k8s_preflight.publish").values()) == {True}
     records = published(cluster)
     assert set(records) == {node.name for node in cluster.nodes}

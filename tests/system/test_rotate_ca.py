@@ -13,7 +13,7 @@ def asked(**pillar):
     return f"pillar={json.dumps(pillar)}"
 
 
-def test_what_cannot_be_rotated_is_said_and_nothing_is_touched(cluster):
+def test_impossible_rotation_is_refused_and_changes_nothing(cluster):
     before = cluster.processes()
     for words, says in (
         (

@@ -107,7 +107,7 @@ def test_an_operator_whom_rbac_does_not_know_gets_his_rights_back(cluster, entri
     cluster.wait_for("the operator's rights", lambda: cluster.kubectl("get", "nodes", check=False).returncode == 0)
 
 
-def test_without_salt_a_controller_starts_what_is_stopped_and_tells_how_it_is(cluster, entries, serves):
+def test_controller_can_be_started_and_checked_without_salt(cluster, entries, serves):
     node = cluster.nodes[0]
     node.exec(["systemctl", "stop", "kube-scheduler"])
     serves.append((node.name, "kube-scheduler"))

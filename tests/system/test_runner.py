@@ -76,7 +76,7 @@ def test_a_plan_is_a_diff_with_an_order_and_an_exit_status(cluster, deploy):
     assert not cluster.renewed(before)
 
 
-def test_an_unknown_key_is_one_sentence_and_an_exit_status(cluster, deploy):
+def test_unknown_key_is_one_error_and_a_failing_exit_status(cluster, deploy):
     cluster.pillar({"apisever": {}})
     done = deploy()
     record = last(cluster)
@@ -88,7 +88,7 @@ def test_an_unknown_key_is_one_sentence_and_an_exit_status(cluster, deploy):
     assert record["failures"][0]["node"] == "master"
 
 
-def test_what_the_nodes_refuse_is_told_once_with_all_their_names(cluster, deploy):
+def test_common_refusal_is_reported_once_with_all_controllers(cluster, deploy):
     cluster.pillar({"scheduler": {"settings": {"vv": 3}}})
     done = deploy()
     assert done.returncode == 1
@@ -131,7 +131,7 @@ def test_runner_waits_for_state_orchestrate(cluster):
     assert "waiting for the rollout started at " in output
 
 
-def test_a_changed_flag_is_told_as_it_happens_and_in_a_table(cluster, deploy):
+def test_changed_flag_is_reported_live_and_in_a_table(cluster, deploy):
     cluster.pillar({"scheduler": {"settings": {"v": 6}}})
     done = deploy()
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-2000:]

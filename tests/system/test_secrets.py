@@ -72,7 +72,7 @@ def given(cluster):
     cluster.kubectl("delete", "namespace", namespace, "--wait=false")
 
 
-def test_the_audit_log_tells_of_a_secret_and_a_token_but_not_what_is_in_them(cluster, given):
+def test_audit_log_records_secrets_and_tokens_without_their_content(cluster, given):
     namespace, secrets = given
     told = {}
     for node in cluster.nodes:

@@ -42,7 +42,7 @@ def cluster(disposable_shared):
     return variant(disposable_shared, UNREHEARSED)
 
 
-def test_three_runs_at_the_same_second_change_one_flag_and_never_leave_fewer_than_two_api_servers_ready(cluster):
+def test_three_simultaneous_runs_keep_two_api_servers_ready(cluster):
     before = cluster.processes()
     inside = ["nsenter", f"--net=/run/netns/{cluster.lab.netns}", sys.executable, "-c", SAMPLER]
     sampler = subprocess.Popen(
@@ -87,7 +87,7 @@ def etcdctl(node, *words):
     return node.exec(["/usr/local/bin/etcdctl", f"--endpoints=https://{node.address}:2379", *files, *words]).stdout.strip()
 
 
-def test_a_member_of_etcd_that_leads_hands_over_before_it_restarts_and_may_rotate_its_log(cluster):
+def test_etcd_leader_hands_over_before_its_restart_and_can_rotate_its_log(cluster):
     """Its unit has to allow the system calls of a rotation."""
 
     def leads(node):
@@ -111,7 +111,7 @@ def test_a_member_of_etcd_that_leads_hands_over_before_it_restarts_and_may_rotat
     assert "status=31/SYS" not in said
 
 
-def test_what_serves_is_adopted_under_the_turn_and_only_while_the_neighbours_are_ready(cluster):
+def test_adoption_of_a_serving_process_needs_the_lock_and_ready_neighbours(cluster):
     """Promises 4 and 11. Where conf_dir is another, what runs is to the formula what somebody else started."""
     first, second = cluster.nodes[0], cluster.nodes[1]
     home, key = "/var/lib/kubernetes-moved", (first.name, "kube-apiserver")

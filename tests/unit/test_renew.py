@@ -93,7 +93,7 @@ def test_a_sync_that_is_under_way_is_waited_for(core):
     thread.join()
 
 
-def test_a_fault_in_the_core_is_told_each_time_until_it_is_mended(core):
+def test_fault_in_the_core_raises_each_time_until_it_is_fixed(core):
     core.edit("")
     for _ in range(2):
         with pytest.raises(SyntaxError):

@@ -79,7 +79,7 @@ def test_failed_or_wrong_download_is_not_kept(path, toolchain, download, tmp_pat
     assert not list((tmp_path / "cache").iterdir())
 
 
-def test_kubernetes_own_tests_come_from_the_tarball_of_the_release_and_only_the_rest_is_built(tmp_path, monkeypatch):
+def test_conformance_tests_are_downloaded_and_only_their_helpers_are_built(tmp_path, monkeypatch):
     site, target, built = tmp_path / "site/v1.37.2", tmp_path / "tests", []
     programs = site / "kubernetes/test/bin"
     for directory in (programs, target):

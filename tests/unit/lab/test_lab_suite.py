@@ -15,7 +15,7 @@ def test_an_unknown_suite_is_refused_before_anything_is_built(monkeypatch, tmp_p
     assert not list(tmp_path.iterdir())
 
 
-def test_a_lab_that_runs_another_suite_is_not_taken_for_the_one_that_was_asked_for(monkeypatch, tmp_path):
+def test_lab_with_another_suite_is_refused(monkeypatch, tmp_path):
     for name in ("STATE", "LOCKS"):
         monkeypatch.setattr(lab, name, tmp_path / name)
     monkeypatch.setattr(image, "ASKED", "trixie")

@@ -97,7 +97,7 @@ def test_an_intermediate_is_a_ca_as_kubernetes_takes_it(https_server, new_author
 
 
 @pytest.mark.parametrize("text", [b"HTTP/1.1 200 OK\r\nX: y\r\n", ALL.replace(b"2\r", b"999\r")], ids=["head", "body"])
-def test_a_server_that_drips_has_no_more_time_than_one_that_is_silent(server, text):
+def test_server_that_drips_bytes_times_out_like_a_silent_one(server, text):
     one, began = server(drip(text, most_s=TIMEOUT_S)), time.monotonic()
     with pytest.raises(https.NoAnswer, match="timed out"):
         https.request(*one.place, "/", one.authority, whole_s=0.5)

@@ -97,7 +97,7 @@ def test_members_that_agree_are_asked_once(survey, look):
     assert etcd.asked[3:] in ([], ["get any"])
 
 
-def test_a_member_that_is_down_is_told_and_the_others_are_compared_once(survey):
+def test_down_member_is_reported_and_the_others_are_compared_once(survey):
     etcd, naps, lasting, passing = survey([None, *members()[1:]])
     assert (naps, lasting, len(passing)) == ([], [], 1)
     assert etcd.asked.count("endpoint hashkv") == 1
@@ -118,7 +118,7 @@ def test_what_passes_within_a_second_is_no_fault(survey, first):
     assert etcd.asked.count("endpoint hashkv") == 2
 
 
-def test_members_that_one_compaction_keeps_apart_are_told_by_log_and_revision(survey):
+def test_members_separated_by_a_compaction_are_compared_by_log_and_revision(survey):
     """What the first of them has compacted, the others have not reached, so there are no hashes to compare."""
     etcd, naps, lasting, passing = survey(members({"revision": 1409, "compacted": 1300}))
     assert naps == [1]
@@ -127,7 +127,7 @@ def test_members_that_one_compaction_keeps_apart_are_told_by_log_and_revision(su
     assert ["could not be compared" in line for line in passing] == [True]
 
 
-def test_what_cannot_be_compared_at_three_looks_is_told(survey):
+def test_comparison_is_reported_as_impossible_after_three_attempts(survey):
     looks = [members({"revision": 1409 + n, "applied": 900 + n, "compacted": 1300}) for n in range(4)]
     etcd, naps, lasting, passing = survey(*looks)
     assert (naps, lasting) == ([1, 1], [])
@@ -135,7 +135,7 @@ def test_what_cannot_be_compared_at_three_looks_is_told(survey):
     assert etcd.asked.count("endpoint hashkv") == 3
 
 
-def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
+def test_hashes_of_different_attempts_are_not_compared(survey):
     first = members({"revision": 51})
     etcd, naps, lasting, passing = survey(
         first, [None, *members({}, {"hash": 8, "revision": 60}, {"hash": 8, "revision": 60})[1:]]
@@ -144,7 +144,7 @@ def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
 
 
 @pytest.mark.parametrize(("state", "age_s", "asks"), [("founding", 0, False), ("founding", 3600, True), ("founded", 0, True)])
-def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, components, state, age_s, asks):
+def test_only_a_bootstrapping_member_skips_the_check_for_the_restart_lock(node, components, state, age_s, asks):
     component = components()["etcd"]
     node.fake(
         cluster_mark.mark,

@@ -154,7 +154,7 @@ def test_a_dead_mirror_is_one_sentence(node, download):
     assert "0x" not in said
 
 
-def test_a_place_that_cannot_be_written_is_a_sentence(node, download, tmp_path):
+def test_unwritable_directory_is_named_in_the_error(node, download, tmp_path):
     (tmp_path / "bin").write_text("a file")
     with pytest.raises(CommandExecutionError, match=str(tmp_path / "bin")):
         node.run(binaries.install, download)
@@ -190,7 +190,7 @@ def test_a_download_leaves_the_disk_the_room_that_the_components_are_to_have(nod
     assert list((tmp_path / "bin").iterdir()) == []
 
 
-def test_a_file_that_somebody_put_there_and_that_fits_its_pin_is_taken_without_a_mirror(node, download, mirror, tmp_path):
+def test_existing_file_that_matches_its_pin_is_used_without_a_mirror(node, download, mirror, tmp_path):
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/kubectl").write_bytes(CONTENT)
     mirror.files.clear()
@@ -314,7 +314,7 @@ def archive(mirror, tmp_path):
     return {**download, "members": {name: f"etcd-v3/{name}" for name in ("etcd", "etcdctl")}}
 
 
-def test_of_an_archive_only_the_members_are_installed(node, archive, tmp_path):
+def test_only_the_listed_members_of_an_archive_are_installed(node, archive, tmp_path):
     assert node.run(binaries.install, archive) == ["etcd", "etcdctl"]
     assert (tmp_path / "etcd/bin/etcdctl").read_text() == "etcdctl"
     assert sorted(path.name for path in (tmp_path / "etcd/bin").iterdir()) == [".installed.json", "etcd", "etcdctl"]
@@ -406,7 +406,7 @@ def test_a_wrong_pin_of_another_algorithm_is_not_remembered(node, download, mirr
     assert helpers.tree(tmp_path) == before
 
 
-def test_an_archive_that_is_pinned_by_another_algorithm_is_fetched_as_it_was_not_kept(node, archive, mirror):
+def test_archive_is_downloaded_again_for_a_pin_of_another_algorithm(node, archive, mirror):
     node.run(binaries.install, archive)
     pin = digest(mirror.files["/etcd.tar.gz"])
     pinned = {**archive, "checksum": f"sha512:{pin}"}
@@ -505,7 +505,7 @@ def test_no_redirect_leads_from_https_to_plain_http(node, download, mirror, http
     assert not (tmp_path / "bin/kubectl").exists()
 
 
-def test_what_was_fetched_is_taken_away_whatever_the_release_and_nothing_else(node, apply, download, tmp_path, testmode):
+def test_removal_deletes_downloads_of_all_releases_and_nothing_else(node, apply, download, tmp_path, testmode):
     releases = tmp_path / "opt"
     download |= {
         "directory": str(releases / "1.37.2/bin"),

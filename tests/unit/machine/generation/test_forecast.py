@@ -15,7 +15,7 @@ def pki(resolve, tmp_path):
     return lambda *layers: resolve(one, *layers, node=None)["pki"]
 
 
-def test_the_names_of_other_certificates_are_told_and_which_former_ones_come_back(node, pki):
+def test_forecast_shows_new_certificates_and_the_reuse_of_former_ones(node, pki):
     node.state("k8s_pki.managed", pki()["directory"], pki=pki())
     assert forecast.coming(pki()) == {}
     (told,) = forecast.coming(pki(NAMES)).values()

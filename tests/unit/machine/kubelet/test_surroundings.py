@@ -71,7 +71,7 @@ def home(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_edited_and_deleted_files_are_told_from_an_interrupted_change(home):
+def test_edits_and_deletions_are_distinguished_from_an_interrupted_change(home):
     assert layout.tampered() == ([f"{home}/edited.yaml"], [f"{home}/deleted.yaml"])
     (home / "activating").touch()
     assert layout.tampered() == ([], [])

@@ -34,7 +34,7 @@ def selection(name, path):
     return {"name": name, "connection": {"proxyProtocol": "GRPC", "transport": transport}}
 
 
-def test_a_socket_that_leads_to_the_clusters_network_is_hidden_and_etcd_is_the_one_of_the_rehearsal(shut):
+def test_sandbox_hides_egress_sockets_and_connects_to_its_own_etcd(shut):
     """Through such a proxy the rehearsed API server would write to the etcd that is live."""
     document = {"egressSelections": [selection("cluster", "/run/konnectivity.sock"), selection("etcd", "/etc/k/etcd.sock")]}
     component, text = shut("egress-selector-config-file", document)
@@ -43,7 +43,7 @@ def test_a_socket_that_leads_to_the_clusters_network_is_hidden_and_etcd_is_the_o
     assert (cluster, etcd) == (document["egressSelections"][0], {"name": "etcd", "connection": {"proxyProtocol": "Direct"}})
 
 
-def test_a_file_of_somebody_else_is_not_changed_and_its_sockets_are_hidden_all_the_same(shut):
+def test_sockets_of_an_unmanaged_file_are_hidden_without_changing_it(shut):
     document = {"egressSelections": [selection("etcd", "/run/etcd.sock")]}
     component, text = shut("egress-selector-config-file", document, within=False)
     assert component["unit"]["Service"]["InaccessiblePaths"][-1:] == ["-/run/etcd.sock"]
@@ -153,9 +153,7 @@ def test_a_webhook_that_every_request_waits_for_has_to_answer_before_the_rollout
         assert unreached(url, **blocking(components)) == unreached(url, **denying(components, tmp_path)) == []
 
 
-def test_a_webhook_is_not_asked_whom_requests_do_not_wait_for_or_who_is_reached_otherwise(
-    unreached, components, tmp_path, silent
-):
+def test_webhook_is_not_probed_if_it_is_nonblocking_or_behind_a_proxy(unreached, components, tmp_path, silent):
     assert unreached(silent, **{**blocking(components), "audit_webhook_mode": "batch"}) == []
     assert unreached(silent, **denying(components, tmp_path, failurePolicy="NoOpinion")) == []
     assert unreached(silent, **denying(components, tmp_path, matchConditions=[{"expression": "false"}])) == []

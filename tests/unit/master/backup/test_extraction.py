@@ -86,7 +86,7 @@ def test_unknown_and_ambiguous_kinds_are_named():
         (stored("Endpoints", "manual"), True),
     ],
 )
-def test_what_is_left_out_is_counted_and_comes_by_its_kind(item, is_taken):
+def test_omitted_objects_are_counted_and_can_be_selected_by_kind(item, is_taken):
     item = {"spec": {"template": {}}, **item}
     objects = [item, stored("Service", "selecting", spec={"selector": {"a": "b"}}), stored("Service", "manual", spec={})]
     taken, extraction = extract(objects, namespaces=("shop",))

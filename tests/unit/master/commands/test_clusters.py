@@ -64,7 +64,7 @@ def test_a_cluster_has_its_own_pillar_and_its_own_places_on_the_master():
         }
 
 
-def test_what_a_run_says_is_laid_over_its_cluster_and_the_pillar_stays(helpers):
+def test_overrides_of_a_run_apply_to_its_cluster_and_leave_the_pillar(helpers):
     before = yaml.safe_dump(TWO)
     found = clusters.declared({**TWO, ONE: {"rollout": {"adopt": True}}}, "prod-eu")
     assert found["rollout"] == {"record_dir": "/var/log/kubernetes_controller/prod-eu", "adopt": True}
@@ -90,7 +90,7 @@ def test_names_may_be_numbers_to_yaml():
     assert clusters.declared({KEY: {2026: EU, 2027: US}}, "2026")["controllers"] == EU[ONE]["controllers"]
 
 
-def test_without_a_name_or_with_a_wrong_one_all_names_are_told():
+def test_missing_or_wrong_cluster_name_is_refused_with_all_names():
     assert refused(TWO) == (
         "Name the cluster that you mean. This master has prod-eu, prod-us: add `cluster=prod-eu`, or to the "
         "pillar of a run `kubernetes_controller_cluster: prod-eu`."

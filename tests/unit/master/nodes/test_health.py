@@ -206,7 +206,7 @@ def test_unfit_node_is_not_the_first_to_get_a_change(cluster):
     assert batches(cluster.run("deploy"))[0] == ["w2"]
 
 
-def test_deploy_with_a_drain_mends_the_forwarding_of_the_spare_nodes_first(cluster):
+def test_deploy_with_a_drain_fixes_the_forwarding_of_the_spare_nodes_first(cluster):
     damage(cluster, FAULTS["no forwarding"], WORKERS[1:])
     cluster.declare(worker={"runtime": {"release": "2.3.9"}})
     assert (cluster.run("deploy").errors, problems(cluster)) == ([], [])

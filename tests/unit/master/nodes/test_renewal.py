@@ -136,7 +136,7 @@ def test_refused_change_of_the_nodes_holds_up_no_certificate_of_the_former_insta
     assert (cluster.run("renew", scheduled=True).outcome, cluster.machines["c1"].leftovers != before) == (Outcome.FAILED, True)
 
 
-def test_renewal_that_cannot_list_the_nodes_fails_for_one_that_it_has_left_out(cluster):
+def test_renewal_fails_for_a_skipped_node_if_it_cannot_list_the_nodes(cluster):
     cluster.declare(rollout={"mode": "manual"})
     cluster.responses["k8s_node.listed"] = "ERROR: the API server returned 500"
     cluster.machines["w2"].kubelet.facts = {"test": True}

@@ -106,7 +106,7 @@ def test_silent_node_that_release_1_1_has_changed_holds_the_others(cluster):
     assert (cluster.run("deploy").errors, note.exists()) == ([], False)
 
 
-def test_what_did_not_work_blocks_nothing_and_proves_nothing(cluster):
+def test_pod_that_was_broken_before_does_not_affect_the_gate(cluster):
     cluster.machines["w1"].kubelet.is_full, cluster.machines["w2"].kubelet.damage = True, "kills-pods"
     configure(cluster, maxPods=200)
     trace = cluster.run("deploy")

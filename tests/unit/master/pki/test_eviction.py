@@ -168,5 +168,5 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role():
         ({"spec": {"signerName": "kubernetes.io/x"}, "status": {}}, None),
     ],
 )
-def test_of_other_objects_those_are_listed_that_give_power(item, said):
+def test_other_objects_are_listed_if_they_grant_privileges(item, said):
     assert [one.message for one in review.entries(made("it", **item))] == ([] if said is None else [said])

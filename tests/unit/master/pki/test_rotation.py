@@ -193,7 +193,7 @@ def test_each_step_hands_out_and_signs_what_it_says(master):
     assert seen["end"][1] == seen["drop"][1] == seen["sign"][1][: len(seen["end"][1])]
 
 
-def test_who_trusts_the_former_one_only_believes_each_certificate_until_it_is_dropped(master):
+def test_former_ca_verifies_each_certificate_until_it_is_dropped(master):
     old = master.text("authorities/kubernetes-ca.crt")
     for step in master.run(["kubernetes"]):
         for name, usage in (("apiserver", "serverAuth"), ("apiserver-kubelet-client", "clientAuth"), ("scheduler", "clientAuth")):
@@ -222,7 +222,7 @@ def handshake(kubelet, client):
     return "" if dict(map(reversed, ends))["server"].getpeercert() else "no certificate came"
 
 
-def test_a_kubelet_that_knows_the_former_ca_only_lets_the_api_server_in_until_it_is_dropped(master, authorities, tmp_path):
+def test_kubelet_with_the_former_ca_accepts_the_api_server_until_the_drop(master, authorities, tmp_path):
     served, pair = authorities["kubernetes"].issue("kubelet", ["serverAuth"], ["kubelet"]), tmp_path / "kubelet.pem"
     pair.write_text(served.crt + served.key)
     kubelet = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=master.text("authorities/kubernetes-ca.crt"))
@@ -245,7 +245,7 @@ def test_the_operators_kubeconfig_shows_the_former_cas_word_too(master):
     assert len(certificates(kubeconfig.certificate(said))) == 2
 
 
-def test_openssl_finds_its_way_from_the_former_one_to_a_servers_certificate(master, tmp_path):
+def test_openssl_builds_a_chain_from_the_former_ca_to_a_server_certificate(master, tmp_path):
     (tmp_path / "old").write_text(master.text("authorities/kubernetes-ca.crt"))
     list(master.run(["kubernetes"], until="sign"))
     leaf = str(master.root / f"hosts/controller-1/{PKI}/apiserver.crt")
@@ -261,7 +261,7 @@ def test_the_private_half_of_what_is_next_stays_on_the_master(master):
     assert not private & shared
 
 
-def test_several_go_together_and_the_one_that_is_ahead_waits(master):
+def test_cas_rotate_together_and_one_that_is_ahead_waits(master):
     list(master.run(["signer"], until="sign"))
     assert rotation.plan(master.pki, ["signer", "etcd"])["steps"] == list(STEPS)
     assert rotation.advance(master.pki, ["signer", "etcd"], "trust") == {"etcd": {"old": None, "new": "trust"}}
@@ -397,7 +397,7 @@ def test_an_expired_ca_is_rotated_without_its_word_for_the_next(master, new_auth
     assert material.make(master.pki) == {}
 
 
-def test_a_ca_keeps_its_name_whatever_the_pillar_says_so_that_the_former_one_can_be_dropped(master, new_authority):
+def test_rotated_ca_keeps_its_name_so_that_the_former_one_can_be_dropped(master, new_authority):
     """That of kubeadm is called `kubernetes`."""
     adopted = new_authority("kubernetes")
     for part in ("crt", "key"):
@@ -411,7 +411,7 @@ def test_a_ca_keeps_its_name_whatever_the_pillar_says_so_that_the_former_one_can
 
 
 @pytest.mark.parametrize(("file", "error"), [("signer-ca.key", "not a usable private key"), ("signer-ca.crt", "")])
-def test_what_cannot_be_made_is_told_before_a_rotation_begins(master, file, error):
+def test_certificate_that_cannot_be_made_is_refused_before_a_rotation(master, file, error):
     (master.root / "authorities" / file).write_text("damaged")
     with pytest.raises(CommandExecutionError, match=f"{file}: {error}"):
         rotation.advance(master.pki, ["signer"], "trust")
@@ -442,7 +442,7 @@ def test_a_next_pair_that_is_lost_before_it_signs_is_made_once_more(master):
     assert public(leaf.partition("-----END CERTIFICATE-----\n")[2]) == public(master.text("authorities/kubernetes-ca.crt"))
 
 
-def test_below_a_ca_there_may_be_the_next_one_and_below_that_only_what_is_no_ca(master):
+def test_path_lengths_allow_the_next_ca_and_no_ca_below_it(master):
     list(master.run(["kubernetes"], until="trust"))
     found = {}
     for part in ("", ".next", ".cross"):
@@ -534,7 +534,7 @@ def test_an_exchange_without_overlap_that_is_killed_anywhere_goes_on(master, kil
     assert at > 8
 
 
-def test_without_overlap_there_are_no_steps_to_stop_at_and_nothing_to_exchange_before_the_first_rollout(master):
+def test_rotation_without_overlap_has_no_stages_and_needs_existing_keys(master):
     assert "leave it out" in rotation.plan(master.pki, "kubernetes", until="sign", overlap=False)["fault"]
     shutil.rmtree(master.root / "authorities")
     with pytest.raises(CommandExecutionError, match="there is nothing to replace"):
@@ -592,7 +592,7 @@ def test_a_renewal_that_is_cut_off_anywhere_leaves_pairs_that_the_next_run_makes
     assert set(done) == {row["key"], row["path"]}
 
 
-def test_of_what_is_kept_in_a_bounded_number_the_oldest_goes(tmp_path):
+def test_bounded_archive_drops_its_oldest_file(tmp_path):
     path = tmp_path / "kubeconfig"
     for day in range(1, 8):
         path.write_text(f"of day {day}")
@@ -601,7 +601,7 @@ def test_of_what_is_kept_in_a_bounded_number_the_oldest_goes(tmp_path):
     assert [Path(one).read_text() for one in found] == [f"of day {day}" for day in (7, 6, 5, 4, 3)]
 
 
-def test_what_was_brought_and_is_exchanged_is_kept_from_the_share(resolve, tmp_path, authorities):
+def test_replaced_brought_file_is_archived_from_the_host_directory(resolve, tmp_path, authorities):
     layer = {"pki": {"directory": str(tmp_path / "pki"), "authorities": {"front-proxy": {"managed": False}}}}
     pki = resolve(ONE, layer, node=None)["pki"]
     brought = tmp_path / "pki/brought"
@@ -681,9 +681,7 @@ def test_a_first_run_cut_off_between_a_cas_key_and_its_certificate_goes_on(resol
 
 @pytest.mark.parametrize("name", ["authorities/signer-ca.key", "authorities/etcd-ca.crt", "shared/encryption-key1"])
 @pytest.mark.parametrize("place", ["hosts", "kept/20260101T000000Z/hosts"])
-def test_a_share_shows_what_is_lost_under_the_name_that_the_pillar_gives_it_and_when_it_is_only_kept(
-    resolve, tmp_path, name, place
-):
+def test_lost_file_is_detected_under_its_declared_name_and_in_the_archive(resolve, tmp_path, name, place):
     file = name.rpartition("/")[2]
     layer = {"pki": {"directory": str(tmp_path / "pki"), "files": {file: f"our-{file}"}}}
     pki = resolve(ONE, layer, node=None)["pki"]
@@ -722,7 +720,7 @@ def test_only_what_cannot_be_made_again_is_restored(master, name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("text", [b"`step: sign`", b"step: [", b"\0", b"\xff", b"step: 2026-99-99", b"nonsense"])
-def test_a_step_that_cannot_be_read_is_one_sentence_with_what_to_write(master, node, text):
+def test_unreadable_stage_is_one_error_that_says_what_to_write(master, node, text):
     list(master.run(["signer"], until="trust"))
     path = master.root / "authorities/signer-ca.rotation"
     path.write_bytes(text)
@@ -736,7 +734,7 @@ def test_a_step_that_cannot_be_read_is_one_sentence_with_what_to_write(master, n
     assert rotation.plan(master.pki, "signer")["steps"] == list(STEPS)
 
 
-def test_a_directory_that_is_gone_is_made_again_by_a_restore_and_a_line_break_ends_no_key(master, tmp_path):
+def test_restore_recreates_the_directory_and_keeps_line_breaks_in_keys(master, tmp_path):
     backup = tmp_path / "backup"
     backup.write_text(master.text("shared/encryption-key1") + "\n")
     shutil.rmtree(master.root / "shared")

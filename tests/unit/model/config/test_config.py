@@ -74,7 +74,7 @@ def test_the_defaults_are_never_changed_by_a_pillar(resolve, defaults, helpers):
 
 @pytest.mark.parametrize("node", ["controller-1", None], ids=["node", "master"])
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: f"{fault['at']} {fault['pillar']}"[:70])
-def test_a_fault_is_one_sentence_that_names_its_place(resolve, fault, node):
+def test_each_fault_is_one_error_that_names_its_place(resolve, fault, node):
     if fault.get("ok") or (fault.get("seen_by") == ("master" if node else "node")):
         resolve(fault["pillar"], node=node)
         return
@@ -197,9 +197,9 @@ def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(resolve, flag,
         ("tls-sni-cert-key", ["a", "b"], False),
     ],
 )
-def test_what_was_joined_is_known_so_that_the_binary_can_be_asked(resolve, flag, value, joined):
-    component = resolve({"scheduler": {"settings": {"requestheader-allowed-names": "x", "tls-cipher-suites": "y", flag: value}}})
-    assert component["components"]["kube-scheduler"]["joined"] == [flag] * joined
+def test_joined_flags_are_listed_for_the_check_by_the_binary(resolve, flag, value, joined):
+    cfg = resolve({"scheduler": {"settings": {"requestheader-allowed-names": "x", "tls-cipher-suites": "y", flag: value}}})
+    assert cfg["components"]["kube-scheduler"]["joined"] == [flag] * joined
 
 
 def test_flags_are_sorted_whatever_the_order_of_the_pillar(resolve):
@@ -274,7 +274,7 @@ def test_a_component_may_write_to_its_directories(resolve):
     assert writable(listed) == ["/srv/x", own]
 
 
-def test_the_directories_of_the_others_are_closed_but_for_what_a_flag_names(resolve):
+def test_directories_of_other_components_are_hidden_unless_a_flag_names_them(resolve):
     layer = {"scheduler": {"settings": {"authorization-kubeconfig": "/var/lib/kubernetes/live/x"}}}
     components = resolve(layer)["components"]
     closed = {name: component["unit"]["Service"]["InaccessiblePaths"] for name, component in components.items()}
@@ -367,11 +367,11 @@ def test_dual_stack_uses_the_first_service_range_for_the_first_address(resolve):
 
 
 def test_without_the_signer_nothing_of_it_is_left(resolve):
-    row = resolve(SIGNER_OFF)["components"]["kube-controller-manager"]
-    assert not [flag for flag in row["settings"] if flag.startswith("cluster-signing-")]
-    assert not {"signer.crt", "signer.key"} & set(row["files"])
-    assert row["files"]["client-ca.crt"]["pki"] == ["kubernetes-ca.crt"]
-    assert "signer.crt" not in row["pairs"]
+    component = resolve(SIGNER_OFF)["components"]["kube-controller-manager"]
+    assert not [flag for flag in component["settings"] if flag.startswith("cluster-signing-")]
+    assert not {"signer.crt", "signer.key"} & set(component["files"])
+    assert component["files"]["client-ca.crt"]["pki"] == ["kubernetes-ca.crt"]
+    assert "signer.crt" not in component["pairs"]
     assert not [row for row in resolve(SIGNER_OFF, node=None)["pki"]["deliveries"] if "signer" in row["name"]]
 
 
@@ -462,8 +462,8 @@ def test_a_minion_gets_each_file_that_its_rows_name_once(resolve, defaults):
     targets += [row[key] for row in pki["certificates"] if row["minion"] == "controller-1" for key in ("path", "key")]
     assert len(targets) == len(set(targets))
     wanted = set()
-    for row in resolve()["components"].values():
-        for file in row["files"].values():
+    for component in resolve()["components"].values():
+        for file in component["files"].values():
             asked = file.get("kubeconfig", {})
             wanted |= {
                 *file.get("pki", []),
@@ -602,7 +602,7 @@ def election(**words):
     ],
     ids=str,
 )
-def test_the_lease_that_is_looked_at_is_the_one_that_is_taken(resolve, section, layer, lease):
+def test_probed_lease_is_the_one_that_the_component_takes(resolve, section, layer, lease):
     name = {"controller_manager": "kube-controller-manager", "scheduler": "kube-scheduler"}[section]
     alone = {"controllers": {"controller-2": None, "controller-3": None}}  # several need a leader
     assert resolve({section: layer, **alone})["components"][name]["probe"]["lease"] == lease
@@ -636,7 +636,7 @@ def test_a_binary_that_is_not_fetched_is_not_the_formulas(resolve):
 
 
 @pytest.mark.parametrize("layer", [{}, {"scheduler": {"enabled": False}}, EXTERNAL], ids=["all", "no scheduler", "no etcd"])
-def test_the_release_of_what_still_runs_stays_though_it_is_not_declared_any_more(resolve, layer):
+def test_release_of_an_undeclared_but_running_component_is_kept(resolve, layer):
     cfg = resolve(layer)
     homes = ["kubernetes-etcd", "kubernetes", "kube-controller-manager", "kube-scheduler"]
     for row in [*cfg["releases"], *cfg["downloads"]]:
@@ -802,7 +802,7 @@ def test_each_short_timeout_gets_a_note_with_its_minimum(loaded, delay, minimums
         ("scheduler", "kube-scheduler", {"enabled": True}, {"enabled": False}),
     ],
 )
-def test_what_goes_on_though_it_is_switched_off_is_told(loaded, tmp_path, key, name, on, off):
+def test_disabled_component_that_still_runs_causes_a_note(loaded, tmp_path, key, name, on, off):
     home = {"conf_dir": str(tmp_path)}
     assert loaded({key: off | home})["notes"] == [], "the formula never ran it here"
     (tmp_path / "live").symlink_to("generations/x")

@@ -99,7 +99,7 @@ def test_members_that_are_declared_vote_and_agree_are_in_order(faults):
     ],
     ids=["a stranger", "not started", "silent", "two clusters", "other data", "of another", "nobody"],
 )
-def test_each_difference_is_one_sentence_with_the_way_out(faults, found, words):
+def test_each_difference_is_one_error_that_names_the_fix(faults, found, words):
     (said,) = faults(found)
     for word in words:
         assert word in said
@@ -112,7 +112,7 @@ def test_a_member_that_answers_by_a_name_or_on_the_loopback_is_where_etcd_lists_
     assert etcd_faults.data_faults(found) == []
 
 
-def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lists_it():
+def test_member_is_recognized_by_any_spelling_of_its_ipv6_address():
     listed = {**member(1), "peer_urls": ["https://[FD00:0:0::1]:2380"], "client_urls": ["https://[FD00:0:0::1]:2379"]}
     away = {"https://[fd00::1]:2379": {"state": "is silent", "reason": "timed out"}}
     assert transition.whose(listed, {"controller-1": "fd00::1"}, {}) == "controller-1"
@@ -208,7 +208,7 @@ FURTHER = {"hash": None, "compacted": True, "revision": 1409}
 BEHIND = {"hash": None, "compacted": False, "revision": 434}
 
 
-def test_what_could_not_be_compared_is_told_and_may_pass(faults):
+def test_incomplete_comparison_is_reported_and_may_pass(faults):
     members = [member(1), member(2), member(3)]
     found = heard(members, answer(1, **FURTHER), answer(2, **BEHIND), answer(3, **BEHIND))
     (said,) = faults(found)
@@ -286,7 +286,7 @@ ONE_IS_OFF = heard(None, silent(1), silent(3, "refuses", "Connection refused"))
 
 
 @pytest.mark.parametrize("mark", [FOUNDED, FOUNDING, {}], ids=["founded", "founding", "no mark"])
-def test_where_members_answer_one_that_never_started_joins_them(start, mark):
+def test_new_member_joins_the_members_that_respond(start, mark):
     members = [member(1), member(2, started=False), member(3)]
     plan = start(heard(members, answer(1), answer(3)), mark)
     assert plan.refusal is None and plan.state == "existing"
@@ -341,7 +341,7 @@ def test_a_member_that_answers_elsewhere_is_not_replaced(start):
     assert "it runs somewhere else" in plan.refusal
 
 
-def test_a_copy_of_a_cluster_does_not_join_the_one_that_runs_on(start):
+def test_copy_of_a_cluster_does_not_join_the_original(start):
     """Machines of a restore drill joined production, and its members had to leave."""
     found = heard([member(7), member(8)], answer(7), answer(8))
     known = {"controller-7": ["10.8.0.107"], "controller-8": ["10.8.0.108"]}
@@ -424,7 +424,7 @@ WAITING = "waits for the others"
     ],
 )
 @pytest.mark.parametrize("number", [1, 2])
-def test_what_listens_and_tells_nothing_may_be_a_cluster_unless_it_is_being_founded(start, state, founders, founded, number):
+def test_silent_listener_blocks_a_bootstrap_unless_it_is_bootstrapping_too(start, state, founders, founded, number):
     found = heard(
         None, silent(number, state, "unknown ca (TLS)"), silent(3, "refuses"), *([silent(1, "refuses")] * (number == 2))
     )

@@ -94,7 +94,7 @@ def test_a_controller_that_says_it_writes_plain_text_does_not_make_the_others_do
         {"providers": {"secrets": [["identity", ""]]}, "elsewhere": [7]},
     ],
 )  # fmt: skip
-def test_an_answer_that_cannot_be_true_is_named_and_nothing_is_made_of_it(encryption, said):
+def test_implausible_response_is_named_and_rejected(encryption, said):
     good = {"serves": True, "providers": encryption.flat(OLD), "elsewhere": []}
     assert configuration.judged({"controller-1": good}, {"key1"}) == []
     (fault,) = configuration.judged({"controller-1": good, "controller-2": said}, {"key1"})
@@ -263,7 +263,7 @@ def test_what_a_kms_wrote_begins_with_its_version(etcd, version):
     assert encrypted.left(held.component) == {"secrets": 1}
 
 
-def test_what_is_under_a_key_that_a_kms_exchanged_is_left(etcd):
+def test_objects_under_a_replaced_kms_key_count_as_left(etcd):
     held = etcd("secrets")
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
     held.held |= {f"/registry/secrets/a/{key}".encode(): under(key.encode()) for key in ("old", "new")}
@@ -455,7 +455,7 @@ def test_a_name_is_quoted_where_the_api_server_is_asked_for_it(etcd, name, quote
         ("secrets", "/events#https://a:2379", False),
     ],
 )
-def test_what_lies_in_an_etcd_of_its_own_is_told_and_not_counted_as_none(etcd, node, resource, flag, elsewhere):
+def test_resource_in_a_separate_etcd_is_an_error_and_not_a_count_of_zero(etcd, node, resource, flag, elsewhere):
     held = etcd(resource)
     flags = {"encryption-provider-config": str(held.config), "etcd-servers-overrides": flag}
     node.fake(disk.flags, return_value=flags)
@@ -466,7 +466,7 @@ def test_what_lies_in_an_etcd_of_its_own_is_told_and_not_counted_as_none(etcd, n
         encrypted.left(held.component)
 
 
-def test_the_row_of_the_pillar_is_the_one_that_is_asked_by_hand(encryption, etcd, node):
+def test_execution_functions_use_the_api_server_of_the_pillar(encryption, etcd, node):
     """As docs/security.md has it: salt controller-1 k8s_encryption.left"""
     held = etcd("secrets")
     held.put("/registry/secrets/a/b")
@@ -474,7 +474,7 @@ def test_the_row_of_the_pillar_is_the_one_that_is_asked_by_hand(encryption, etcd
     assert node.modules["k8s_encryption.left"]() == node.modules["k8s_encryption.rewrite"]() == {"secrets": 1}
 
 
-def test_what_etcd_holds_and_the_api_has_not_is_named(etcd):
+def test_resource_in_etcd_that_the_api_lacks_is_named(etcd):
     held = etcd("things.example.com")
     held.put("/registry/example.com/things/a/b")
     held.served = ["others"]
@@ -507,7 +507,7 @@ KEYS = HEAD + "  - secretbox:\n      keys:\n      - name: key1\n"
         ("", ""),
     ],
 )
-def test_what_is_no_configuration_is_one_sentence_that_quotes_nothing(text, line):
+def test_invalid_configuration_is_one_error_that_quotes_nothing(text, line):
     with pytest.raises(CommandExecutionError) as raised:
         configuration.parse(text, "/etc/enc.yaml")
     said = f"/etc/enc.yaml is not an EncryptionConfiguration{line}. Correct it where it is declared; its text is not shown"
@@ -515,7 +515,7 @@ def test_what_is_no_configuration_is_one_sentence_that_quotes_nothing(text, line
     assert SECRET[:8] not in "".join(traceback.format_exception(raised.value))
 
 
-def test_what_is_live_and_unreadable_is_told_without_a_key(etcd, node):
+def test_unreadable_live_configuration_is_reported_without_a_key(etcd, node):
     held = etcd("secrets")
     held.config.write_text(f"{KEYS}\tsecret: {SECRET}\n")
     assert encrypted.resources(held.component) == []

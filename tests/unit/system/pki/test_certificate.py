@@ -92,7 +92,7 @@ def test_dates_are_judged_in_utc_at_the_moment_asked_for(made, name, says):
     assert pem.problems(made[name], now=then) == []
 
 
-def test_every_fault_of_a_certificate_is_told_at_once(made):
+def test_all_faults_of_a_certificate_are_reported_at_once(made):
     found = pem.problems(
         made["expired"], key=made["good_key"], authority=made["other_ca"], usage="serverAuth", sans=["x", "10.0.0.1"]
     )
@@ -153,7 +153,7 @@ def test_a_certificate_is_described_in_one_line(made):
         pem.describe(made["garbage"])
 
 
-def test_the_end_of_every_certificate_in_a_directory_is_told(made, tmp_path):
+def test_expiry_of_every_certificate_in_a_directory_is_listed(made, tmp_path):
     pair = [made["ca"], made["good"], made["good_key"]]
     kubeconfig = pki_kubeconfig.render("https://10.8.0.101:6443", "kubernetes", "me", *pair)
     texts = {"tls.crt": made["good"], "bundle.crt": made["both_ca"] + made["expired"], "kubeconfig": kubeconfig}
@@ -169,7 +169,7 @@ def test_the_end_of_every_certificate_in_a_directory_is_told(made, tmp_path):
 
 
 @pytest.mark.parametrize(("left", "days"), [(1.5, 1), (0.5, 0), (-0.1, -1), (-1.5, -1), (-2.5, -2)])
-def test_days_are_whole_ones_and_what_has_ended_is_told_by_its_date(authorities, tmp_path, left, days):
+def test_expiry_is_shown_in_whole_days_or_as_a_past_date(authorities, tmp_path, left, days):
     (tmp_path / "tls.crt").write_text(authorities["etcd"].issue("a", days=(-9, left)).crt)
     (facts,) = expiry.ends(str(tmp_path)).values()
     assert facts["days"] == days
@@ -186,7 +186,7 @@ def test_a_certificate_inside_a_structured_file_makes_it_no_certificate_file(mad
 
 
 @pytest.mark.parametrize("within_days", [None, 30])
-def test_a_certificate_that_cannot_be_read_is_told_beside_the_others(made, tmp_path, within_days):
+def test_unreadable_certificate_is_listed_beside_the_others(made, tmp_path, within_days):
     (tmp_path / "broken.crt").write_text("-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n")
     (tmp_path / "tls.crt").write_text(made["expired"])
     found = expiry.ends(str(tmp_path), within_days)
@@ -194,7 +194,7 @@ def test_a_certificate_that_cannot_be_read_is_told_beside_the_others(made, tmp_p
     assert expiry.describe(found["broken.crt"]) == "no certificate that can be read"
 
 
-def test_of_an_expired_and_a_renewed_ca_with_one_key_the_valid_one_counts(new_authority, monkeypatch):
+def test_renewed_ca_counts_beside_its_expired_copy(new_authority, monkeypatch):
     from cryptography.hazmat.primitives.asymmetric import ec
 
     key = ec.generate_private_key(ec.SECP256R1())
@@ -206,7 +206,7 @@ def test_of_an_expired_and_a_renewed_ca_with_one_key_the_valid_one_counts(new_au
     assert said.startswith("the CA that signed it expired on ")
 
 
-def test_a_key_of_a_curve_that_nobody_can_read_is_a_sentence(made, tmp_path):
+def test_key_on_an_unsupported_curve_is_reported_without_a_traceback(made, tmp_path):
     key, certificate = tmp_path / "x.key", tmp_path / "x.crt"
     words = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp224k1", "-nodes"]
     subprocess.run([*words, "-keyout", key, "-out", certificate, "-subj", "/CN=x"], check=True, capture_output=True)

@@ -130,7 +130,7 @@ def test_an_unreadable_file_is_a_difference_and_no_traceback(parts, tmp_path, pr
     ("break_it", "line"),
     [(lambda text: text.replace("    client-key-data", "\tclient-key-data"), " (line 18)"), (lambda text: f"[{text!r}]", "")],
 )
-def test_a_kubeconfig_that_is_none_is_told_without_its_key(parts, break_it, line):
+def test_invalid_kubeconfig_is_reported_without_its_key(parts, break_it, line):
     text = break_it(kubeconfig.render(SERVER, "c", "me", *parts))
     with pytest.raises(CommandExecutionError) as raised:
         kubeconfig.pair(text)
