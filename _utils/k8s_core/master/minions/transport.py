@@ -51,8 +51,8 @@ class Transport:
     opts: Mapping[str, Any]
     saltenv: str | None = None
     pillarenv: str | None = None
-    on_progress: Callable[[str, Mapping[str, Any]], None] = lambda node, event: None
-    on_wait: Callable[[Sequence[str], str], None] = lambda nodes, activity: None
+    on_progress: Callable[[str, Mapping[str, Any]], None] = lambda minion, event: None
+    on_wait: Callable[[Sequence[str], str], None] = lambda minions, activity: None
     limit_s: float = math.inf  # for each job; a minion that exceeds it counts as silent
     silent: set[str] = field(default_factory=set)  # minions that did not respond; later jobs skip them
     alive: set[str] = field(default_factory=set)

@@ -44,7 +44,7 @@ class RestorePlan(TypedDict, total=False):
     totalKey: int
 
     # Its rehearsal
-    node: str
+    node: str  # the controller that rehearsed it
     seconds: float
     untried: str  # why the rehearsal could not run
     differing: dict[str, Any] | None

@@ -13,9 +13,10 @@ from typing import Any
 from k8s_core.model.adoption import inspection
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.adoption.ledger import Ledger, Offer
-from k8s_core.model.config.schema import FACTORS, listed
+from k8s_core.model.config.schema import listed
 from k8s_core.model.formats import systemd
 from k8s_core.model.util.paths import holds
+from k8s_core.model.util.units import FACTORS
 
 # A pattern matches a field and everything below it, or with `=` only one value. `container` is the component's container.
 HARMLESS = (

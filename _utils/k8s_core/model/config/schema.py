@@ -23,8 +23,6 @@ API_CLIENTS = (MANAGER, SCHEDULER)
 SECTIONS = ("Unit", "Service", "Install")  # of a unit, in their order there
 # uname -m to the names that dl.k8s.io and etcd's releases use.
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "ppc64le": "ppc64le", "s390x": "s390x", "riscv64": "riscv64"}
-# The suffixes of Kubernetes' quantities, such as 500m or 1Gi.
-FACTORS = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 PROVIDERS = {"aescbc": True, "aesgcm": True, "secretbox": True, "kms": False, "identity": False}  # whether it has keys
 
 

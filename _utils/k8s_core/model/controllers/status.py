@@ -116,7 +116,7 @@ class Diagnosis(TypedDict, total=False):
 class Overview(TypedDict):
     """Holds the field ``status`` of ``k8s_rollout.status``. None stands for a value that is not known."""
 
-    nodes: dict[str, dict[str, str] | None]  # as ``Diagnosis.components``
+    nodes: dict[str, dict[str, str] | None]  # by controller, as ``Diagnosis.components``
     releases: dict[str, list[str]]
     kubelets: dict[str, dict[str, Any]] | None  # by Node, also a declared one that is missing: kind, ready, release, skewed
     etcd: dict[str, int] | None  # size and quota of the largest member

@@ -6,9 +6,9 @@ from typing import Any, TypedDict
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election
-from k8s_core.model.config.schema import FACTORS
 from k8s_core.model.nodes import drain
 from k8s_core.model.util import messages
+from k8s_core.model.util.units import FACTORS
 
 FLAGS = {
     "maxPods": "max-pods",

@@ -1,4 +1,8 @@
-"""This module defines the record of a run, as it is stored and returned. Its field names are a public interface."""
+"""
+This module defines the record of a run, as it is stored and returned. Its field names are a public interface.
+
+In these released names, ``node`` stands for any machine: a controller, a node, or the master.
+"""
 
 from typing import Any, Literal, TypedDict
 
