@@ -19,9 +19,9 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.nodes import manual as worker_steps
 from k8s_core.master.pki import admin, forecast
+from k8s_core.master.rotations import apiserver
+from k8s_core.master.rotations import replacement as eviction
 from k8s_core.master.state import cluster
-from k8s_core.master.workflows import apiserver
-from k8s_core.master.workflows import evict as eviction
 from k8s_core.model.config.types import Config
 from k8s_core.system import pillar
 from k8s_core.system.loader import __context__, __opts__

@@ -12,6 +12,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, FormulaError, log_ignored
+from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.backup import catalog
 from k8s_core.master.commands import execution
 from k8s_core.master.commands import fleet as several
@@ -21,7 +22,6 @@ from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
 from k8s_core.master.pki import admin
 from k8s_core.master.report import page, rehearsal, store, summary
 from k8s_core.master.report import plan as planned
-from k8s_core.master.workflows import adopt as adoption
 from k8s_core.model.backups import extraction
 from k8s_core.model.backups.resources import Selection
 from k8s_core.model.config.parse import clusters

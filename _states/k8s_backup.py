@@ -6,13 +6,13 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.master.backup import restoration
 from k8s_core.master.backup import steps as backup
 from k8s_core.master.backup.restore import AdoptKeys, CheckConfirmation
 from k8s_core.master.backup.restore_preview import TrySnapshot, UnpackCertificates
 from k8s_core.master.commands.standalone import Standalone
 from k8s_core.master.controllers.steps import Survey
-from k8s_core.master.engine.step import Plan
-from k8s_core.master.workflows import restore
+from k8s_core.master.engine.step import Phase
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.system.loader import __context__, __opts__, __pillar__
@@ -74,5 +74,5 @@ def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
 
     Applied again, it resumes where it was interrupted, or does nothing if it has finished.
     """
-    steps = Plan(name, lambda run: restore.exchange(run, name, [AdoptKeys(name, name)]))
+    steps = Phase(name, lambda run: restoration.exchange(run, name, [AdoptKeys(name, name)]))
     return STANDALONE.states(name, [CheckConfirmation(name, name, source, repeatable=True), steps], cfg)

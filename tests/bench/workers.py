@@ -77,7 +77,7 @@ def roll_out(cluster, responses, ending="Nothing to do."):
     reporter = Reporter("1", "rollout", request, lambda line: None, print)
     began, written = time.process_time(), bytes_written()
     with mock.patch.object(loop, "Transport", Simulated), mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys):
-        loop.run(deploy.deploy, request, declaration, reporter)
+        loop.run(deploy.DEPLOY, request, declaration, reporter)
     assert (text := summary.summary(reporter.record)).count(ending), text
     return len(jobs), time.process_time() - began - sum(simulated_s), bytes_written() - written
 

@@ -41,7 +41,7 @@ def orchestrate(minion, minions, declared, tmp_path, monkeypatch):
 
     def run(*functions, test=False):
         steps = [Call(f"Step {number}", function) for number, function in enumerate(functions, 1)]
-        monkeypatch.setitem(WORKFLOWS, Workflow.PKI, WORKFLOWS[Workflow.PKI]._replace(steps=lambda *_: steps))
+        monkeypatch.setitem(WORKFLOWS, Workflow.PKI, WORKFLOWS[Workflow.PKI]._replace(phases=steps))
         (tmp_path / "states").mkdir(exist_ok=True)
         (tmp_path / "states/site.sls").write_text(SLS)
         monkeypatch.setattr(declaration, "RECORD_DIR", str(tmp_path))

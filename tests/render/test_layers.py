@@ -1,6 +1,7 @@
 """The folders of the core show where code runs: errors < model < system < machine and master, which never import each other."""
 
 import ast
+import collections
 import graphlib
 import itertools
 import re
@@ -43,7 +44,7 @@ ROOMS = {
     ],
     "master": [
         *("minions", "pki", "report", "state", "engine", "controllers", "nodes"),
-        *("backup", "adoption", "diagnosis", "workflows", "commands"),
+        *("preflight", "backup", "adoption", "rotations", "diagnosis", "workflows", "commands"),
     ],
 }
 MODULES = {".".join(path.relative_to(CORE).with_suffix("").parts): path for path in sorted(CORE.rglob("*.py"))}
@@ -157,8 +158,22 @@ def test_rooms_import_only_earlier_ones(side):
     assert documented == [name for name in rooms if (CORE / folder / name).is_dir()]
 
 
-def test_workflows_define_no_step():
-    assert [path.name for path in (CORE / "master/workflows").glob("*.py") if "def execute(" in path.read_text()] == []
+def test_workflows_are_only_lists():
+    trees = {path.name: parse(path) for path in (CORE / "master/workflows").glob("*.py")}
+    code = (ast.FunctionDef, ast.Lambda, ast.If, ast.IfExp)
+    assert [name for name, tree in trees.items() if any(isinstance(node, code) for node in ast.walk(tree))] == []
+
+
+def test_architecture_shows_the_list_of_the_deploy():
+    (deploy,) = re.findall(r"^DEPLOY = .*?^\)$", (CORE / "master/workflows/deploy.py").read_text(), re.M | re.S)
+    assert deploy in (ROOT / "docs/architecture.md").read_text()
+
+
+def test_no_two_classes_share_a_name():
+    names = collections.Counter(
+        node.name for path in MODULES.values() for node in parse(path).body if isinstance(node, ast.ClassDef)
+    )
+    assert [name for name, count in names.items() if count > 1] == []
 
 
 def test_no_two_files_of_a_machine_differ_by_a_suffix():

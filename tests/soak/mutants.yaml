@@ -49,7 +49,7 @@ areas:
   rotation:
     code:
       master/pki/rotation.py: [plan, differences, advance, signing, exchanged, unexchanged, exchange, chain, _refuse]
-      master/workflows/rotate.py: [rewind]
+      master/rotations/overlap.py: [rewind]
     tests:
       - tests/unit/master/pki/test_rotation.py
       - tests/unit/master/pki/test_rewind.py
@@ -59,7 +59,7 @@ areas:
         killed_anywhere or pair_that_is_lost_is or half_a_next or stolen_pair or has_no_stages
   rotation-steps:
     code:
-      master/workflows/rotate.py: [steps]
+      master/rotations/overlap.py: [_check_pods, includes, authority_of]
     tests:
       - tests/unit/master/workflows/test_workflows.py
       - -k rotate_ca and not overlap

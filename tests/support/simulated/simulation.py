@@ -237,7 +237,7 @@ class Cluster:
         ):
             try:
                 with run.cleanup:
-                    trace.outcome = loop.perform(WORKFLOWS[request.workflow].steps, run, trace)
+                    trace.outcome = loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
             except Killed:
                 trace.outcome = None
         assert not (bugs := [message for message, _ in trace.errors if message.startswith("Internal error")]), bugs

@@ -15,19 +15,19 @@ from cryptography.hazmat.primitives import serialization
 from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import steps
 from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.master.pki import rotation
+from k8s_core.master.pki import adopted, rotation
 from k8s_core.model.adoption import keys, leftovers
 from k8s_core.model.adoption.leftovers import Authorities, LeftoverVerdict
 from k8s_core.model.config.types import Pki
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.pki import pem
-from k8s_core.model.runs.result import Result
+from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import expiry, issue
 from k8s_core.system.pki.fingerprints import keys_in
 
-APPROVED = f"{steps.ARCHIVE}/leftovers.json"  # in pki:directory: the identities that may be signed, by controller and path
+APPROVED = f"{adopted.ARCHIVE}/leftovers.json"  # in pki:directory: the identities that may be signed, by controller and path
 ETCD_CA = "etcd-ca.crt"
 MAX_PATHS = 4  # in a finding
 
@@ -186,7 +186,7 @@ class RenewLeftovers(Step):
             if self.required:
                 raise
             text = f"The former installer's certificates were not renewed: {exc}"
-            return Result("See the warning.", warnings=[text], unrenewed=[self.controller])
+            return Result(SEE_WARNING, warnings=[text], unrenewed=[self.controller])
         return Result(f"Renewed {names}.", changes={self.controller: paths})
 
     def _renew(self, run: Run) -> None:

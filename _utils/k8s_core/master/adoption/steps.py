@@ -1,6 +1,5 @@
 """This module has the steps of an adoption."""
 
-import glob
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -11,8 +10,8 @@ from k8s_core.master.adoption import predecessors
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.pki import archive
+from k8s_core.master.pki.adopted import ARCHIVE, MARK, is_archived, was_adopted
 from k8s_core.master.state import cluster
-from k8s_core.model.config.types import Pki
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import command
@@ -21,9 +20,6 @@ from k8s_core.model.util import messages
 from k8s_core.system import files, pillar
 
 MAX_NAMES = 12  # of files in a message
-ARCHIVE = "adopted"  # in pki:directory
-# This file is written before the first backup, so that a master that is restored from any backup knows of the adoption.
-MARK = f"{ARCHIVE}/README"
 
 
 def ask(run: Run, minions: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
@@ -35,20 +31,10 @@ def ask(run: Run, minions: Sequence[str], function: str, *arguments: Any) -> dic
     return responses
 
 
-def was_adopted(pki: Pki) -> bool:
-    """Tell whether the cluster is from another installer. The adoption may be unfinished."""
-    return os.path.exists(f"{pki['directory']}/{MARK}") or is_archived(pki)
-
-
 def is_finished(run: Run) -> bool:
     """Tell whether the cluster was adopted, and the adoption can no longer be abandoned."""
     pki = run.config["pki"]
     return is_archived(pki) or (was_adopted(pki) and not operations.find(run, OperationKind.ADOPTION))
-
-
-def is_archived(pki: Pki) -> bool:
-    """Tell whether the master has archived the former installer's manifests or units of any controller."""
-    return bool(glob.glob(f"{glob.escape(pki['directory'])}/{ARCHIVE}/*/"))
 
 
 def store(directory: str, texts: Mapping[str, str]) -> None:

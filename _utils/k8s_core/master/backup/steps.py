@@ -15,7 +15,7 @@ from k8s_core.master.report import backups as listing
 from k8s_core.model.backups import backup
 from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import messages
 from k8s_core.system import age
 
@@ -124,7 +124,7 @@ class RefreshBackupKeys(Step):
     def attempt(self, run: Run) -> Result:
         result = _survive(super().attempt, run)
         warning = f"Scheduled backups lack the current keys or pillar, so they cannot rebuild the cluster: {result.message}"
-        return Result("See the warning.", warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
+        return Result(SEE_WARNING, warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
 
     def execute(self, run: Run) -> Result:
         config, statuses = run.config, run.cluster.controllers

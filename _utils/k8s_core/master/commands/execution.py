@@ -86,6 +86,6 @@ def _execute(
 ) -> Reporter:
     workflow, opts = WORKFLOWS[request.workflow], declaration.opts
     reporter = Reporter(jid or salt.utils.jid.gen_jid(opts), what or workflow.noun, request, show, alert or show)
-    loop.run(workflow.steps, request, declaration, reporter)
+    loop.run(workflow.phases, request, declaration, reporter)
     task_log.record(request, declaration, reporter.record)
     return reporter

@@ -8,20 +8,20 @@ operations.
 
 import contextlib
 import os
-from collections.abc import Iterable, Iterator, Mapping, MutableMapping
+from collections.abc import Iterator, Mapping, MutableMapping
 from dataclasses import replace
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine import loop, operations
-from k8s_core.master.engine.step import Run, Step, refusal
+from k8s_core.master.engine.reporter import Observer
+from k8s_core.master.engine.step import Phases, Run, Step, refusal
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.types import Config
 from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import Request, Workflow
-from k8s_core.model.runs.result import Result
 
 KEY = "k8s_standalone_run"
 
@@ -58,11 +58,11 @@ class Standalone:
             error = rotation_refusal(run)
             return (refusal(name, error) if error else step).attempt(run).as_state(name)
 
-    def states(self, name: str, steps: Iterable[Step], config: Mapping[str, Any]) -> dict[str, Any]:
-        """Execute several steps as one state. Return the result of the first step that fails, or else of the last step."""
-        results = _Results()
+    def states(self, name: str, phases: Phases, config: Mapping[str, Any]) -> dict[str, Any]:
+        """Execute phases as one state. Return the result of the first step that fails, or else of the last step."""
         with self.run(config) as run:
-            loop.execute(steps, run, results)
+            results = run.results = []
+            loop.execute(phases, run, Observer())
         last = next((result for result in results if not result.passed), results[-1])
         return replace(last, warnings=[warning for result in results for warning in result.warnings]).as_state(name)
 
@@ -90,22 +90,3 @@ def rotation_refusal(run: Run) -> str:
                 ]
                 return operations.refusal(declared, others)
     return ""
-
-
-class _Results(list[Result]):
-    """Collects the result of each step, as an observer of the engine."""
-
-    def planning(self, plan: Step) -> None:
-        pass
-
-    def started(self, step: Step) -> None:
-        pass
-
-    def ended(self, step: Step, result: Result) -> None:
-        self.append(result)
-
-    def skipped(self, steps: Iterable[Step]) -> None:
-        pass
-
-    def advise(self, warnings: Iterable[str]) -> None:
-        pass

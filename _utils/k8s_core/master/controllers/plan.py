@@ -33,7 +33,7 @@ class Membership:
 
 
 @dataclass(frozen=True)
-class Phase:
+class SlsGroup:
     """Holds the SLS that are applied to one controller after another before the next phase begins."""
 
     sls: list[str]  # below kubernetes_controller
@@ -46,7 +46,7 @@ class RolloutPlan:
 
     installed: bool  # a component of the formula is live, so all controllers rehearse before any of them changes
     serving: bool  # an API server may serve, so one controller changes after another
-    phases: list[Phase]
+    phases: list[SlsGroup]
     mode: Mode
     etcd_full: bool  # etcd has no room for the restart lock, which is not needed while one controller changes after another
     newcomers: list[str]  # controllers that do not take the shared address until all others know them
@@ -84,7 +84,7 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
     leaders = [controller for controller, member in members_serving.items() if member.get("leads")]
     # No member joins while another is stopped.
     etcd_order = sorted(order, key=lambda controller: (controller not in stopped, controller not in blank, controller in leaders))
-    phases = [Phase(sls, etcd_order if sls == ["etcd"] else order) for sls in config["phases"]]
+    phases = [SlsGroup(sls, etcd_order if sls == ["etcd"] else order) for sls in config["phases"]]
     # No component may be newer than its API server (https://kubernetes.io/releases/version-skew-policy/), so API servers come
     # last in a downgrade. But an API server that is down has to be repaired first: no component passes its gate beside it.
     if serving and not idle and any(_is_downgrade(status, config) for status in statuses.values()):

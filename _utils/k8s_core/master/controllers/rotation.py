@@ -10,7 +10,7 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.pki import rotation
 from k8s_core.model.controllers.status import DependentPods
 from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util.messages import some
 
 USED_BY_PODS = ("kubernetes", SERVICE_ACCOUNT)
@@ -111,7 +111,7 @@ class CheckPods(Step):
         if not advice:
             return Result("No running pod depends on it.")
         if warn_only:
-            return Result("See the warning.", warnings=[f"Before the rotation goes beyond sign:\n{advice}"])
+            return Result(SEE_WARNING, warnings=[f"Before the rotation goes beyond sign:\n{advice}"])
         message = "Running pods still depend on the former CA or key. Both are valid for as long as the rotation stays at sign."
         return Result(f"{message}\n{advice}\nThen run the same command again. {IGNORE_PODS}", Outcome.PAUSED)
 
@@ -180,4 +180,4 @@ class ListAccess(Step):
             lines = [f"Review these objects, and delete all that nobody recognizes (`{command}` lists them again):"]
             for kind, names in objects.items():
                 lines += [f"{kind}: {len(names) or 'none'}", *(f"  {name}" for name in names)]
-        return Result("See the warning.", warnings=["\n".join(lines)], summary=f"{run.request.evict} is evicted.")
+        return Result(SEE_WARNING, warnings=["\n".join(lines)], summary=f"{run.request.evict} is evicted.")

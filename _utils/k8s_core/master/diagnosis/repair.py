@@ -1,10 +1,20 @@
-"""Defines the steps that repair the control plane."""
+"""This module decides which repairs of the control plane are safe, and has their steps."""
 
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Run, Step, answer, phase, question, refusal
+from k8s_core.master.preflight import pending
 from k8s_core.model.config.types import Config
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.causes import Cause, Problem
+from k8s_core.model.runs.operation import OperationKind
+from k8s_core.model.runs.request import Request, command
 from k8s_core.model.runs.result import Outcome, Result
+
+SAFE = "Check that the repair is safe"
 
 
 @dataclass(frozen=True)
@@ -60,3 +70,63 @@ class MoveDataAside(Repair):
         )
         notes = [f"{self.controller}: the previous etcd data are in {place}. {advice}" for place in response]
         return Result("The data were moved aside.", changes={self.controller: response}, warnings=notes)
+
+
+@phase("Repair the cluster")
+def repair(run: Run) -> Iterator[Step]:
+    problems, earlier = run.cluster.problems, operations.find(run, OperationKind.REPAIR)
+    yield from repairs(run.config, run.request, problems, bool(earlier), pending.steps(run))
+    run.skips_rest = run.test or not (problems or earlier)
+
+
+def repairs(
+    config: Config, request: Request, problems: Sequence[Problem], earlier: bool = False, checks: Iterable[Step] = ()
+) -> Iterator[Step]:
+    """
+    Yield the ``checks`` and the steps that repair these problems, or a refusal if no repair is safe. This function is pure.
+
+    If an ``earlier`` repair is unfinished, its closing rollout may be all that is left to do.
+    """
+
+    def controllers_with(*wanted: Cause) -> list[str]:
+        return [
+            *dict.fromkeys(controller for problem in problems if problem["cause"] in wanted for controller in problem["nodes"])
+        ]
+
+    members, unfit = (
+        controllers_with(*causes.BROKEN_MEMBER),
+        controllers_with(Cause.HOST_SETTING, Cause.DAMAGED_FILES, Cause.DISK_FULL),
+    )
+    servers = sorted(controllers_with(Cause.RBAC_DEFAULTS), key=lambda controller: controller in unfit)[:1]
+    listing = "\n".join(map(causes.describe, problems))
+    diverged = controllers_with(*causes.MAY_HAVE_OWN_WRITES)
+    moves = [
+        MoveDataAside(f"Move aside the etcd data of {controller}", controller, may_have_own_writes=controller in diverged)
+        for controller in members
+    ]
+    if controllers_with(Cause.NO_QUORUM) or servers and controllers_with(*causes.CANNOT_READ):
+        yield refusal(SAFE, f"{listing}\nNo repair is safe before the first problem is solved. Nothing was changed.")
+    elif (members or servers) and controllers_with(*causes.UNKNOWN, Cause.NO_RESPONSE, Cause.MEMBER_CUT_OFF):
+        advice = "No repair is safe while a check could not run or a member is cut off: solve that first."
+        yield refusal(SAFE, f"{listing}\n{advice} Nothing was changed.")
+    elif servers and servers[0] in unfit:
+        yield refusal(SAFE, f"{listing}\nNo API server is sure to start again: fix one controller first. Nothing was changed.")
+    elif not problems and not earlier:
+        yield answer(SAFE, "Nothing to repair.")
+    elif not members and not servers and not earlier:
+        yield refusal(SAFE, f"{listing}\nThis command repairs none of these. Nothing was changed.")
+    elif not request.confirm and not request.test:
+        actions = [f"- {move.preview(config)}" for move in moves]
+        actions += [f"- restart the API server of {controller}, which restores the RBAC defaults" for controller in servers]
+        findings = [f"{', '.join(problem['nodes'])}: {problem['message']}" for problem in problems]
+        yield from checks
+        yield question(SAFE, "\n".join([*findings, "The repair would:", *actions, "- roll out the pillar, as `deploy` does."]))
+    else:
+        yield from checks
+        if members:
+            yield BackUpFirst(required=False)
+        yield operations.begin(OperationKind.REPAIR, "repair", command(request, "repair"))
+        yield from moves
+        yield from (
+            Repair(f"Restore the RBAC defaults through {controller}", controller, "restart_apiserver") for controller in servers
+        )

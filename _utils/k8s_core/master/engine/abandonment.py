@@ -1,13 +1,15 @@
-"""Ends an operation that the operator abandons."""
+"""This module abandons an unfinished operation, after which every other command may run."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine import hold, operations
+from k8s_core.master.engine.step import Condition, Run, Step, answer, phase, question, refusal
 from k8s_core.model.runs.operation import Operation, OperationKind
-from k8s_core.model.runs.request import command
+from k8s_core.model.runs.request import Workflow, command
 from k8s_core.model.runs.result import Result
 
+TITLE = "Check the unfinished operation"
 # The state in which each kind of operation leaves the cluster when it is abandoned.
 CONSEQUENCES = {
     OperationKind.EVICTION: "The keys that the machine had stay TRUSTED. If its Salt key was rejected, it stays so.",
@@ -35,3 +37,48 @@ class Forget(Step):
         else:
             message += f"\n  Check the result: {command(run.request, 'status')}"
         return Result(message, changes={self.operation.kind.value: "abandoned"}, summary=message)
+
+
+@phase(TITLE)
+def choose(run: Run) -> Iterator[Step]:
+    """Find the requested operation, or the only unfinished one, and refuse it if it cannot be abandoned now."""
+    request, unfinished, kind = run.request, operations.unfinished(run), run.request.operation
+    matching = [operation for operation in unfinished if kind in ("", operation.kind)]
+    if not matching:
+        yield answer(TITLE, " ".join([f"No {kind or 'operation'} is unfinished.", *map(operations.describe, unfinished)]))
+        run.skips_rest = True
+        return
+    if not kind and len({operation.kind for operation in matching}) > 1:
+        lines = [f"{operations.describe(other)}\n  {operations.abandon_command(request, other.kind)}" for other in matching]
+        yield refusal(TITLE, "\n".join(["Name the one to abandon:", *lines]))
+    operation = run.keep(matching[0])
+    if operation.data.get("must_finish"):
+        reason = "Its new keys are in use already, so abandoning it would cut clients off or trust replaced keys again."
+        reason = "The CA keys may have left the controllers already." if operation.kind is OperationKind.ADOPTION else reason
+        reason = "A restore has changed the controllers." if operation.data.get("restored") else reason
+        yield refusal(TITLE, f"{reason} It can only be finished. {operations.advice(operation, request)}")
+    if error := operations.blocked(operation, unfinished, request):
+        yield refusal(TITLE, error)
+
+
+def of(kind: OperationKind) -> Condition:
+    """Return the condition that the operation which is abandoned is of this kind."""
+    return lambda run: run.kept(Operation).kind is kind
+
+
+@phase("", when=lambda run: run.request.is_preview)
+def ask(run: Run) -> Iterator[Step]:
+    operation = run.kept(Operation)
+    story = [operations.describe(operation), operations.history(operation)]
+    yield question(TITLE, "\n".join(filter(None, [*story, CONSEQUENCES[operation.kind]])))
+
+
+@phase("Abandon the operation")
+def forget(run: Run) -> Iterator[Step]:
+    yield Forget(f"Abandon the {run.kept(Operation).title}", run.kept(Operation))
+
+
+@phase("Release the hold on scheduled rollouts")
+def release_hold(run: Run) -> list[Step]:
+    hold.release(run, Workflow.ROTATE_CA)
+    return []

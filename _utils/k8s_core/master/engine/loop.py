@@ -6,41 +6,30 @@ import itertools
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
 
 import salt.utils.msgpack
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.engine import health, hold, operations
-from k8s_core.master.engine.reporter import Reporter
-from k8s_core.master.engine.step import Plan, Run, Step, refusal, warning
+from k8s_core.master.engine.reporter import Observer, Reporter
+from k8s_core.master.engine.step import Phase, Phases, Run, Step, When, refusal, warning
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.state import restoring
 from k8s_core.master.state.lock import run_lock
-from k8s_core.model.config.types import Config
 from k8s_core.model.runs.operation import ROLLOUTS
 from k8s_core.model.runs.request import READ_ONLY, Request
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 
-Steps = Callable[[Config, Request], Iterable[Step]]
-VALID_PILLAR = "Validate the pillar"
+VALID_PILLAR, PLANNING = "Validate the pillar", "Plan the next step"
+Queue = collections.deque[Phase | When | Step]
 
 
-class Observer(Protocol):
-    """Receives the progress of the loop. ``Reporter`` implements it."""
-
-    def planning(self, plan: Step) -> None: ...
-    def started(self, step: Step) -> None: ...
-    def ended(self, step: Step, result: Result) -> None: ...
-    def skipped(self, steps: Iterable[Step]) -> None: ...
-    def advise(self, warnings: Sequence[str]) -> None: ...
-
-
-def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:
+def run(workflow: Phases, request: Request, declaration: Declaration, reporter: Reporter) -> None:
     """Run a workflow, and leave its result in ``reporter``."""
     try:
         declaration.declared(request.cluster)
@@ -91,7 +80,7 @@ def flush(config: Mapping[str, Any]) -> None:
     files.flush(path for section, key in keys if (path := config.get(section, {}).get(key)))
 
 
-def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
+def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
     """Execute a workflow unless an unfinished operation blocks it, and update the hold and the record of operations."""
     is_refused, holds = False, hold.read(run)
 
@@ -101,7 +90,6 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
         if error := operations.refusal(run, unfinished):
             is_refused = True
             yield refusal("Check for unfinished operations", error)
-            return
         if not run.test:
             with suppress(OSError):  # delete the files that an expired restore preview has staged
                 restoring.clear(run.config["backups"]["sets"])
@@ -111,9 +99,8 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
             yield warning("Check for a stopped rollout", hold.describe(run))
         elif text := operations.introduction(run, unfinished):
             yield warning("Resume the unfinished operation", text)
-        yield from workflow(run.config, run.request)
 
-    outcome = execute([Plan("Plan the workflow", admit)], run, observer)
+    outcome = execute([Phase("Check for unfinished operations", admit), *workflow], run, observer)
     if not is_refused:
         hold.conclude(run, outcome, holds)
     try:
@@ -124,13 +111,16 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
     return outcome
 
 
-def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
-    """Execute steps in their order. After a failure, a pause or a request to stop, no later step begins."""
-    queue = collections.deque(steps)
+def execute(workflow: Phases, run: Run, observer: Observer) -> Outcome:
+    """Execute the steps of a workflow, one at a time. After a failure, a pause or a request to stop, no later step begins."""
+    queue = collections.deque(workflow)
     try:
         outcome = _execute_queue(queue, run, observer)
-        for step in _expand(run.fallback, run) if outcome is Outcome.FAILED and run.fallback else ():
-            _execute_queue(collections.deque([step]), run, observer)
+        not_started = [] if outcome is Outcome.OK else [*run.upcoming, *_titles(queue, run)]
+        for step in _pull(collections.deque(run.fallback if outcome is Outcome.FAILED else ()), run, observer):
+            if run.stop_requested():
+                break
+            _execute_step(step, run, observer)
     except BaseException:  # the observer has failed, so recover and undo without reporting to it
         if run.outage:
             run.outage.attempt(run)
@@ -142,49 +132,84 @@ def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
     run.outage = None
     while run.undo and outcome is not Outcome.OK:
         _execute_step(run.undo.pop(), run, observer)
-    observer.skipped(queue)
+    observer.skipped(not_started)
     return outcome
 
 
-def _execute_queue(queue: collections.deque[Step], run: Run, observer: Observer) -> Outcome:
-    outcome = Outcome.OK
-    while queue and outcome is Outcome.OK:
+def _execute_queue(queue: Queue, run: Run, observer: Observer) -> Outcome:
+    for step in _pull(queue, run, observer):
         if run.stop_requested():
-            outcome = Outcome.STOPPED
-        elif isinstance(step := queue.popleft(), Plan):
-            observer.planning(step)
-            queue.extendleft(reversed(_expand(step, run)))
-        elif not (result := _execute_step(step, run, observer)).passed:
-            outcome, run.is_complete = result.outcome, result.is_final
+            if step.listed:
+                run.upcoming.insert(0, step.title)
+            return Outcome.STOPPED
+        if not (result := _execute_step(step, run, observer)).passed:
             for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
                 _execute_step(remedy, run, observer)
-                for later in [later for later in queue if later.title == remedy.title]:
-                    queue.remove(later)
-    return outcome
+                if remedy in queue:
+                    queue.remove(remedy)
+            return result.outcome
+    return Outcome.STOPPED if queue and not run.skips_rest else Outcome.OK
+
+
+def _pull(queue: Queue, run: Run, observer: Observer) -> Iterator[Step]:
+    """
+    Take phases from the queue, and yield their steps. No phase begins after a request to stop.
+
+    An error in a phase or in its condition becomes a step that fails.
+    """
+    while queue and not run.skips_rest:
+        entry, run.upcoming = queue[0], []
+        if isinstance(entry, Phase) and entry.title and run.stop_requested():
+            return
+        queue.popleft()
+        title = _first_title(entry)
+        try:
+            if isinstance(entry, Step):
+                yield entry
+            elif isinstance(entry, When):
+                queue.extendleft(reversed(entry.phases) if entry.condition(run) else ())
+            else:
+                observer.planning(title)
+                if isinstance(steps := entry.steps(run), list):
+                    run.upcoming = [step.title for step in steps if step.listed]
+                for step in steps:
+                    yield step
+                    observer.planning(title)
+        except (CommandExecutionError, OSError) as exc:
+            yield refusal(title, Step(title).explain(exc, run))
+        except Exception as exc:  # noqa: BLE001 (the run has to end in order, with its record)
+            yield refusal(title, _internal_error(exc))
+
+
+def _first_title(entry: Phase | When | Step) -> str:
+    return _first_title(entry.phases[0]) if isinstance(entry, When) else entry.title or PLANNING
+
+
+def _titles(phases: Iterable[Phase | When | Step], run: Run) -> Iterator[str]:
+    """Yield the titles of the phases that would follow, as far as that is known by now."""
+    for entry in phases:
+        if isinstance(entry, When):
+            with suppress(Exception):  # the condition may need what an earlier phase would have found
+                yield from _titles(entry.phases, run) if entry.condition(run) else ()
+        elif entry.title and (isinstance(entry, Phase) or entry.listed):
+            yield entry.title
 
 
 def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
+    run.upcoming = [title for title in run.upcoming if title != step.title]
     observer.started(step)
     if step.changes_nodes and not run.test:
         run.has_reached_nodes = True
         run.health.clear()
     try:
         result = step.attempt(run)
-    except Exception as exc:  # noqa: BLE001 (the run has to end in order, with its record)
+    except Exception as exc:  # noqa: BLE001 (as above)
         result = Result(_internal_error(exc), Outcome.FAILED)
+    run.results.append(result)
     if result.passed and (result.changes or result.affected_minions):
         operations.note_step(run, step.title)
     observer.ended(step, result)
     return result
-
-
-def _expand(plan: Plan, run: Run) -> list[Step]:
-    try:
-        return list(plan.expand(run))
-    except (CommandExecutionError, OSError) as exc:
-        return [refusal(plan.title, plan.explain(exc, run))]
-    except Exception as exc:  # noqa: BLE001 (as above)
-        return [refusal(plan.title, _internal_error(exc))]
 
 
 def _internal_error(error: Exception) -> str:

@@ -165,7 +165,7 @@ class Begin(Step):
 
 
 @dataclass(frozen=True)
-class EndOperation(Step):
+class End(Step):
     """Ends an operation before the end of its run."""
 
     operation: Operation

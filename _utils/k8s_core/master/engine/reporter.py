@@ -29,7 +29,17 @@ STALE_S = 60  # after this long, the next line always saves the record, so that 
 STOPPING = "the current step finishes, and no other step starts"
 
 
-class Reporter:
+class Observer:
+    """Receives the progress of the loop, and ignores it. ``Reporter`` prints and records it."""
+
+    def planning(self, title: str) -> None: ...
+    def started(self, step: Step) -> None: ...
+    def ended(self, step: Step, result: Result) -> None: ...
+    def skipped(self, titles: Iterable[str]) -> None: ...
+    def advise(self, warnings: Sequence[str]) -> None: ...
+
+
+class Reporter(Observer):
     """
     Prints the progress of a run, and writes its log and record.
 
@@ -95,9 +105,9 @@ class Reporter:
         self._recorder.end(Outcome.FAILED, time.time())
         self._save()
 
-    def planning(self, plan: Step) -> None:
-        """Make a plan the current step, so that waits during its expansion are reported under its title."""
-        self._step, self._began, self._doing = plan, time.time(), {}
+    def planning(self, title: str) -> None:
+        """Report the waits between two steps under the title of their phase."""
+        self._step, self._began, self._doing = Step(title), time.time(), {}
 
     def started(self, step: Step) -> None:
         self._step, self._began, self._doing = step, time.time(), {}
@@ -119,8 +129,8 @@ class Reporter:
         detail = result.message if result.passed and text != result.message else ""
         self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail)
 
-    def skipped(self, steps: Iterable[Step]) -> None:
-        self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
+    def skipped(self, titles: Iterable[str]) -> None:
+        self.record["not_started"] = [*dict.fromkeys(titles)]
 
     def advise(self, warnings: Sequence[str]) -> None:
         """Add advice on unfinished operations to the record's warnings, unless a failure already contains it."""

@@ -1,9 +1,15 @@
-"""Defines the immutable steps of which a workflow consists, and the run in which the engine executes them."""
+"""
+This module defines what a workflow is made of, and the run in which the engine executes it.
+
+A workflow is a list of phases. A phase is a generator of immutable steps, which the engine resumes after each step has passed. So
+its code sees what that step has left in the ``Run``, and ends with the first step that does not pass. A step that needs no
+decision can stand in the list as a phase of its own.
+"""
 
 import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, TypeVar, cast
 
 from salt.exceptions import CommandExecutionError, SaltInvocationError
 
@@ -18,7 +24,7 @@ from k8s_core.model.controllers.status import ClusterStatus, Health
 from k8s_core.model.nodes.inventory import Inventory
 from k8s_core.model.runs.operation import Operation
 from k8s_core.model.runs.request import Request
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import files
 from k8s_core.system.run import last_line
 from k8s_core.system.waiting import Deadline
@@ -27,6 +33,7 @@ CONFIRM = "To do it, run this again with confirm=True."
 STOPPED = "Stopped, as requested."
 IN_BACKUP_DIRECTORY = ("backup", "drill", "extraction", "restore")  # the parts that stream files into backups:sets
 Response = TypeVar("Response")
+Kept = TypeVar("Kept")
 
 
 class Stopped(FormulaError):
@@ -53,14 +60,31 @@ class Run:
     unrenewed: dict[str, str] = field(default_factory=dict)  # why nodes did not get their certificates; they are not tried again
     health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
-    fallback: "Plan | None" = None  # if the run fails, each of its steps is tried before ``undo``
+    fallback: "Phases" = ()  # if the run fails, each of their steps is tried before ``undo``
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_nodes: bool = False  # a step that may change a node has begun
-    is_complete: bool = False  # it has failed, but only after all its work was done
+    results: list[Result] = field(default_factory=list)  # of the steps so far
+    upcoming: list[str] = field(default_factory=list)  # the titles of the steps that the present phase is known to have left
+    skips_rest: bool = False  # the present phase is the last one, and the run succeeds with it
+    overrides: dict[str, Any] = field(default_factory=dict)  # keys of ``rollout`` for the controllers in the closing rollout
     backed_up: bool = False  # this run has taken a backup before its changes, or has tried to
     planned_paths: set[str] = field(default_factory=set)  # in a dry run: the files that the master would have created by now
     planned_files: dict[str, Any] = field(default_factory=dict)  # in a dry run: what controllers are told about those files
+    _kept: dict[type, Any] = field(default_factory=dict)
+
+    def keep(self, value: Kept) -> Kept:
+        """Keep a decision for later phases, which ask for it by its type, and return it."""
+        self._kept[type(value)] = value
+        return value
+
+    def kept(self, kind: type[Kept]) -> Kept:
+        return cast(Kept, self._kept[kind])
+
+    @property
+    def is_complete(self) -> bool:
+        """Tell whether the run has failed only after all its work was done."""
+        return any(result.is_final for result in self.results)
 
     def stop_requested(self) -> bool:
         """Tell whether the run should stop now. A request to stop is deferred while the run has all API servers stopped."""
@@ -159,15 +183,8 @@ class Step:
 
 
 @dataclass(frozen=True)
-class Plan(Step):
-    """Stands in for steps that depend on the results of earlier steps. The engine replaces it with what ``expand`` returns."""
-
-    expand: Callable[[Run], Iterable[Step]]
-
-
-@dataclass(frozen=True)
 class Report(Step):
-    """Reports a result that is already known during planning: a note, a refusal or a question."""
+    """Reports a result that its phase already knows: a note, a refusal or a question."""
 
     result: Result
     prominent: bool = False  # printed at once
@@ -180,8 +197,8 @@ def refusal(title: str, message: str) -> Report:
     return Report(title, Result(message, Outcome.FAILED))
 
 
-def warning(title: str, *texts: str) -> Report:
-    return Report(title, Result("See the warning.", warnings=texts))
+def warning(title: str, *texts: str, pending: str = "") -> Report:
+    return Report(title, Result(SEE_WARNING, warnings=texts, pending=pending))
 
 
 def answer(title: str, message: str) -> Report:
@@ -192,3 +209,43 @@ def answer(title: str, message: str) -> Report:
 def question(title: str, message: str) -> Report:
     """Return a step that ends the run and asks the operator to repeat it with ``confirm=True``."""
     return Report(title, Result(f"{message}\n{CONFIRM}", Outcome.UNCONFIRMED))
+
+
+Condition = Callable[[Run], object]
+
+
+@dataclass(frozen=True)
+class Phase:
+    """Is a named part of a workflow. If ``steps`` returns a list, the record names each step of it that was not started."""
+
+    title: str  # for an error or a wait between its steps, and for the record; "" if it tells the operator nothing
+    steps: Callable[[Run], Iterable[Step]]
+
+
+@dataclass(frozen=True)
+class When:
+    """Holds phases that are left out unless a condition is true when the run reaches them. A condition changes nothing."""
+
+    condition: Condition
+    phases: "Phases" = ()
+
+    def then(self, *phases: "Phase | When | Step") -> "When":
+        return replace(self, phases=phases)
+
+
+Phases = Sequence[Phase | When | Step]
+
+
+def phase(title: str, when: Condition = lambda run: True) -> Callable[[Callable[[Run], Iterable[Step]]], When]:
+    """Return a decorator that makes a function a phase."""
+    return lambda steps: When(when).then(Phase(title, steps))
+
+
+def on_failure(*fallback: Phase | When | Step) -> Phase:
+    """Return a phase after which a failure is followed by ``fallback``, each step of which is tried even if another fails."""
+
+    def set_fallback(run: Run) -> Iterable[Step]:
+        run.fallback = fallback
+        return ()
+
+    return Phase("", set_fallback)

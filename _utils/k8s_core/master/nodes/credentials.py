@@ -21,7 +21,7 @@ from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_reports import Machine, Update
 from k8s_core.model.runs.operation import ROTATIONS
 from k8s_core.model.runs.request import Workflow
-from k8s_core.model.runs.result import Result
+from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.system import pillar
 
 RESCUES = (Workflow.RESTORE, Workflow.EVICT)
@@ -63,7 +63,7 @@ class CredentialUpdate(Action):
     def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
         names = [task.name for task in batch if run.test or not outcomes[task.name]["error"]]
         if not names:
-            return Result("See the warning.")
+            return Result(SEE_WARNING)
         urls = some(sorted({self.servers[name] for name in names if name in self.servers}))
         delivered = f"a new connection to {urls}" if urls else "new credentials"
         message = f"{some(names)} {'would get' if run.test else 'got'} {delivered}."
@@ -149,8 +149,9 @@ def reconnect(run: Run, roll: Roll) -> Iterator[Step]:
     """Yield the steps for nodes that are cut off. Each running kubelet counts as stranded until it is back."""
     errors = dict(roll.errors(run))
     run.stranded |= {task.name: errors.get(task.name, "it is cut off") for task in roll.tasks if not task.node.is_broken}
+    members = [task.node for task in roll.tasks if task.node.api and not task.node.is_broken]  # the others are admitted
     yield from roll.steps(run)
-    if not run.test and (members := [task.node for task in roll.tasks if task.node.api and not task.node.is_broken]):
+    if members and not run.test:
         yield registration.CheckReconnected(f"Check that pods start on {some(node.name for node in members)}", members)
 
 

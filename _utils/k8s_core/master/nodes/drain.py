@@ -14,7 +14,7 @@ from k8s_core.model.nodes import drain as rules
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_reports import NodeObject
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import messages
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
@@ -133,7 +133,7 @@ class Drain(Step):
             )
         if skipped := [name for name in self.names if name not in names]:
             text = f"{', '.join(skipped)}: not drained, as its kubelet does not work. Without a drain, {self.harm}."
-            return Result("See the warning.", warnings=[text])
+            return Result(SEE_WARNING, warnings=[text])
         return Result("All pods were moved off the node.")
 
     def _evict(self, run: Run, names: list[str], deadline: Deadline) -> list[str]:

@@ -43,7 +43,7 @@ def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> 
     if unknown and run.test:
         yield Report(TITLE, Result(f"Not known yet: {' '.join(by_reason(unknown))}", Outcome.UNKNOWN))
     elif unknown:
-        yield Report(TITLE, Result("See the warning.", pending=f"has reached all nodes but {some(unknown)}"))
+        yield warning(TITLE, pending=f"has reached all nodes but {some(unknown)}")
 
 
 def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Iterator[Step]:
@@ -62,7 +62,7 @@ def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Itera
     )
     if problems:
         pending = f"{'would leave' if run.test else 'leaves'} a problem on {some(impaired)}" if impaired else ""
-        yield Report(TITLE, Result("See the warning.", warnings=[*map(causes.describe, problems)], pending=pending))
+        yield warning(TITLE, *map(causes.describe, problems), pending=pending)
 
 
 def verdict(run: Run) -> Iterator[Step]:

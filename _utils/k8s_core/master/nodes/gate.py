@@ -23,7 +23,7 @@ from k8s_core.model.nodes.node_gate import Baseline, Observation
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX, Impact
 from k8s_core.model.nodes.node_reports import Vitals
 from k8s_core.model.runs import operation
-from k8s_core.model.runs.result import Result
+from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
 
@@ -298,7 +298,7 @@ class AwaitWorkloads(Step):
             if self.is_required or not lines or isinstance(exc, Stopped):
                 raise
             text = f"{names}: since its {self.action}, {some(lines)}. Fix that, and run this again. {override(run, 'node-gate')}"
-            return Result("See the warning.", warnings=[text], pending=f"has not brought the workloads of {names} back")
+            return Result(SEE_WARNING, warnings=[text], pending=f"has not brought the workloads of {names} back")
         finally:
             fail_trials(run, self.action, {node.name: some(lines) for node in self.members if lines})
         return Result("They are as ready as before.")

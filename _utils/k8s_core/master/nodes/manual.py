@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import yaml
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Run, Step, phase, refusal
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.nodes import jobs
 from k8s_core.master.pki import material, workers
@@ -15,7 +15,7 @@ from k8s_core.master.state import node_notes
 from k8s_core.model.config.derive.workers import default_server
 from k8s_core.model.controllers.status import certificate_identity
 from k8s_core.model.runs.request import WorkerArguments
-from k8s_core.model.runs.result import Result
+from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.model.util import messages, net
 from k8s_core.system import files, pillar, waiting
 from k8s_core.system.pki import issue, kubeconfig
@@ -53,7 +53,7 @@ class CheckName(WorkerStep):
         addresses = ", ".join(entry["addresses"])
         text = f"{name} is the Node of {addresses}, whose kubelet still reports. Two kubelets would run its pods."
         if name in workers.names(run.config["pki"]):  # its machine may have got another address
-            return Result("See the warning.", warnings=[f"{text} Unless that is the same machine, switch it off first."])
+            return Result(SEE_WARNING, warnings=[f"{text} Unless that is the same machine, switch it off first."])
         raise FormulaError(f"{text} Drain that machine and switch it off, or choose another name.")
 
 
@@ -171,3 +171,11 @@ def _port(path: str) -> int:
     except (yaml.YAMLError, KeyError, TypeError, ValueError) as exc:
         log_ignored(exc)
         return KUBELET_PORT
+
+
+@phase("Generate the worker's files")
+def prepare(run: Run) -> list[Step]:
+    """Write the files with which a manual worker joins."""
+    if not (worker := run.request.worker):
+        return [refusal("Generate the worker's files", "Run `salt-run k8s_rollout.worker NAME IP`.")]
+    return [CheckName("Check the worker's name", worker), PrepareWorker("Generate the worker's files", worker)]

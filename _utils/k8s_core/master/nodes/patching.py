@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.steps import CheckHealth, options
-from k8s_core.master.engine.step import Plan, Report, Run, Step, error_of
+from k8s_core.master.engine.step import Report, Run, Step, error_of
 from k8s_core.master.nodes import drain, inventory, jobs, roll
 from k8s_core.master.nodes.action import Action, Batch
 from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, RebootProgress, Settle
@@ -96,4 +96,4 @@ def release(run: Run) -> Iterator[Step]:
     inventory.find_controllers(run)
     if reporting := [node for node in members if node.reports and node.minion]:
         yield from roll.recheck(run, Patching.name, reporting, 0, is_required=False)
-    yield Plan("Uncordon the drained nodes", drain.uncordon_leftovers)
+    yield from drain.uncordon_leftovers(run)

@@ -16,7 +16,7 @@ from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Observation
 from k8s_core.model.nodes.node_health import CHECKS, Impact
 from k8s_core.model.runs.request import command
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import net
 from k8s_core.system.waiting import Deadline
 
@@ -132,7 +132,7 @@ class Admit(Step):
         if self.is_required:
             return Result(text, Outcome.FAILED)
         run.stranded |= obstacles
-        return Result("See the warning.", warnings=[text], pending=f"has left {some(obstacles)} tainted")
+        return Result(SEE_WARNING, warnings=[text], pending=f"has left {some(obstacles)} tainted")
 
     def _wait(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
         """
@@ -202,7 +202,7 @@ class CheckReconnected(Step):
                 break
         if obstacles:
             text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
-            return Result("See the warning.", warnings=[text], pending=f"has not brought {some(obstacles)} back")
+            return Result(SEE_WARNING, warnings=[text], pending=f"has not brought {some(obstacles)} back")
         return Result("Passed.")
 
 

@@ -167,17 +167,17 @@ class RemoveNode(Step):
 
 def steps(run: Run) -> Iterator[Step]:
     """Yield the steps that remove the nodes whose removal is confirmed, and that report the other undeclared nodes."""
+    members = confirmed(run)  # before a takeover is cancelled, after which that node would count as leaving
+    leaving, others = [node.id for node in members], [node for node in _leaving(run) if node not in members]
     yield from [handback.HandBack(f"Cancel the takeover of {node.name}", node) for node in handback.due(run)]
-    members = confirmed(run)
-    leaving = [node.id for node in members]
     yield from roll(run, members).steps(run)
-    if staying := [name for name in _undeclared(run) if name not in leaving]:
+    if staying := [node.id for node in others]:
         message = f"{some(staying)}: no longer declared.\n  To drain and remove: {_command(run, staying)}"
-        if errors := _stranded(run, [node for node in _leaving(run) if node.id in staying]):
+        if errors := _stranded(run, others):
             yield warning(TITLE, *by_reason({name: f"its removal will be refused: {error}" for name, error in errors.items()}))
         if run.test:
             yield Report(TITLE, Result(message, Outcome.PLANNED, dict.fromkeys(staying, "no longer declared")))
         else:
-            yield Report(TITLE, Result("See the warning.", warnings=[message], pending=f"has not removed {some(staying)}"))
+            yield warning(TITLE, message, pending=f"has not removed {some(staying)}")
     if leaving and not run.test:
         yield Report(TITLE, Result(summary=f"Removed {some(leaving)}."))

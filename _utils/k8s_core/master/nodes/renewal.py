@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import Plan, Report, Run, Step, error_of, warning
+from k8s_core.master.engine.step import Report, Run, Step, error_of, warning
 from k8s_core.master.nodes import credentials, inventory, jobs, roll
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import workers as shares
@@ -19,7 +19,7 @@ from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_health import LOGS
 from k8s_core.model.runs.operation import ROLLOUTS
 from k8s_core.model.runs.request import Workflow, command
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import pillar
 
 TITLE = "Renew the nodes' certificates"
@@ -44,7 +44,17 @@ def steps(run: Run) -> Iterator[Step]:
         run.unrenewed |= forbidden
         yield warning(TITLE, *by_reason(forbidden))
     queue = sorted((node for node in due if node.name not in run.unrenewed), key=lambda node: not _is_reached(node))
-    yield from _remaining(queue, 1, 0)
+    size, losses = 1, 0  # the latter counts the batches in a row that have lost a kubelet
+    while queue and losses < MAX_LOSSES:
+        batch, queue = queue[:size], queue[size:]
+        reached = [node for node in batch if _is_reached(node)]
+        yield RenewNodes(f"Update the credentials of {some(node.name for node in batch)}", batch)
+        losses = 0 if all(map(_is_reached, reached)) else losses + 1
+        size = 1 if losses else workers.batch_size(run.config)
+    if queue:
+        reason = "it was left out, as other kubelets are out of reach since their renewal. The next run goes on."
+        run.unrenewed |= {node.name: reason for node in queue}
+        yield warning(TITLE, *by_reason({node.name: reason for node in queue}))
 
 
 def _is_outdated(run: Run, node: Node) -> bool:
@@ -54,26 +64,6 @@ def _is_outdated(run: Run, node: Node) -> bool:
 def _is_reached(node: Node) -> bool:
     """Tell whether the API server has reached a node's kubelet when it last tried."""
     return bool(node.api and node.api["probes"].get(LOGS) == "")
-
-
-def _remaining(queue: Sequence[Node], size: int, losses: int) -> Iterator[Step]:
-    """Yield the next batch, and the plan for the rest. ``losses`` counts the batches in a row that have lost a kubelet."""
-    batch, rest = queue[:size], queue[size:]
-    reached = [node for node in batch if _is_reached(node)]
-
-    def follow(run: Run) -> Iterator[Step]:
-        count = 0 if all(map(_is_reached, reached)) else losses + 1
-        if count < MAX_LOSSES:
-            yield from _remaining(rest, 1 if count else workers.batch_size(run.config), count)
-        else:
-            reason = "it was left out, as other kubelets are out of reach since their renewal. The next run goes on."
-            run.unrenewed |= {node.name: reason for node in rest}
-            yield warning(TITLE, *by_reason({node.name: reason for node in rest}))
-
-    if batch:
-        yield RenewNodes(f"Update the credentials of {some(node.name for node in batch)}", batch)
-    if rest:
-        yield Plan(TITLE, follow)
 
 
 @dataclass(frozen=True)
@@ -90,7 +80,7 @@ class RenewNodes(Step):
         if not run.test:
             errors |= self._losses(run, [node for node in renewed if _is_reached(node)])
         if not (names := [node.name for node in renewed]):
-            return Result("See the warning.", warnings=by_reason(errors))
+            return Result(SEE_WARNING, warnings=by_reason(errors))
         message = f"{some(names)} {'would get' if run.test else 'got'} new credentials."
         return Result(message, run.changed, dict.fromkeys(names, "credentials"), by_reason(errors))
 
@@ -141,4 +131,4 @@ def verdict(run: Run) -> Iterator[Step]:
         text = "\n".join([*lines, f"  Next: {command(run.request, 'status')}"])
         yield Report(TITLE, Result(text, Outcome.FAILED, unrenewed=[*left], is_final=True))
     else:
-        yield Report(TITLE, Result("See the warning.", pending=f"has not renewed the certificate of {some(left)}"))
+        yield warning(TITLE, pending=f"has not renewed the certificate of {some(left)}")

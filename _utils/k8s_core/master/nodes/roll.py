@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
+from k8s_core.master.engine.step import Report, Run, Step, refusal, warning
 from k8s_core.master.nodes import drain, gate, inventory, jobs
 from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.wording import by_reason, override, some
@@ -23,7 +23,7 @@ from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.request import command
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 
 PREFLIGHT = "Run the preflight of the nodes"
 FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
@@ -57,7 +57,7 @@ class Roll:
     _errors: Errors | None = None
 
     def steps(self, run: Run) -> Iterator[Step]:
-        """Yield the steps of the roll, or its refusal. Each batch is planned only after the previous batch has ended."""
+        """Yield the steps of the roll, or its refusal. Each batch is chosen after the previous batch has ended."""
         self.suspects = self._suspects(run)
         self.cordoned = [
             node for node in run.nodes if node.cordon == "formula" and node.trials and node.name not in self._leaving
@@ -66,7 +66,6 @@ class Roll:
         errors, optional = self.errors(run), {task.name for task in self.tasks if task.is_optional}
         if self.is_required and (fatal := [error for error in errors if error[0] not in optional]):
             yield refuse(fatal)
-            return
         if errors:
             yield warning(PREFLIGHT, *(f"{line} Its {self.action.name} was left out." for line in by_reason(errors)))
         if "drain" in run.config["rollout"]["ignore"] and (
@@ -74,12 +73,22 @@ class Roll:
         ):
             yield warning(PREFLIGHT, *by_reason({name: f"not drained, as requested, so {harm}." for name, harm in harms.items()}))
         refused, due = {name for name, _ in errors}, {task.name for task in self.tasks}
-        if unverified := [node for node in self.suspects if node.name not in due and node.api and node.minion and not node.error]:
-            yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run), self.is_required)
         tasks = sorted((task for task in self.tasks if task.name not in refused), key=self._position)
         firsts = {task.node.pool: task for task in reversed(tasks)}
         queue = collections.deque(sorted(tasks, key=lambda task: self._position(task, firsts[task.node.pool] is task)))
-        yield from self._remaining(queue)
+        if unverified := [node for node in self.suspects if node.name not in due and node.api and node.minion and not node.error]:
+            yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run), self.is_required)
+        while queue:
+            if left_out := self._leave_out(run, queue):
+                yield left_out
+                return
+            if queue[0].drains and not run.test:
+                yield from self._make_room(run, queue[0].node)
+            batch = self._take(run, queue)
+            run.upcoming = [f"Continue the {self.action.name} with {queue[0].name}"] if queue else []
+            yield from self.action.skip(run, batch) or self._change(run, batch, queue)
+        if lines := by_reason((name, f"not checked: {text}.") for name, text in self.unchecked):
+            yield warning("Name what the gate has not checked", "\n".join(lines))
 
     def errors(self, run: Run) -> Errors:
         """Return the errors of the preflight, which runs only on the first call."""
@@ -163,12 +172,6 @@ class Roll:
             bool(node.machine and node.machine["problems"]),
         )
 
-    def _remaining(self, queue: collections.deque[NodeTask]) -> Iterator[Step]:
-        if queue:
-            yield Plan(f"Continue the {self.action.name} with {queue[0].name}", functools.partial(self._next_batch, queue))
-        else:
-            yield Plan("Name what the gate has not checked", self._report_unchecked)
-
     def _take(self, run: Run, queue: collections.deque[NodeTask]) -> list[NodeTask]:
         """
         Remove the next batch from the queue, and return it.
@@ -191,43 +194,32 @@ class Roll:
             batch.append(queue.popleft())
         return batch
 
-    def _next_batch(self, queue: collections.deque[NodeTask], run: Run) -> Iterator[Step]:
-        action = self.action
-        failed = [node.name for node in self.suspects if action.name in node.trials and not gate.is_ignored(run)]
-        if failed and not self.is_required and queue[0].name not in failed:
-            names = some(task.name for task in queue)
-            text = f"{names}: left out, as the {action.name} of {some(failed)} has not passed its gate."
-            result = Result(
-                "See the warning.", warnings=[f"{text} Next: `{command(run.request, 'status')}`"], pending=f"has left out {names}"
-            )
-            yield Report(f"Stop the {action.name}", result)
-            return
-        if queue[0].drains and not run.test and (others := [node for node in self.cordoned if node is not queue[0].node]):
-            self.cordoned = [node for node in self.cordoned if node not in others]
-            yield from recheck_all(run, others, but=action.name)  # the drained pods need room on these nodes
-            yield from self._remaining(queue)
-            return
-        if queue[0].drains and not run.test and CONTROL_PLANE_TAINT not in queue[0].node.dedication:
-            drain.refresh_spares(run, queue[0].node, self._leaving)
-        batch = self._take(run, queue)
-        if steps := action.skip(run, batch):
-            yield from steps
-        else:
-            members = [task.node for task in batch if task.is_in_service and task.node.api and not run.test]
-            if members:
-                yield RecordBaseline(f"Check what works on {some(node.name for node in members)}", self, members)
-            if steps := [*action.prepare(run, batch)]:
-                yield from (*self._begin(members), *steps)
-            waiting = [task.name for task in queue] if action.removes else []
-            yield Plan(
-                f"Do the {action.name} of {some(task.name for task in batch)}",
-                functools.partial(self._disturb, batch, members, waiting),
-            )
-        yield from self._remaining(queue)
+    def _leave_out(self, run: Run, queue: Sequence[NodeTask]) -> Step | None:
+        """Return the warning that ends an optional roll, if a node has not passed its gate with this change."""
+        name = self.action.name
+        failed = [node.name for node in self.suspects if name in node.trials and not gate.is_ignored(run)]
+        if self.is_required or not failed or queue[0].name in failed:
+            return None
+        names, advice = some(task.name for task in queue), f"Next: `{command(run.request, 'status')}`"
+        text = f"{names}: left out, as the {name} of {some(failed)} has not passed its gate. {advice}"
+        return warning(f"Stop the {name}", text, pending=f"has left out {names}")
 
-    def _disturb(self, batch: Batch, members: Sequence[Node], waiting: Sequence[str], run: Run) -> Iterator[Step]:
-        """Yield the steps that drain a batch, apply the action, run the gate, and return the nodes to service."""
-        action, draining = self.action, [node for node in self.action.draining(run, batch) if node.api]
+    def _make_room(self, run: Run, drained: Node) -> Iterator[Step]:
+        """Return the nodes that an earlier gate has cordoned to service, and find out which nodes can take the drained pods."""
+        others = [node for node in self.cordoned if node is not drained]
+        self.cordoned = [node for node in self.cordoned if node is drained]
+        yield from recheck_all(run, others, but=self.action.name)
+        if CONTROL_PLANE_TAINT not in drained.dedication:
+            drain.refresh_spares(run, drained, self._leaving)
+
+    def _change(self, run: Run, batch: Batch, waiting: Iterable[NodeTask]) -> Iterator[Step]:
+        """Yield the steps that take a baseline, drain a batch, apply the action, run the gate, and return it to service."""
+        action, members = self.action, [task.node for task in batch if task.is_in_service and task.node.api and not run.test]
+        if members:
+            yield RecordBaseline(f"Check what works on {some(node.name for node in members)}", self, members)
+        if steps := [*action.prepare(run, batch)]:
+            yield from (*self._begin(members), *steps)
+        draining = [node for node in action.draining(run, batch) if node.api]
         names = [node.name for node in draining]
         if errors := [
             (node.name, error)
@@ -235,10 +227,10 @@ class Roll:
             if not run.test and (error := drain.last_worker_error(run, node, self._leaving))
         ]:
             yield refuse(errors, "It was not drained.")
-            return
         alone = [node.name for node in draining if not any(drain.spares(run, node, self._leaving))]
         if names and not run.test:
-            yield _drain(action, [task for task in batch if task.name in names], waiting)
+            later = [task.name for task in waiting] if action.removes else []
+            yield _drain(action, [task for task in batch if task.name in names], later)
         if action.removes:
             if members and not alone:
                 yield gate.AwaitWorkloads(f"Wait for the workloads of {some(names)}", action.name, members)
@@ -256,10 +248,6 @@ class Roll:
     def _begin(self, members: Sequence[Node], drained: Collection[str] = ()) -> Iterator[Step]:
         if members:
             yield Bookkeeping("Record the trial", lambda run: gate.begin_trials(run, self.action.name, members, drained))
-
-    def _report_unchecked(self, run: Run) -> Iterator[Step]:
-        if lines := by_reason((name, f"not checked: {text}.") for name, text in self.unchecked):
-            yield warning("Name what the gate has not checked", "\n".join(lines))
 
 
 def _drain(action: Action, tasks: Batch, waiting: Sequence[str] = ()) -> Step:
@@ -290,24 +278,20 @@ def recheck_all(run: Run, candidates: Iterable[Node], but: str = "") -> Iterator
 
 def _release(action: str, members: Sequence[Node], is_required: bool = True, schedulable: Collection[str] = ()) -> Iterator[Step]:
     """
-    Yield the step that uncordons the nodes that have passed, waits for their drained workloads, and closes their trials.
+    Yield the steps that uncordon the nodes that have passed, wait for their drained workloads, and close their trials.
 
     A node that also has a trial of another action stays cordoned, unless it was ``schedulable`` before this action.
     """
-
-    def expand(run: Run) -> Iterator[Step]:
-        passed = _passed(action, members)
-        cordoned = [node for node in passed if node.cordon == "formula"]
-        if names := [node.name for node in cordoned if len(node.trials) == 1 or node.name in schedulable]:
-            yield drain.uncordon(names)
-        if drained := [node for node in passed if node.trials[action]["is_drained"]]:
-            yield gate.AwaitWorkloads(
-                f"Wait for the workloads of {some(node.name for node in drained)}", action, drained, is_required
-            )
-        yield Bookkeeping("Record the end of the trial", lambda run: gate.close_trials(run, action, _passed(action, passed)))
-
+    passed = _passed(action, members)
+    cordoned = [node for node in passed if node.cordon == "formula"]
+    if names := [node.name for node in cordoned if len(node.trials) == 1 or node.name in schedulable]:
+        yield drain.uncordon(names)
+    if drained := [node for node in passed if node.trials[action]["is_drained"]]:
+        yield gate.AwaitWorkloads(
+            f"Wait for the workloads of {some(node.name for node in drained)}", action, drained, is_required
+        )
     if members:
-        yield Plan(f"Return {some(node.name for node in members)} to service", expand)
+        yield Bookkeeping("Record the end of the trial", lambda run: gate.close_trials(run, action, _passed(action, passed)))
 
 
 def _passed(action: str, members: Iterable[Node]) -> list[Node]:
@@ -482,4 +466,4 @@ class Recheck(Step):
         if self.is_required:
             return Result(_halt(run, errors, can_override=True), Outcome.FAILED)
         text = "\n".join([*by_reason(errors), f"Fix that, and run this again. {override(run, 'node-gate')}"])
-        return Result("See the warning.", warnings=[text], pending=f"has not brought {some(errors)} back")
+        return Result(SEE_WARNING, warnings=[text], pending=f"has not brought {some(errors)} back")

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
-from k8s_core.master.engine.step import Plan, Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.nodes import gate, inventory, jobs, preflight, registration
 from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
@@ -23,7 +23,7 @@ from k8s_core.model.nodes.displacement import Limits
 from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote, Target
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.request import Workflow
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import mirror, pillar
 
 
@@ -120,15 +120,12 @@ class KubeletUpdate(Action):
             _row(change) | {"result": outcomes[change.name]["result"], "seconds": outcomes[change.name]["seconds"]}
             for change in changes
         ]
-        return Result("See the warning." if any(update["error"] for update in outcomes.values()) else "ready", rows=rows)
+        return Result(SEE_WARNING if any(update["error"] for update in outcomes.values()) else "ready", rows=rows)
 
     def finish(self, run: Run, batch: Batch) -> Iterator[Step]:
-        def admit(run: Run) -> Iterator[Step]:
-            members = [task.node for task in batch if not task.is_in_service and task.name not in run.stranded]
-            return registration.admit(members, self.is_required)
-
-        if not run.test and not all(task.is_in_service for task in batch):
-            yield Plan("Let pods onto the new nodes", admit)
+        if not run.test:
+            new = [task.node for task in batch if not task.is_in_service and task.name not in run.stranded]
+            yield from registration.admit(new, self.is_required)
 
     def _lines(self, change: KubeletChange) -> dict[str, Any]:
         """Return the differences in release and files that a test run shows for a node."""

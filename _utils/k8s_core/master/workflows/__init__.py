@@ -1,1 +1,1 @@
-"""This package holds the workflows. Each yields steps from the configuration and the request, and the engine executes them."""
+"""This package lists the phases of each workflow, in their order. It decides nothing."""

@@ -1,56 +1,58 @@
-"""This module lists all workflows by name."""
+"""This module lists all workflows by name, and the phases of the short ones."""
 
 from typing import NamedTuple
 
-from k8s_core.master.engine.loop import Steps
-from k8s_core.master.workflows import (
-    abandon,
-    adopt,
-    apiserver,
-    deploy,
-    evict,
-    leftovers,
-    maintenance,
-    reboot,
-    rehearse,
-    repair,
-    restore,
-    rotate,
-    upgrade,
-)
+from k8s_core.master.adoption import upkeep
+from k8s_core.master.backup import phases as backups
+from k8s_core.master.backup.steps import BackUpFirst, ListBackups, WriteBackup
+from k8s_core.master.controllers import maintenance
+from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.diagnosis.status import ShowStatus
+from k8s_core.master.diagnosis.support import WriteArchive
+from k8s_core.master.engine.step import Phases, When
+from k8s_core.master.nodes import manual
+from k8s_core.master.nodes import phases as nodes
+from k8s_core.master.preflight import refusals
+from k8s_core.master.workflows import deploy, operations, rotations
 from k8s_core.model.runs.request import Workflow
+
+REHEARSE = (maintenance.check_rehearsable, Survey(), nodes.check_declaration, refusals.refuse_unsafe_change, maintenance.rehearse)
+MIGRATE = (Survey(), maintenance.require_one_release, When(maintenance.are_synced).then(BackUpFirst(), maintenance.migrate))
+DEFRAGMENT = (maintenance.refuse_external_etcd, Survey(), maintenance.defragment)
+WORKER = (manual.prepare, When(backups.have_keys_on_controllers).then(Survey(required=False), backups.refresh_keys))
 
 
 class CatalogEntry(NamedTuple):
-    steps: Steps
+    phases: Phases
     noun: str  # what a run of the workflow is called, in messages and in the record's ``what``
 
 
 WORKFLOWS = {
-    Workflow.DEPLOY: CatalogEntry(deploy.deploy, "rollout"),
-    Workflow.REHEARSE: CatalogEntry(rehearse.rehearse, "rehearsal"),
-    Workflow.RENEW: CatalogEntry(deploy.renew, "renewal"),
-    Workflow.CONTROLLERS: CatalogEntry(deploy.controllers, "survey"),
-    Workflow.PKI: CatalogEntry(deploy.pki, "preparation"),
-    Workflow.ROTATE_CA: CatalogEntry(rotate.rotate_ca, "rotation"),
-    Workflow.ROTATE_SERVICE_ACCOUNT: CatalogEntry(rotate.rotate_service_account, "rotation"),
-    Workflow.ROTATE_ISSUER: CatalogEntry(apiserver.rotate_issuer, "rotation"),
-    Workflow.ROTATE_ENCRYPTION: CatalogEntry(apiserver.rotate_encryption, "rotation"),
-    Workflow.EVICT: CatalogEntry(evict.evict, "eviction"),
-    Workflow.BACKUP: CatalogEntry(maintenance.backup, "backup"),
-    Workflow.BACKUPS: CatalogEntry(maintenance.backups, "listing"),
-    Workflow.DRILL: CatalogEntry(maintenance.drill, "drill"),
-    Workflow.EXTRACT: CatalogEntry(maintenance.extract, "extraction"),
-    Workflow.RESTORE: CatalogEntry(restore.restore, "restore"),
-    Workflow.DEFRAGMENT: CatalogEntry(maintenance.defragment, "defragmentation"),
-    Workflow.WORKER: CatalogEntry(maintenance.worker, "preparation"),
-    Workflow.STATUS: CatalogEntry(repair.status, "status"),
-    Workflow.REPAIR: CatalogEntry(repair.repair, "repair"),
-    Workflow.ABANDON: CatalogEntry(abandon.abandon, "abandonment"),
-    Workflow.ADOPT: CatalogEntry(adopt.adopt, "adoption"),
-    Workflow.RENEW_LEFTOVERS: CatalogEntry(leftovers.renew_leftovers, "renewal of leftovers"),
-    Workflow.REBOOT: CatalogEntry(reboot.reboot, "reboot"),
-    Workflow.MIGRATE: CatalogEntry(upgrade.migrate, "migration"),
-    Workflow.SUPPORT: CatalogEntry(repair.support, "support archive"),
-    Workflow.KUBECONFIG: CatalogEntry(maintenance.kubeconfig, "kubeconfig"),
+    Workflow.DEPLOY: CatalogEntry(deploy.DEPLOY, "rollout"),
+    Workflow.REHEARSE: CatalogEntry(REHEARSE, "rehearsal"),
+    Workflow.RENEW: CatalogEntry(deploy.DEPLOY, "renewal"),
+    Workflow.CONTROLLERS: CatalogEntry([Survey()], "survey"),
+    Workflow.PKI: CatalogEntry([Survey(), IssueCertificates(), AwaitCertificates()], "preparation"),
+    Workflow.ROTATE_CA: CatalogEntry(rotations.ROTATE, "rotation"),
+    Workflow.ROTATE_SERVICE_ACCOUNT: CatalogEntry(rotations.ROTATE, "rotation"),
+    Workflow.ROTATE_ISSUER: CatalogEntry(rotations.ROTATE_ISSUER, "rotation"),
+    Workflow.ROTATE_ENCRYPTION: CatalogEntry(rotations.ROTATE_ENCRYPTION, "rotation"),
+    Workflow.EVICT: CatalogEntry(rotations.EVICT, "eviction"),
+    Workflow.BACKUP: CatalogEntry([Survey(required=False), WriteBackup()], "backup"),
+    Workflow.BACKUPS: CatalogEntry([ListBackups()], "listing"),
+    Workflow.DRILL: CatalogEntry([Survey(required=False), backups.drill], "drill"),
+    Workflow.EXTRACT: CatalogEntry([Survey(required=False), backups.extract], "extraction"),
+    Workflow.RESTORE: CatalogEntry(operations.RESTORE, "restore"),
+    Workflow.DEFRAGMENT: CatalogEntry(DEFRAGMENT, "defragmentation"),
+    Workflow.WORKER: CatalogEntry(WORKER, "preparation"),
+    Workflow.STATUS: CatalogEntry([ShowStatus()], "status"),
+    Workflow.REPAIR: CatalogEntry(operations.REPAIR, "repair"),
+    Workflow.ABANDON: CatalogEntry(operations.ABANDON, "abandonment"),
+    Workflow.ADOPT: CatalogEntry(operations.ADOPT, "adoption"),
+    Workflow.RENEW_LEFTOVERS: CatalogEntry([Survey(members=False), upkeep.on_request], "renewal of leftovers"),
+    Workflow.REBOOT: CatalogEntry(operations.REBOOT, "reboot"),
+    Workflow.MIGRATE: CatalogEntry(MIGRATE, "migration"),
+    Workflow.SUPPORT: CatalogEntry([WriteArchive("Write the support archive")], "support archive"),
+    Workflow.KUBECONFIG: CatalogEntry([maintenance.write_user_kubeconfig], "kubeconfig"),
 }

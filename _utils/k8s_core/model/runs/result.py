@@ -5,6 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+SEE_WARNING = "See the warning."  # the message of a step whose warnings say it all
+
 
 class Outcome(enum.Enum):
     OK = enum.auto()

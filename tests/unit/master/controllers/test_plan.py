@@ -4,13 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.master.controllers import plan
+from k8s_core.master.controllers import phases, plan
 from k8s_core.master.controllers.steps import Apply, Survey
 from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.pki import workers
 from k8s_core.master.state import cluster
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.schema import ORDER
+from tests.support.phases import steps_of
 
 NODES = ["controller-1", "controller-2", "controller-3"]
 ADDRESSES = {name: f"10.8.0.10{number}" for number, name in enumerate(NODES, 1)}
@@ -65,21 +66,29 @@ def planned(surveyed):
 
 
 @pytest.fixture
-def state_runs(surveyed):
-    return lambda **cluster: [step for step in deploy.node_steps(*surveyed(**cluster)) if isinstance(step, Apply)]
+def state_runs(surveyed, new_run):
+    """Return a function: the state runs with which a deploy updates the controllers of such a cluster."""
+
+    def planned_steps(**cluster):
+        run = new_run()
+        run.config, run.cluster = surveyed(**cluster)
+        update = [entry for entry in deploy.DEPLOY if getattr(entry, "condition", None) is phases.are_outdated]
+        return [step for step in steps_of(update, run) if isinstance(step, Apply)]
+
+    return planned_steps
 
 
 def test_etcd_leader_goes_last(planned):
     rollout = planned(members={"controller-1": {"leads": True}})
     assert (rollout.serving, rollout.installed) == (True, True)
-    assert rollout.phases[0] == plan.Phase(["etcd"], ["controller-2", "controller-3", "controller-1"])
+    assert rollout.phases[0] == plan.SlsGroup(["etcd"], ["controller-2", "controller-3", "controller-1"])
     assert [phase.controllers for phase in rollout.phases[1:]] == [NODES] * (len(rollout.phases) - 1)
 
 
 def test_what_is_down_goes_first(planned):
     rollout = planned(no_api=["controller-3"], no_etcd=["controller-2"], members={"controller-1": {"leads": True}})
     assert rollout.serving is True
-    assert rollout.phases[0] == plan.Phase(["etcd"], ["controller-2", "controller-3", "controller-1"])
+    assert rollout.phases[0] == plan.SlsGroup(["etcd"], ["controller-2", "controller-3", "controller-1"])
     assert rollout.phases[1].controllers == ["controller-3", "controller-1", "controller-2"]
 
 

@@ -10,8 +10,7 @@ from k8s_core.machine.clients import apiserver, readiness
 from k8s_core.machine.cluster import migration, usage
 from k8s_core.machine.generation import disk
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.controllers.upgrade import CheckUpgrade
-from k8s_core.master.workflows.upgrade import MigrateObjects
+from k8s_core.master.controllers.upgrade import CheckUpgrade, MigrateObjects
 from k8s_core.model.checks import upgrade
 from k8s_core.model.runs.result import Outcome
 from k8s_core.system import waiting

@@ -12,7 +12,7 @@ import salt.utils.msgpack
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.reporter import Reporter
-from k8s_core.master.engine.step import Plan, Report, Step, refusal
+from k8s_core.master.engine.step import Phase, Report, Step, When, on_failure, refusal
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store, summary
 from k8s_core.master.state.lock import run_lock
@@ -46,7 +46,7 @@ def execute(master_opts, master_pillar):
     def run(*steps, what="rollout", alert=print, **values):
         request = Request(Workflow.DEPLOY, **values)
         reporter = Reporter("1", what, request, print, alert)
-        loop.run(lambda config, request: steps, request, Declaration(master_opts), reporter)
+        loop.run(steps, request, Declaration(master_opts), reporter)
         return reporter.record
 
     return run
@@ -56,10 +56,75 @@ def course(record):
     return record["result"], [step["name"] for step in record["steps"]], record["not_started"]
 
 
-def test_plan_is_expanded_in_its_place_when_it_is_reached(execute):
+def test_phase_is_planned_in_its_place_when_it_is_reached(execute):
     titles = []
-    steps = Do("a", lambda run: titles.extend("bc")), Plan("plan", lambda run: map(Do, titles)), Do("d")
+    steps = Do("a", lambda run: titles.extend("bc")), Phase("plan", lambda run: map(Do, titles)), Do("d")
     assert course(execute(*steps)) == ("ok", ["a", "b", "c", "d"], [])
+
+
+def test_phase_sees_what_each_of_its_steps_has_returned(execute):
+    def count(run):
+        yield Do("1", lambda run: Result("x"))
+        while len(message := run.results[-1].message) < 3:
+            yield Do(str(len(message) + 1), lambda run: Result(f"{message}x"))
+
+    assert course(execute(Phase("count", count))) == ("ok", ["1", "2", "3"], [])
+
+
+def test_phase_is_not_resumed_after_a_failure(execute):
+    def change(run):
+        yield refusal("a", "why")
+        pytest.fail("it went on")
+
+    assert course(execute(Phase("change", change), Phase("later", pytest.fail))) == ("failed", ["a"], ["later"])
+
+
+def test_error_between_two_steps_is_reported_under_the_phase(execute):
+    def change(run):
+        yield Do("a", lambda run: run.undo.append(Do("undo")))
+        raise FormulaError("why")
+
+    assert course(execute(Phase("change", change), Do("b"))) == ("failed", ["a", "change", "undo"], ["b"])
+
+
+def test_condition_is_asked_once_when_it_is_reached(execute):
+    due = []
+    first = When(lambda run: due).then(Do("never"))
+    second = When(lambda run: due).then(Do("b", lambda run: due.clear()), Do("c"))
+    assert course(execute(first, Do("a", lambda run: due.append(1)), second)) == ("ok", ["a", "b", "c"], [])
+
+
+def test_phase_can_end_the_run_with_success(execute):
+    def conclude(run):
+        run.skips_rest = True
+        yield Do("a")
+
+    assert course(execute(Phase("conclude", conclude), Do("b"))) == ("ok", ["a"], [])
+
+
+@pytest.mark.parametrize(("action", "result"), [(interrupt, "stopped"), (fail(FormulaError("why")), "failed")])
+def test_record_names_the_known_steps_and_the_phases_that_were_not_started(execute, action, result):
+    known = Phase("known", lambda run: [Do("a", action), Do("b"), Do("c")])
+    applies, does_not, unknown = (
+        When(condition).then(Phase(title, pytest.fail))
+        for title, condition in {"d": lambda run: True, "e": lambda run: False, "f": lambda run: run.kept(int)}.items()
+    )
+    assert course(execute(known, applies, does_not, unknown)) == (result, ["a"], ["b", "c", "d"])
+
+
+def test_no_phase_is_planned_after_a_stop(execute):
+    assert course(execute(Do("a", interrupt), Phase("b", pytest.fail))) == ("stopped", ["a"], ["b"])
+
+
+def test_each_step_of_the_fallback_is_tried_before_the_undo(execute):
+    fallback = on_failure(Phase("broken", fail(KeyError())), Phase("rest", lambda run: [refusal("x", "why"), Do("y")]))
+    record = execute(fallback, Do("a", lambda run: run.undo.append(Do("undo"))), refusal("b", "why"), Do("c"))
+    assert course(record) == ("failed", ["a", "b", "broken", "x", "y", "undo"], ["c"])
+
+
+@pytest.mark.parametrize("steps", [(on_failure(), refusal("a", "why")), (Do("a", interrupt), Do("b")), (Do("a"),)])
+def test_fallback_follows_only_a_failure_while_it_is_set(execute, steps):
+    assert course(execute(on_failure(Do("fallback")), *steps))[1] == ["a"]
 
 
 @pytest.mark.parametrize(
@@ -131,7 +196,7 @@ def test_undo_runs_in_reverse_also_if_one_fails(execute):
     assert course(record) == ("failed", ["a", "b", "undo b", "undo a"], ["c"])
 
 
-@pytest.mark.parametrize("kind", [Do, Plan])
+@pytest.mark.parametrize("kind", [Do, Phase])
 @pytest.mark.parametrize(
     ("error", "message"),
     [(FormulaError("disk full"), "disk full"), (OSError(5, "Input/output error", "/a"), "/a: Input/output error.")],
@@ -140,7 +205,7 @@ def test_expected_error_is_its_message(execute, kind, error, message):
     assert [failure["said"] for failure in execute(kind("a", fail(error)))["failures"]] == [message]
 
 
-@pytest.mark.parametrize("kind", [Do, Plan])
+@pytest.mark.parametrize("kind", [Do, Phase])
 def test_unexpected_error_is_one_line_without_its_text(execute, kind, caplog):
     record = execute(kind("a", fail(KeyError("s3cret"))), Do("b"))
     (failure,) = record["failures"]

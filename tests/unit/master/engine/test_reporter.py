@@ -104,11 +104,11 @@ def test_progress_is_explained_but_recorded_as_sent(reporter, lines, tmp_path, m
     assert reporter.record["progress"][0]["said"] == message
 
 
-def test_wait_between_steps_names_the_plan(reporter, lines, clock, tmp_path):
+def test_wait_between_steps_names_the_phase(reporter, lines, clock, tmp_path):
     with reporter.recording(str(tmp_path)):
         reporter.started(Step("Update"))
         clock.now += 12
-        reporter.planning(Step("Continue"))
+        reporter.planning("Continue")
         clock.now += 4
         reporter.waiting(["controller-1"], "ask the API", stopping=False)
     assert lines[-1].endswith("Continue: after 4 s, waiting for controller-1 to ask the API")

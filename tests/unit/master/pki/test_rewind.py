@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from k8s_core.master.pki import material, rotation
-from k8s_core.master.workflows import rotate
+from k8s_core.master.rotations import overlap
 from k8s_core.model.controllers.status import trust_fingerprint
 from k8s_core.model.pki import pem
 from k8s_core.system import files
@@ -64,7 +64,7 @@ def test_step_follows_the_slowest_controller(pki, name, master, controllers, exp
     advance(pki, name, *rotation.STEPS[: rotation.STEPS.index(master) + 1])
     new = files.text(public)
     at = {"none": ([former], former), "trust": ([former, new], former), "sign": ([new, former], new), "drop": ([new], new)}
-    back = rotate.rewind(pki, name, master, [report(kind, *at[step]) for step in controllers])
+    back = overlap.rewind(pki, name, master, [report(kind, *at[step]) for step in controllers])
     assert (back and back.stage) == expected
     assert not back or files.text(back.former) == former
 

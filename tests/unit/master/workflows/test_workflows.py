@@ -8,10 +8,11 @@ import yaml
 
 from k8s_core.master.backup import steps as backup
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.workflows import rotate
-from k8s_core.model.runs.request import RebootArguments, Request, WorkerArguments, Workflow
+from k8s_core.master.rotations import overlap
+from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system.pki import kubeconfig
+from tests.support.phases import steps_of
 from tests.support.simulated import simulated_leftovers
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
 
@@ -142,9 +143,10 @@ def test_failed_backup_only_warns(name, tmp_path, authorities):
     assert len([warning for result in trace.results for warning in result.warnings if "disk full" in warning]) == 1
 
 
-def test_rotate_ca_reports_the_status_if_no_step_is_left(resolve):
-    todo = rotate.Rotation(["signer"], [], status={"signer": "First.", "etcd": "Second."})
-    (report,) = rotate.steps(resolve(node=None), Request(Workflow.ROTATE_CA), todo)
+def test_rotate_ca_reports_the_status_if_no_step_is_left(new_run, monkeypatch):
+    todo = overlap.Rotation(["signer"], [], status={"signer": "First.", "etcd": "Second."})
+    monkeypatch.setattr(overlap, "inspect", lambda run: todo)
+    (report,) = steps_of([overlap.begin], new_run())
     assert report.result.message == "First. Second."
 
 

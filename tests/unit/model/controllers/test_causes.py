@@ -5,11 +5,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from k8s_core.master.diagnosis import repair
 from k8s_core.master.diagnosis.repair import MoveDataAside
 from k8s_core.master.diagnosis.status import diagnose
 from k8s_core.master.engine.step import Report
 from k8s_core.master.report import status
-from k8s_core.master.workflows import pending, repair
 from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
@@ -165,14 +165,14 @@ def test_screen_without_any_response():
 )
 def test_repair_touches_nothing(nodes, confirm, outcome):
     steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, confirm=confirm), problems(**nodes))
-    (step,) = [step for step in steps if step.title != pending.TITLE]
+    (step,) = steps
     assert isinstance(step, Report)
     assert step.result.outcome is outcome
 
 
 @pytest.mark.parametrize("cause", causes.BROKEN_MEMBER)
 def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
-    _, preview = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
+    (preview,) = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
     steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, test=True), problems(c3=[cause]))
     (move,) = [step for step in steps if isinstance(step, MoveDataAside)]
     (warning,) = move.describe(new_run(), ["/var/lib/etcd.before-repair-1"]).warnings
@@ -183,5 +183,5 @@ def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
 
 def test_repair_restarts_one_server():
     listed = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
-    _, _, _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
+    _, _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
     assert [(step.controller, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]

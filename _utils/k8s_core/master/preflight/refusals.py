@@ -7,14 +7,13 @@ half changed.
 
 from collections.abc import Iterator
 
-from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers.upgrade import CheckUpgrade
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Run, Step, refusal, warning
+from k8s_core.master.engine.step import Phase, Run, Step, refusal, warning
 from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import admin, eviction
-from k8s_core.master.workflows import upgrade
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.etcd.bootstrap import FOUNDED, Mark
@@ -28,31 +27,27 @@ NODES_FOLLOW = (
 )
 
 
-def of_rollout(run: Run, scheduled: bool = False) -> Iterator[Step]:
+def of_rollout(run: Run) -> Iterator[Step]:
     """Yield the refusals, and the checks that may refuse. The controllers must have been surveyed."""
     config, cluster, workflow = run.config, run.cluster, run.request.workflow
     is_restore = workflow is Workflow.RESTORE
     if workflow is not Workflow.ADOPT:
         yield from _of_other_installers(run, is_restore)
     # After a restore, former controllers that serve are left alone.
-    if (
-        not is_restore
-        and planning.mode(config, scheduled) == "automatic"
-        and any(former.serving for former in cluster.former.values())
-    ):
-        yield from (SurveyNodes(), Plan(ENDPOINT, lambda run: _of_departures(run, scheduled)))
+    if not is_restore and controllers.is_automatic(run) and any(former.serving for former in cluster.former.values()):
+        yield SurveyNodes()
+        endpoint.note_dependents(run)
+        if message := controllers.plan_of(run).membership.refusal:
+            yield refusal(ENDPOINT, message)
     if workflow in (Workflow.RESTORE, Workflow.EVICT) and inventory.has_nodes(config) and run.request.is_preview:
         yield warning(ENDPOINT, NODES_FOLLOW)
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("Resolve the endpoint", message)
-    if upgrade.changes_minor(config, cluster, scheduled):
+    if controllers.changes_minor(run):
         yield CheckUpgrade(ignore=config["rollout"]["ignore"])
 
 
-def _of_departures(run: Run, scheduled: bool) -> Iterator[Step]:
-    endpoint.note_dependents(run)
-    if message := planning.rollout(run.config, run.cluster, scheduled).membership.refusal:
-        yield refusal(ENDPOINT, message)
+refuse_unsafe_change = Phase("Check the change", of_rollout)
 
 
 def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:

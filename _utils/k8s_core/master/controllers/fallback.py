@@ -6,9 +6,8 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, WriteKubeconfig
 from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Run, Step, warning
+from k8s_core.master.engine.step import Run, Step, phase, warning
 from k8s_core.master.pki import links
-from k8s_core.master.workflows import kubelets, leftovers
 from k8s_core.model.config.derive import workers
 from k8s_core.model.controllers.status import ControllerStatus
 from k8s_core.model.etcd.bootstrap import FOUNDED
@@ -17,45 +16,32 @@ from k8s_core.system.pki import expiry
 TITLE = "Renew the certificates alone"
 
 
-def arm(run: Run) -> list[Step]:
-    """Make the renewal the run's fallback, which is executed if a later step fails."""
-    if not run.test:
-        run.fallback = Plan(TITLE, _steps)
-    return []
-
-
-def disarm(run: Run) -> list[Step]:
-    """Remove the fallback that ``arm`` has set, once all machines have their certificates."""
-    run.fallback = None
-    return []
-
-
-def _steps(run: Run) -> Iterator[Step]:
+def is_due(run: Run) -> bool:
     """
-    Yield the steps that renew the certificates and change nothing else.
+    Tell whether certificates are to be renewed although the rollout has failed. Raises FormulaError for another cluster's node.
 
-    After a deploy that an operator has started, there are no steps unless a controller's certificate is about to expire.
-    Nor are there any unless some controller has confirmed the pillar, and the keys that it uses.
+    After a deploy that an operator has started, they are not, unless a controller's certificate is about to expire. Nor are they
+    unless some controller has confirmed the pillar, and the keys that it uses.
     """
-    if not _may_renew(run):
-        return
-    nodes = [node for node, status in run.cluster.controllers.items() if _is_expiring(status)]
-    if not (nodes or run.request.is_renewal):
-        return
+    if run.test or not _may_renew(run) or not (_expiring(run) or run.request.is_renewal):
+        return False
     links.refuse_foreign(run.config["pki"], workers.declared(run.config))
-    if nodes:
-        yield warning(
-            TITLE, f"Certificates of {', '.join(nodes)} expire soon. Their renewal does not wait for the failed change."
-        )
-    if absent := [node for node in run.config["controllers"] if node not in run.cluster.controllers]:
+    return True
+
+
+@phase(TITLE)
+def renew_controllers(run: Run) -> Iterator[Step]:
+    """Renew the certificates of the controllers, and change nothing else."""
+    if expiring := _expiring(run):
+        text = f"Certificates of {', '.join(expiring)} expire soon. Their renewal does not wait for the failed change."
+        yield warning(TITLE, text)
+    if absent := [controller for controller in run.config["controllers"] if controller not in run.cluster.controllers]:
         yield warning(TITLE, f"The certificates that are due are renewed all the same, except on {', '.join(absent)}.")
     yield from (IssueCertificates(provisional=True), AwaitCertificates(excluded=absent))
     if run.config["admin"]["kubeconfig"]:
         yield WriteKubeconfig(keep_server=True)
-    for node in nodes:
-        yield Apply(f"{TITLE} on {node}", [node], ["renewal"], options(run.config, mode="renewals"))
-    yield from leftovers.renewal(run.config)
-    yield Plan(TITLE, kubelets.certificates)
+    for controller in expiring:
+        yield Apply(f"{TITLE} on {controller}", [controller], ["renewal"], options(run.config, mode="renewals"))
 
 
 def _may_renew(run: Run) -> bool:
@@ -68,6 +54,10 @@ def _may_renew(run: Run) -> bool:
         operations.refuse_surveyed(run)
         return True
     return False
+
+
+def _expiring(run: Run) -> list[str]:
+    return [controller for controller, status in run.cluster.controllers.items() if _is_expiring(status)]
 
 
 def _is_expiring(status: ControllerStatus) -> bool:

@@ -1,4 +1,4 @@
-"""This module restores all etcd members from a snapshot. It has the preview, the confirmed restore, and its abandonment."""
+"""This module has the phases of a restore: its preview, the exchange of etcd's data, and its abandonment."""
 
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -6,57 +6,53 @@ from collections.abc import Iterable, Iterator, Mapping
 from k8s_core.master.backup import restore as steps
 from k8s_core.master.backup.restore_preview import InstallBinaries, OpenBackup, TrySnapshot
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.controllers.steps import Survey, options
+from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, question, refusal
+from k8s_core.master.engine.step import Report, Run, Step, answer, phase, question, refusal
 from k8s_core.master.minions import orders
+from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
-from k8s_core.master.workflows import deploy, kubelets, pending, refusals
 from k8s_core.model.backups import restore as notes
-from k8s_core.model.config.types import Config
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.runs import operation
-from k8s_core.model.runs.operation import OperationKind
-from k8s_core.model.runs.request import Options, Request
+from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.request import Options
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import clock
 
 CONFIRMED, RESTORED = "Check the confirmation", "Restore etcd"
 
 
-def restore(config: Config, request: Request) -> Iterator[Step]:
-    """
-    Preview a restore, or execute it if the request has the token of a preview.
+def is_confirmed(run: Run) -> bool:
+    return bool(run.request.token)
 
-    In the preview, one controller tests the snapshot, and the operator is asked to confirm. With the token, all members get the
-    snapshot's data.
-    """
+
+@phase("Check the arguments")
+def check_source(run: Run) -> Iterator[Step]:
+    """Check the token of a preview, or else read the backup."""
+    request = run.request
     if len(request.source) != 1:
         yield refusal("Check the arguments", "Name one source: FILE, from=CONTROLLER or former=RESTORE.")
     elif request.token:
-        token = request.token
-        yield steps.CheckConfirmation(CONFIRMED, token, request.source)
-        yield Survey(pending=True, members=False)
-        yield pending.check(config)
-        yield Plan(RESTORED, lambda run: exchange(run, token, _preparation(config, request, token)))
-        yield from deploy.rollout(config)
-        yield Plan("Bring the nodes along", kubelets.bring_along)
+        yield steps.CheckConfirmation(CONFIRMED, request.token, request.source)
     else:
         yield OpenBackup("Read the backup", request.source.get("file", ""))
-        yield Survey(pending=True, members=False)
-        yield pending.check(config)
-        yield _binaries(config, list(config["controllers"]))
-        yield TrySnapshot("Test the snapshot", request.source)
 
 
-def _preparation(config: Config, request: Request, token: str) -> Iterator[Step]:
-    yield operations.begin(OperationKind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
-    yield steps.AdoptKeys("Import the backup's keys if the master has none", token)
-    yield from (IssueCertificates(), AwaitCertificates())
+@phase("Test the snapshot", when=lambda run: not is_confirmed(run))
+def preview(run: Run) -> list[Step]:
+    """Let one controller test the snapshot, and print the token with which the operator confirms the restore."""
+    keeping = Options(options(run.config).overrides, keep_releases=True)
+    binaries = InstallBinaries("Install the binaries", list(run.config["controllers"]), ["binaries"], keeping)
+    return [binaries, TrySnapshot("Test the snapshot", run.request.source)]
 
 
-def _binaries(config: Config, nodes: list[str]) -> Step:
-    return InstallBinaries("Install the binaries", nodes, ["binaries"], Options(options(config).overrides, keep_releases=True))
+@phase(RESTORED)
+def restore_data(run: Run) -> list[Step]:
+    request, token = run.request, run.request.token or ""
+    begin = operations.begin(OperationKind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
+    keys = steps.AdoptKeys("Import the backup's keys if the master has none", token)
+    return [*exchange(run, token, [begin, keys, IssueCertificates(), AwaitCertificates()])]
 
 
 def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[Step]:
@@ -65,33 +61,34 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
 
     The steps in ``preparation`` run before any controller is changed.
     """
-    plan, nodes = restoring.plan(run.config["backups"]["sets"]), list(run.config["controllers"])
+    plan, controllers = restoring.plan(run.config["backups"]["sets"]), list(run.config["controllers"])
     if plan["state"] == restoring.DONE:
         yield answer(RESTORED, restoring.ended(plan, run.request, earlier=True))
         return
     if run.test:
         yield Report(RESTORED, Result("All members would get the data of the snapshot.", Outcome.PLANNED))
         return
-    states = orders.ask(run.transport, nodes, "known", {"name": name})
+    states = orders.ask(run.transport, controllers, "known", {"name": name})
     if plan["state"] == restoring.BEGUN and (error := _expired(run, plan, states)):
         yield refusal(CONFIRMED, error)
         return
+    ends_way_back = refusals.changes_adopted_controllers(run)
     yield steps.BeginRestore("Begin the restore", name, max(state["revision"] for state in states.values()))
     yield from preparation
-    if unprepared := [node for node, state in states.items() if not state.get("step")]:
+    if unprepared := [controller for controller, state in states.items() if not state.get("step")]:
         yield steps.PrepareData("Prepare the restored data", name, unprepared)
     # Unless a quorum of controllers is completely installed ("whole"), none serves before the closing rollout has set up the
     # others. That rollout also starts the controllers whose live API server may lack an encryption key of the restored data.
-    whole = [node for node, state in states.items() if state["whole"]]
-    able = [node for node in whole if not states[node]["joins"]]
+    whole = [controller for controller, state in states.items() if state["whole"]]
+    able = [controller for controller in whole if not states[controller]["joins"]]
     forward: Step = steps.StartRestored("Start the remaining controllers", name, whole)
     back = steps.StartAsBefore("Start the remaining controllers", name, whole)
     is_exchanging = any(state.get("touched") or notes.has_exchanged(state) for state in states.values())
-    yield steps.StopControlPlane("Stop the control plane", name, nodes, forward if is_exchanging else back)
-    if refusals.changes_adopted_controllers(run):
+    yield steps.StopControlPlane("Stop the control plane", name, controllers, forward if is_exchanging else back)
+    if ends_way_back:
         yield steps.EndWayBack("Record that the adoption cannot be abandoned", name)
-    yield steps.ExchangeData("Replace the etcd data", name, nodes, forward)
-    if len(able) >= quorum(len(nodes)):
+    yield steps.ExchangeData("Replace the etcd data", name, controllers, forward)
+    if len(able) >= quorum(len(controllers)):
         yield steps.StartControlPlane("Start the control plane on the restored data", name, able)
     yield steps.FinishRestore("Finish the restore", name)
 
@@ -112,9 +109,10 @@ def _expired(run: Run, plan: restoring.RestorePlan, states: steps.States) -> str
     )
 
 
-def abandon(run: Run, name: str) -> Iterator[Step]:
+@phase("Abandon the restore")
+def abandon(run: Run) -> Iterator[Step]:
     """Abandon an unfinished restore. Keep the restored data if a majority has it, and the former data otherwise."""
-    controllers = list(run.config["controllers"])
+    name, controllers = run.kept(Operation).subject, list(run.config["controllers"])
     states, errors = orders.ask_any(run.transport, controllers, "known", {"name": name})
     forward = notes.is_committed(states.values(), len(controllers))
     if len(states) < quorum(len(controllers)):
@@ -125,16 +123,17 @@ def abandon(run: Run, name: str) -> Iterator[Step]:
     else:
         yield steps.AdoptKeys("Import the backup's keys if the master has none", name)  # all of them, or none
         yield steps.AbandonRestore(f"Abandon the restore {name}", name, states, forward)
+    run.skips_rest = True
 
 
 def _question(name: str, states: Mapping[str, Mapping[str, object]], forward: bool, errors: list[str]) -> str:
     if forward:
-        lagging = [node for node, state in states.items() if state.get("step") in (notes.READY, notes.ASIDE)]
+        lagging = [controller for controller, state in states.items() if state.get("step") in (notes.READY, notes.ASIDE)]
         lines = [f"The cluster has the data of the restore {name} already, and keeps it."]
         if lagging:
             lines.append(f"{', '.join(lagging)} would get that data, too.")
     else:
-        touched = [node for node, state in states.items() if state.get("touched")]
+        touched = [controller for controller, state in states.items() if state.get("touched")]
         lines = [f"The cluster would keep the data from before the restore {name}."]
         if touched:
             lines.append(f"{', '.join(touched)} would get that data back.")

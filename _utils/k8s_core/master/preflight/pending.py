@@ -10,10 +10,10 @@ from k8s_core.errors import suppress
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Run, Step, error_of, refusal, warning
+from k8s_core.master.engine.step import Phase, Run, Step, error_of, refusal, warning
 from k8s_core.master.pki import eviction, material, shared
+from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
-from k8s_core.master.workflows import refusals
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs import operation
@@ -24,9 +24,9 @@ TITLE = "Check for pending pillar changes"
 MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
 
 
-def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), leaving: Collection[str] = ()) -> Step:
+def steps(run: Run, is_rotation: bool = False, own: Collection[str] = (), leaving: Collection[str] = ()) -> Iterator[Step]:
     """
-    Return the step that announces and checks the closing rollout. It follows a ``Survey(pending=True)``.
+    Yield the steps that announce and check the closing rollout. They follow a ``Survey(pending=True)``.
 
     is_rotation
         Refuse a change of the release or the members, which must not happen together with a change of keys. Without
@@ -36,31 +36,28 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
     leaving
         Machines that the command removes itself.
     """
-
-    def expand(run: Run) -> Iterator[Step]:
-        releases = list(_releases(config, run.cluster))
-        members = eviction.changed_controllers(run.cluster.state, config["controllers"], leaving)
-        changes = [*releases]
-        if members:
-            changes.append(f"the controllers change ({', '.join(members)})")
-        if is_rotation and changes:
-            yield refusal(TITLE, _refusal(run, changes))
-        else:
-            expected = [*own, *(MEMBER_FLAGS if leaving else ())]
-            settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.controllers.items()}
-            yield from _notice([*changes, *messages.grouped(settings)])
-            yield from refusals.of_rollout(run)
-            if errors := messages.grouped(
-                {node: status.get("untrusted", []) for node, status in run.cluster.controllers.items()}
-            ):
-                yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
-            nodes = [node for node, status in run.cluster.controllers.items() if releases or settings[node] or not status["live"]]
-            yield from _preflight(run, nodes, is_rotation)
-
-    return Plan(TITLE, expand)
+    releases = list(_releases(run.config, run.cluster))
+    members = eviction.changed_controllers(run.cluster.state, run.config["controllers"], leaving)
+    changes = [*releases]
+    if members:
+        changes.append(f"the controllers change ({', '.join(members)})")
+    if is_rotation and changes:
+        yield refusal(TITLE, _refusal(run, changes))
+    statuses, expected = run.cluster.controllers, [*own, *(MEMBER_FLAGS if leaving else ())]
+    settings = {name: _settings(status.get("pending", {}), expected) for name, status in statuses.items()}
+    yield from _notice([*changes, *messages.grouped(settings)])
+    yield from refusals.of_rollout(run)
+    if errors := messages.grouped({name: status.get("untrusted", []) for name, status in statuses.items()}):
+        yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
+    changing = [name for name, status in statuses.items() if releases or settings[name] or not status["live"]]
+    yield from _preflight(run, changing, is_rotation)
 
 
-def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
+def check(is_rotation: bool = False, own: Collection[str] = ()) -> Phase:
+    return Phase(TITLE, lambda run: steps(run, is_rotation, own))
+
+
+def _preflight(run: Run, controllers: list[str], is_rotation: bool) -> Iterator[Step]:
     """Refuse now what would otherwise fail only in the closing rollout, in the master's PKI or on these controllers."""
     # A rotation may be the fix for a CA that is lost or has expired, and a restore may still have keys to import.
     pki, has_final_files = run.config["pki"], False
@@ -73,10 +70,10 @@ def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
             material.refuse_if_in_use(pki, run.cluster.keys)
             # Finishing an adoption changes the generations, and lifts the checks that the adoption can still be abandoned.
             has_final_files = not material.differences(pki) and not run.request.finish
-    responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
-    if errors := messages.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
+    responses = run.transport.call(controllers, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
+    if errors := messages.grouped({name: texts for name, texts in responses.items() if isinstance(texts, list)}):
         yield refusal(TITLE, "\n".join([*errors, "Fix that first, or revert the change of the pillar. Nothing was changed."]))
-    if failures := {node: [error_of(responses.get(node))] for node in nodes if not isinstance(responses.get(node), list)}:
+    if failures := {name: [error_of(responses.get(name))] for name in controllers if not isinstance(responses.get(name), list)}:
         lines = ["The pending changes could not be checked now. The rollout at the end may still refuse them:"]
         yield warning(TITLE, "\n".join([*lines, *messages.grouped(failures)]))
 

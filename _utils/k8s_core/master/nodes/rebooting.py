@@ -1,34 +1,31 @@
-"""This module plans a rolling reboot of the controllers and the declared workers."""
+"""This module has the phases of a rolling reboot of the controllers and the declared workers."""
 
-import functools
 import time
 from collections.abc import Iterator
 from dataclasses import replace
 
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Run, Step, question, refusal, warning
+from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import drain, inventory, patching, roll
 from k8s_core.master.nodes import reboot as steps
 from k8s_core.master.nodes.action import NodeTask
-from k8s_core.master.nodes.reboot import Finish, MarkDone, RebootProgress, Recover, Settle
+from k8s_core.master.nodes.reboot import Finish, MarkDone, RebootProgress, Recover, Settle, StartComponents
 from k8s_core.master.nodes.wording import some
 from k8s_core.model.config.types import Config
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.inventory import Node
-from k8s_core.model.runs.operation import OperationKind
-from k8s_core.model.runs.request import Request
+from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.util import globs, messages
 
 
-def reboot(config: Config, request: Request) -> Iterator[Step]:
-    """Reboot one machine after another: controllers, etcd's leader last, then workers. The same command resumes a run."""
-    machines, kind = _machines(config), "a controller or a declared worker" if config["workers"] else "a controller"
-    if unknown := [node for node in globs.expand(request.reboot.nodes, machines) if node not in machines]:
-        errors = [f"nodes: {node} is not {kind}{messages.nearest(node, machines)}." for node in unknown]
+@phase("Check the arguments")
+def check_arguments(run: Run) -> Iterator[Step]:
+    machines = _machines(run.config)
+    kind = "a controller or a declared worker" if run.config["workers"] else "a controller"
+    if unknown := [minion for minion in _named(run) if minion not in machines]:
+        errors = [f"nodes: {minion} is not {kind}{messages.nearest(minion, machines)}." for minion in unknown]
         yield refusal("Check the arguments", "\n".join(errors))
-    else:
-        yield Plan("Look for an unfinished reboot", _begin)
 
 
 def _machines(config: Config) -> list[str]:
@@ -39,35 +36,40 @@ def _named(run: Run) -> list[str]:
     return globs.expand(run.request.reboot.nodes, _machines(run.config))
 
 
-def _begin(run: Run) -> Iterator[Step]:
-    earlier, controllers = RebootProgress.of(operations.find(run, OperationKind.REBOOT)), list(run.config["controllers"])
-    machines = _machines(run.config)
-    earlier.nodes = [node for node in earlier.nodes if node in machines]
+@phase("Check the controllers")
+def check_controllers(run: Run) -> Iterator[Step]:
+    """Check that the cluster would survive a reboot. First wait for the machine at which an earlier run was interrupted."""
+    earlier = run.keep(RebootProgress.of(operations.find(run, OperationKind.REBOOT)))
+    machines, controllers = _machines(run.config), list(run.config["controllers"])
+    earlier.nodes = [minion for minion in earlier.nodes if minion in machines]
     interrupted = earlier.interrupted
-    for node in interrupted if run.request.confirm else ():
-        yield Recover(f"Wait for {node} to return", node, earlier)
+    for minion in interrupted if run.request.confirm else ():
+        yield Recover(f"Wait for {minion} to return", minion, earlier)
     if interrupted and (run.test or not run.request.confirm):  # that machine may be down, and a preview does not recover it
         yield Survey(required=False)
     else:
         yield Survey()
         yield from patching.check_controllers(run, controllers)
-        yield from (Settle(f"Wait until {node} takes requests", node, earlier) for node in interrupted if node in controllers)
-    yield inventory.SurveyNodes()
-    yield Plan("Plan the order", functools.partial(_roll, earlier))
+        yield from (Settle(f"Wait until {name} takes requests", name, earlier) for name in interrupted if name in controllers)
 
 
-def _roll(earlier: RebootProgress, run: Run) -> Iterator[Step]:
-    """Resume the earlier reboot if it is recent and has the same arguments. Otherwise start over."""
-    request, selection = run.request, steps.selection(run.request)
+@phase("Reboot the machines")
+def reboot(run: Run) -> Iterator[Step]:
+    """
+    Reboot one machine after another: controllers, etcd's leader last, then workers.
+
+    Resume the earlier reboot if it is recent and has the same arguments. Otherwise start over.
+    """
+    earlier, request, selection = run.kept(RebootProgress), run.request, steps.selection(run.request)
     controllers, selected = run.config["controllers"], _named(run) or _machines(run.config)
     is_stale = earlier.is_stale(time.time())
     if earlier.selection == selection and not is_stale and {*earlier.nodes} == {*selected}:
         # Ask each machine again: only its operating system knows whether a reboot is required, and that may have changed.
         again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
-        progress = replace(earlier, done=[node for node in earlier.done if node not in again])
+        progress = replace(earlier, done=[minion for minion in earlier.done if minion not in again])
     else:
-        leaders = [node for node, status in run.cluster.controllers.items() if status.get("member", {}).get("leads")]
-        nodes = sorted(dict.fromkeys(selected), key=lambda node: (node not in controllers, node in leaders))
+        leaders = [minion for minion, status in run.cluster.controllers.items() if status.get("member", {}).get("leads")]
+        nodes = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders))
         progress, again = RebootProgress(selection, nodes), []
         if earlier.nodes:
             reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
@@ -105,31 +107,31 @@ def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: li
             for minion in progress.remaining
             if minion not in due and minion in rebooted
         )
-        yield Plan("Reboot the machines", reboots.steps)
+        yield from reboots.steps(run)
         yield Finish("Finish the reboot", progress, rebooted)
 
 
 def _question(run: Run, progress: RebootProgress, again: list[str], members: dict[str, Node]) -> str:
     """Return the preview of the reboot that the operator is asked to confirm."""
     wanted, count = run.request.reboot, len(run.config["controllers"])
-    nodes = [node for node in progress.remaining if node in again or node not in progress.boot_ids]
+    nodes = [minion for minion in progress.remaining if minion in again or minion not in progress.boot_ids]
     done = ", ".join(map(progress.when, progress.done))
     lines = []
     if done:
         lines.append(f"This continues an unfinished reboot, which has completed {done}.")
     lines += [
-        f"It first waits for {node}, and reboots it only if it has not rebooted yet."
-        for node in progress.remaining
-        if node not in nodes
+        f"It first waits for {minion}, and reboots it only if it has not rebooted yet."
+        for minion in progress.remaining
+        if minion not in nodes
     ]
-    controllers = [node for node in nodes if node in run.config["controllers"]]
+    controllers = [minion for minion in nodes if minion in run.config["controllers"]]
     if controllers:
         lines.append(f"These controllers are shut down gracefully and rebooted, one at a time: {', '.join(controllers)}.")
-    if workers := [node for node in nodes if node not in controllers]:
+    if workers := [minion for minion in nodes if minion not in controllers]:
         lines.append(f"These workers are drained and rebooted, one at a time: {', '.join(workers)}.")
     if down := [f"{node.name} ({node.trouble})" for node in run.nodes if node.api and not node.works]:
         lines.append(f"These nodes do not work now, and take no drained pods: {some(down)}.")
-    if with_pods := [node for node in controllers if members[node].api]:
+    if with_pods := [minion for minion in controllers if members[minion].api]:
         lines.append(f"The pods on {', '.join(with_pods)} are drained, too.")
     if wanted.sls:
         lines.append(f"Each first gets the SLS {', '.join(wanted.sls)}.")
@@ -140,3 +142,10 @@ def _question(run: Run, progress: RebootProgress, again: list[str], members: dic
     elif count == 2 and controllers and run.config["etcd"]["managed"]:
         lines.append("etcd has no quorum without one of two members, so each reboot is an outage of the Kubernetes API.")
     return "\n".join(lines)
+
+
+@phase("Release the drained nodes")
+def abandon(run: Run) -> Iterator[Step]:
+    for minion in RebootProgress.of(run.kept(Operation)).interrupted:
+        yield StartComponents(f"Start the components on {minion}", minion)
+    yield from patching.release(run)

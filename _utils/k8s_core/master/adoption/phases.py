@@ -1,7 +1,8 @@
-"""This module adopts a control plane that another installer runs, and finishes or abandons the adoption."""
+"""This module has the phases that adopt a control plane which another installer runs, and that finish or abandon the adoption."""
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.errors import FormulaError
@@ -10,11 +11,12 @@ from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Apply, Survey, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, question, refusal, warning
+from k8s_core.master.engine.step import Report, Run, Step, answer, phase, question, refusal, warning
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
+from k8s_core.master.pki import adopted
+from k8s_core.master.preflight import refusals
 from k8s_core.master.report import adoption as report
-from k8s_core.master.workflows import deploy, pending, refusals
 from k8s_core.model.adoption import proposal
 from k8s_core.model.adoption.ledger import Entries
 from k8s_core.model.adoption.proposal import Proposal
@@ -31,7 +33,7 @@ from k8s_core.model.util import messages
 TITLE = "Check the adoption"
 REHEARSAL = "rehearsal"  # for ``until``
 # etcd is adopted last: kubeadm's API server uses only its local member, while the formula's API server uses all members.
-PHASES = [
+ORDER = [
     ("the API server", [API], ["apiserver", "objects"]),
     ("the controller manager and the scheduler", API_CLIENTS, ["controller_manager", "scheduler"]),
     ("etcd", ["etcd"], ["etcd"]),
@@ -44,13 +46,13 @@ FINISH = (
 NEW_SIGNER = f"The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
 
 
-def generate(declaration: Declaration, nodes: Sequence[str]) -> dict[str, Any]:
+def generate(declaration: Declaration, controllers: Sequence[str]) -> dict[str, Any]:
     """Return ``pillar``, its ``file`` and the ``report`` for controllers that have no pillar yet. Raises FormulaError."""
     formula = declaration.formula
     with contextlib.closing(Transport(declaration.opts, declaration.saltenv, declaration.pillarenv)) as transport:
-        if errors := formula.install(transport, nodes):
+        if errors := formula.install(transport, controllers):
             raise FormulaError("\n".join(errors))
-        inspections = predecessors.inspect(transport, nodes)
+        inspections = predecessors.inspect(transport, controllers)
     proposed = proposal.propose(inspections, formula.defaults)
     if proposed.errors:
         raise FormulaError("\n".join([*proposed.errors, "No pillar was written."]))
@@ -59,15 +61,29 @@ def generate(declaration: Declaration, nodes: Sequence[str]) -> dict[str, Any]:
     return {"pillar": {PILLAR: proposed.pillar}, **findings, **texts}
 
 
-def adopt(config: Config, request: Request) -> Iterator[Step]:
-    """Yield the steps that adopt the controllers, or with ``finish`` the steps that finish the adoption."""
-    if error := _argument_error(config, request):
+@dataclass(frozen=True)
+class Remains:
+    """Holds what the controllers still have of the former installer when the adoption is finished."""
+
+    controllers: list[str]
+    report: str
+
+
+def begins(run: Run) -> bool:
+    """Tell whether this run begins or continues an adoption."""
+    return not run.request.finish and not run.cluster.unsynced
+
+
+def finishes(run: Run) -> bool:
+    """Tell whether this run finishes an adoption."""
+    return run.request.finish and not run.cluster.unsynced
+
+
+@phase("Survey the controllers")
+def survey_controllers(run: Run) -> Iterator[Step]:
+    if error := _argument_error(run.config, run.request):
         yield refusal(TITLE, error)
-        return
-    yield Survey(members=False, pending=request.finish)
-    yield Plan(
-        "Inspect the controllers", lambda run: () if run.cluster.unsynced else (_finish if request.finish else _adopt)(run)
-    )
+    yield Survey(members=False, pending=run.request.finish)
 
 
 def _argument_error(config: Config, request: Request) -> str:
@@ -81,20 +97,23 @@ def _argument_error(config: Config, request: Request) -> str:
 
 def _stages(cluster: ClusterStatus) -> dict[str, Mapping[str, str]]:
     """Return the adoption stage of each component, by controller."""
-    return {node: status["adoption"] for node, status in cluster.controllers.items() if status.get("adoption")}
+    return {controller: status["adoption"] for controller, status in cluster.controllers.items() if status.get("adoption")}
 
 
-def _adopt(run: Run) -> Iterator[Step]:
+@phase("Inspect the controllers")
+def import_keys(run: Run) -> Iterator[Step]:
+    """Compare the pillar with what the former installer runs, ask for a confirmation, and import the cluster's keys."""
     config, request, stages = run.config, run.request, _stages(run.cluster)
     if any("finishing" in components.values() for components in stages.values()):
         yield refusal(TITLE, f"The adoption is being finished.\n  Next: {command(request, 'adopt', finish=True)}")
-        return
     if (operation := operations.find(run, OperationKind.ADOPTION)) and operation.paused and not operations.is_partial(run):
         yield steps.AwaitFinish("Keep the way back")
+        run.skips_rest = True
         return
     inspections, defaults = predecessors.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
     if all(API in inspection["installed"] for inspection in inspections.values()):
         yield answer(TITLE, "The formula runs this control plane, so there is nothing to adopt.")
+        run.skips_rest = True
         return
     places: Entries = {
         ("conf_dir",) if key == "apiserver" else (key, "conf_dir"): home for key, home in sections.homes(config).items()
@@ -102,7 +121,6 @@ def _adopt(run: Run) -> Iterator[Step]:
     proposed = proposal.propose(inspections, defaults, places)
     if errors := proposed.errors or [*_mismatches(config, proposed), *refusals.adoption_errors(config, {})]:
         yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
-        return
     yield from refusals.of_rollout(run)
     texts, warnings = predecessors.imports(config["pki"], proposed.material)
     if warnings:
@@ -112,109 +130,114 @@ def _adopt(run: Run) -> Iterator[Step]:
         changes = report.text(inspections, report.findings(inspections, proposed, defaults, declared))
         plan = f"The master imports the keys and takes a backup. After a rehearsal, it adopts {', then '.join(inspections)}."
         yield question(TITLE, f"{changes}\n\n{plan}")
-        return
     yield operations.begin(OperationKind.ADOPTION, "adoption", command(request, "adopt"))
     yield steps.ImportKeys("Import the cluster's keys", texts)
     yield from (steps.MarkAdoption(), IssueCertificates(), AwaitCertificates())
-    yield from _take_over(config, request, stages)
 
 
 def _mismatches(config: Config, proposed: Proposal) -> Iterator[str]:
-    for node, address in proposed.pillar["controllers"].items():
-        if address != config["controllers"][node]:
-            yield f"{PILLAR}:controllers:{node}: its API server advertises {address}. Declare that address."
+    for controller, address in proposed.pillar["controllers"].items():
+        if address != config["controllers"][controller]:
+            yield f"{PILLAR}:controllers:{controller}: its API server advertises {address}. Declare that address."
     if config["etcd"]["managed"] and proposed.external:
         yield f"{PILLAR}:etcd:managed: etcd cannot be adopted: {proposed.external} Declare its servers instead."
 
 
-def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[str, str]]) -> Iterator[Step]:
+@phase("Adopt the controllers")
+def take_over(run: Run) -> Iterator[Step]:
     """
-    Yield the steps that rehearse, and then replace the former installer's components on one controller after another.
+    Rehearse, and then replace the former installer's components on one controller after another.
 
     Only the closing rollout creates the links in ``bin_dir``, because the former installer's units may start the programs at
     these paths.
     """
-    adopting: Config = {**config, "rollout": {**config["rollout"], "adopt": True}}
-    common, nodes = options(adopting, mode="automatic"), list(config["controllers"])
+    config, request, stages = run.config, run.request, _stages(run.cluster)
+    run.overrides["adopt"] = True
+    common, controllers = options(config, mode="automatic", **run.overrides), list(config["controllers"])
     updates = {
-        node: [
-            Apply(f"Adopt {noun} on {node}", [node], sls, common)
-            for noun, names, sls in PHASES
-            if any(stages.get(node, {}).get(name) != "adopted" for name in names)
+        controller: [
+            Apply(f"Adopt {noun} on {controller}", [controller], sls, common)
+            for noun, names, sls in ORDER
+            if any(stages.get(controller, {}).get(name) != "adopted" for name in names)
             and (sls != ["etcd"] or config["etcd"]["managed"])
         ]
-        for node in nodes
+        for controller in controllers
     }
-    if due := [node for node in nodes if updates[node]]:
+    if due := [controller for controller in controllers if updates[controller]]:
         yield steps.RecordPredecessors("Record the static pods and units", due)  # before any file changes its owner
         yield Apply("Download the binaries", due, ["binaries"], common)
         yield from (Survey(members=False), BackUpFirst())
         yield Apply("Run preflight and rehearsal", due, ["rehearsal"], common)
-    for stop in (REHEARSAL, *nodes):
+    for stop in (REHEARSAL, *controllers):
         yield from updates.get(stop, ())
-        if stop == request.until and stop != nodes[-1]:
+        if stop == request.until and stop != controllers[-1]:
             milestone = f"the {stop}" if stop == REHEARSAL else stop
             yield Report("Pause the adoption", Result("As requested.", pending=f"has paused after {milestone}"))
+            run.skips_rest = True
             return
-    yield from deploy.rollout(adopting)
-    yield steps.AwaitFinish("Keep the way back")
 
 
-def _finish(run: Run) -> Iterator[Step]:
-    config, request, stages = run.config, run.request, _stages(run.cluster)
+@phase(TITLE)
+def require_adopted(run: Run) -> Iterator[Step]:
+    request, stages = run.request, _stages(run.cluster)
     if not stages and not operations.find(run, OperationKind.ADOPTION):
         yield answer(TITLE, "No adoption is unfinished.")
+        run.skips_rest = True
     elif left := [
-        node
-        for node, status in run.cluster.controllers.items()
-        if status.get("foreign") or "pending" in stages.get(node, {}).values()
+        controller
+        for controller, status in run.cluster.controllers.items()
+        if status.get("foreign") or "pending" in stages.get(controller, {}).values()
     ]:
         yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
-    else:
-        yield pending.check(config)
-        yield from _end(run, [*stages])
 
 
-def _end(run: Run, nodes: list[str]) -> Iterator[Step]:
-    config, request, pki = run.config, run.request, run.config["pki"]
-    inspections = predecessors.inspect(run.transport, nodes)
-    verdicts = leftovers.judge(pki, {node: inspection.get("leftovers") for node, inspection in inspections.items()})
+@phase("Remove the former installer's files")
+def remove_predecessors(run: Run) -> Iterator[Step]:
+    config, request, pki, controllers = run.config, run.request, run.config["pki"], [*_stages(run.cluster)]
+    inspections = predecessors.inspect(run.transport, controllers)
+    verdicts = leftovers.judge(pki, {controller: inspection.get("leftovers") for controller, inspection in inspections.items()})
     remains = report.remains(inspections, verdicts, config["etcd"]["managed"])
     if request.is_preview:
         yield question(TITLE, f"{FINISH} {NEW_SIGNER}\n{remains}" if certificates.signs(config) else f"{FINISH}\n{remains}")
-        return
+    run.keep(Remains(controllers, remains))
     sources = {
-        node: {
+        controller: {
             path: text
             for component in inspection["components"].values()
             for path, text in (
                 component.get("unit_files", {}) | {path: file["text"] for path, file in component["sources"].items()}
             ).items()
         }
-        for node, inspection in inspections.items()
+        for controller, inspection in inspections.items()
     }
     yield steps.MarkAdoption()  # in case an earlier release began the adoption
     yield BackUpFirst()  # it includes the CA keys, of which the master has the only copy afterwards
     yield operations.begin(OperationKind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
-    if verdicts and not steps.is_archived(pki):  # until now, the controllers could sign these themselves
+    if verdicts and not adopted.is_archived(pki):  # until now, the controllers could sign these themselves
         yield leftovers.ApproveLeftovers("Record the certificates that stay", verdicts)
     yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
-    yield from deploy.rollout(config)
-    yield steps.EndAdoption("Delete the generations that had a CA key", nodes, remains)
 
 
-def give_back(run: Run) -> Iterator[Step]:
-    """
-    Yield the steps that abandon an adoption, and give the controllers back to the former installer.
+@phase("Delete the generations that had a CA key")
+def end(run: Run) -> Iterator[Step]:
+    remains = run.kept(Remains)
+    yield steps.EndAdoption("Delete the generations that had a CA key", remains.controllers, remains.report)
 
-    Raises FormulaError, before anything is changed, if a controller cannot be given back.
-    """
-    stages = _stages(run.cluster)
+
+@phase("Check the way back")
+def check_way_back(run: Run) -> Iterator[Step]:
+    """Refuse to abandon an adoption, before anything is changed, if a controller cannot be given back."""
     if run.cluster.errors:
-        raise FormulaError("\n".join([*run.cluster.errors, "If a controller is gone for good, remove it from the pillar first."]))
-    if errors := messages.grouped(steps.ask(run, [*stages], "obstacles")):
-        raise FormulaError("\n".join([*errors, "Nothing was changed."]))
+        advice = "If a controller is gone for good, remove it from the pillar first."
+        yield refusal("Check the way back", "\n".join([*run.cluster.errors, advice]))
+    if errors := messages.grouped(steps.ask(run, [*_stages(run.cluster)], "obstacles")):
+        yield refusal("Check the way back", "\n".join([*errors, "Nothing was changed."]))
+
+
+@phase("Give the controllers back")
+def give_back(run: Run) -> Iterator[Step]:
+    """Give the controllers back to the former installer."""
     yield operations.begin(OperationKind.ADOPTION, "adoption", operations.abandon_command(run.request, OperationKind.ADOPTION))
-    for node in reversed([*stages]):
-        yield Apply(f"Give {node} back", [node], ["revert"], options(run.config))
+    for controller in reversed([*_stages(run.cluster)]):
+        yield Apply(f"Give {controller} back", [controller], ["revert"], options(run.config))
     yield steps.WithdrawShares("Take the keys out of the controllers' pillar")

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 
-from k8s_core.master.adoption import steps
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.changes import KubeletChange
+from k8s_core.master.pki import adopted
 from k8s_core.model.adoption import kubelets
 from k8s_core.model.util import net
 
@@ -14,7 +14,7 @@ def errors(run: Run, changes: Iterable[KubeletChange]) -> Iterator[tuple[str, st
     """Yield the name and the error of each new worker that cannot connect to the server of kube-proxy's DaemonSet."""
     new = [change for change in changes if change.is_new and not change.target.node.is_controller]
     new = [change for change in new if "kube-proxy.service" not in change.target.texts]
-    if not new or run.nodes.listing_error or not steps.was_adopted(run.config["pki"]):
+    if not new or run.nodes.listing_error or not adopted.was_adopted(run.config["pki"]):
         return
     responses = run.transport.call([*run.cluster.controllers], "k8s_adoption.proxy_server").values()
     if not (url := next((str(response["server"]) for response in responses if isinstance(response, dict)), "")):

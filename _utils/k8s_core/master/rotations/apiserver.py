@@ -1,25 +1,24 @@
 """
-This module rotates the service-account issuer and the encryption keys.
+This module has the phases that rotate the service-account issuer and the encryption keys.
 
 Both rotations take the API servers through an intermediate configuration between the live one and the declared one.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
-from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.controllers.steps import Apply, Survey, options
+from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, refusal, warning
+from k8s_core.master.engine.step import Report, Run, Step, When, answer, phase, refusal, warning
 from k8s_core.master.pki import material, shared
-from k8s_core.master.workflows import deploy, pending
 from k8s_core.model.config import schema
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.operation import OperationKind
-from k8s_core.model.runs.request import Options, Request, command
+from k8s_core.model.runs.request import Options, command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
 
@@ -27,28 +26,22 @@ ISSUER, FINISH = "service-account-issuer", "Finish the rotation"
 STAGES = {"add": "Add the new key", "promote": "Encrypt with the new key", "drop": "Drop the old key"}
 
 
-def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
-    """Rotate the issuer of service-account tokens: all API servers accept the new issuer before any of them signs with it."""
-    yield Survey(pending=True)
-    yield pending.check(config, is_rotation=True, own=[f"flag {ISSUER}"])
-    yield from (IssueCertificates(), AwaitCertificates())
-    yield Plan("Rotate the issuer", lambda run: _issuer_steps(config, request, accepted_first(run)))
-
-
-def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Iterator[Step]:
-    if issuers:
-        yield BackUpFirst()
-        yield operations.begin(OperationKind.ISSUER, "rotation of the issuer", command(request, "rotate_issuer"))
-        yield from _api_servers(
-            "Accept the new issuer", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}}
-        )
-    if issuers and request.test:
+@phase("Accept the new issuer")
+def accept_issuer(run: Run) -> Iterator[Step]:
+    """Let all API servers accept the new issuer of service-account tokens, before any of them signs with it."""
+    if not (issuers := accepted_first(run)):
+        return
+    yield BackUpFirst()
+    yield operations.begin(OperationKind.ISSUER, "rotation of the issuer", command(run.request, "rotate_issuer"))
+    rollout = options(run.config, mode="automatic")
+    yield from _api_servers("Accept the new issuer", run.config, rollout, apiserver={"settings": {ISSUER: issuers}})
+    if run.test:
         message = "Not known yet: the rollout by which the new issuer signs. It begins when all API servers accept that one."
         yield Report("Sign with the new issuer", Result(message, Outcome.UNKNOWN))
-        return
-    yield from deploy.rollout(config)
-    if not request.test:
-        yield answer(FINISH, "The declared issuer signs service-account tokens.")
+        run.skips_rest = True
+
+
+report_issuer = When(lambda run: not run.test).then(answer(FINISH, "The declared issuer signs service-account tokens."))
 
 
 def accepted_first(run: Run) -> list[str]:
@@ -59,42 +52,41 @@ def accepted_first(run: Run) -> list[str]:
     not help, because they have no declared issuer in common. The controllers' responses only select among the issuers that the
     operator has declared.
     """
-    config, nodes = run.config, list(run.config["controllers"])
+    config, controllers = run.config, list(run.config["controllers"])
     declared = schema.listed(config["apiserver"]["settings"].get(ISSUER) or [])
     if len(declared) < 2:
         return []
-    responses = run.transport.call(nodes, "k8s_controller.issuers", config["conf_dir"])
+    responses = run.transport.call(controllers, "k8s_controller.issuers", config["conf_dir"])
     live = [issuers for issuers in responses.values() if issuers and isinstance(issuers, list)]
-    values = placeholders.values(config, nodes[0])
+    values = placeholders.values(config, controllers[0])
     accepted = [issuer for issuer in declared if all(placeholders.fill(issuer, values) in issuers for issuers in live)]
     return [] if declared[0] in accepted or not accepted else [*dict.fromkeys([*accepted, *declared])]
 
 
-def rotate_encryption(config: Config, request: Request) -> Iterator[Step]:
-    """Rotate the encryption keys: add the new keys everywhere, encrypt with them, rewrite all objects, and drop the old keys."""
-    yield Survey(pending=True)
-    yield pending.check(config, is_rotation=True, own=["file encryption.yaml"])
-    yield Plan("Rotate the encryption keys", lambda run: _encryption_steps(config, request, _live_encryption(run)))
-
-
-def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any]) -> Iterator[Step]:
+@phase("Rotate the encryption keys")
+def rotate_encryption(run: Run) -> Iterator[Step]:
+    """Add the new encryption keys everywhere, encrypt with them, rewrite all objects, and drop the old keys."""
+    config, request = run.config, run.request
+    responses = run.transport.call(config["controllers"], "k8s_encryption.live")
+    live: dict[str, Any] = {controller: responses.get(controller) for controller in config["controllers"]}
+    refresh = [RefreshBackupKeys()] if controllers_keep_keys(config) else []
     errors = {
-        node: ["its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not respond")]
-        for node, response in live.items()
+        controller: [
+            "its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not respond")
+        ]
+        for controller, response in live.items()
         if not (isinstance(response, dict) and response.get("serves"))
     }
     if errors:
         lines = [*messages.grouped(errors), "Keys are replaced only while all controllers serve; nothing was touched."]
         yield refusal("Check that all API servers are ready", "\n".join(lines))
-        return
-    plan = encryption_plan(config, dict(live))
+    plan = encryption_plan(config, live)
     if plan["fault"]:
         yield refusal("Check the encryption keys", f"{plan['fault']} Nothing was touched.")
-        return
     if plan["steps"]:
         yield BackUpFirst()
         yield operations.begin(OperationKind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
-    yield from (IssueCertificates(), AwaitCertificates(), *deploy.refresh_backup_keys(config))
+    yield from (IssueCertificates(), AwaitCertificates(), *refresh)
     if plan["notes"]:
         yield warning("Check for reused keys", *plan["notes"])
     for stage in plan["steps"]:
@@ -106,13 +98,11 @@ def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any])
                 STAGES[stage["step"]], config, rollout, encryption=stage["encryption"] or config["encryption"]
             )
     yield IssueCertificates("Stop distributing the old keys", dropped=True, existence=("", None))
-    yield from deploy.refresh_backup_keys(config)
+    yield from refresh
     if not plan["steps"]:
         yield answer(FINISH, "The encryption is as declared on every controller.")
-    else:
-        yield Plan(
-            FINISH, lambda run: [] if run.test else [answer(FINISH, "Stored objects are encrypted with the declared keys.")]
-        )
+    elif not run.test:
+        yield answer(FINISH, "Stored objects are encrypted with the declared keys.")
 
 
 def encryption_plan(config: Config, live: dict[str, Any]) -> dict[str, Any]:
@@ -120,19 +110,14 @@ def encryption_plan(config: Config, live: dict[str, Any]) -> dict[str, Any]:
     if errors := configuration.judged(live, material.key_names(config)) or configuration.differing(config["encryption"], live):
         return {"steps": [], "fault": "\n".join(errors), "notes": []}
     elsewhere = [resource for response in live.values() for resource in response.get("elsewhere") or []]
-    providers = {node: response["providers"] for node, response in live.items()}
+    providers = {controller: response["providers"] for controller, response in live.items()}
     notes = shared.former(config["pki"], *configuration.newly_writing(config["encryption"], providers))
     return {**configuration.plan(config["encryption"], providers, elsewhere), "notes": notes}
 
 
-def _live_encryption(run: Run) -> dict[str, Any]:
-    responses = run.transport.call(run.config["controllers"], "k8s_encryption.live")
-    return {node: responses.get(node) for node in run.config["controllers"]}
-
-
 def _api_servers(stage: str, config: Config, rollout: Options, **sections: Any) -> Iterator[Step]:
     """Yield the steps that rehearse intermediate settings, and apply them to one API server after another."""
-    nodes, interim = list(config["controllers"]), Options({**rollout.overrides, **sections})
-    yield Apply(f"{stage} in a rehearsal", nodes, ["rehearsal"], interim)
-    for node in nodes:
-        yield Apply(f"{stage} on {node}", [node], ["apiserver"], interim)
+    controllers, interim = list(config["controllers"]), Options({**rollout.overrides, **sections})
+    yield Apply(f"{stage} in a rehearsal", controllers, ["rehearsal"], interim)
+    for controller in controllers:
+        yield Apply(f"{stage} on {controller}", [controller], ["apiserver"], interim)

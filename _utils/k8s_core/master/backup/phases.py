@@ -1,0 +1,60 @@
+"""This module has the phases that take backups, keep their keys current, and read from them."""
+
+from collections.abc import Iterator
+
+from k8s_core.master.backup.objects import ExtractObjects
+from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackupKeys, controllers_keep_keys
+from k8s_core.master.controllers import phases as controllers
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.engine.step import Run, Step, phase
+from k8s_core.master.pki import eviction
+
+KEYS = "Update the keys of scheduled backups"
+
+
+def have_keys_on_controllers(run: Run) -> bool:
+    return controllers_keep_keys(run.config)
+
+
+@phase("Take a backup")
+def back_up(run: Run) -> Iterator[Step]:
+    """
+    Take a backup before a change of release or of etcd's members.
+
+    A command that ends with a rollout takes its own backup if it replaces a member itself.
+    """
+    config, cluster, plan = run.config, run.cluster, controllers.plan_of(run)
+    changed = eviction.changed_controllers(cluster.state, config["controllers"])
+    for_members = plan.membership.changes and (controllers.is_own_command(run) or changed and not run.backed_up)
+    if plan.serving and plan.mode == "automatic" and (for_members or planning.changes_release(config, cluster)):
+        lost = plan.membership.remove_first or {*plan.membership.replace} & {
+            *(cluster.state.get("members") or config["controllers"])
+        }
+        yield BackUpFirst(required=planning.is_healthy(cluster) and not lost)
+
+
+@phase(KEYS, when=lambda run: have_keys_on_controllers(run) and controllers.plan_of(run).installed)
+def add_new_keys(run: Run) -> Iterator[Step]:
+    """Give scheduled backups the new keys, before any controller uses one."""
+    yield RefreshBackupKeys(keys_only=True)
+
+
+@phase(KEYS, when=have_keys_on_controllers)
+def refresh_keys(run: Run) -> Iterator[Step]:
+    yield RefreshBackupKeys(keys_only=not controllers.is_automatic(run))
+
+
+@phase(KEYS, when=lambda run: have_keys_on_controllers(run) and not run.test)
+def refresh_keys_of_nodes(run: Run) -> Iterator[Step]:
+    """Update the keys once more, because they include the nodes' host directories."""
+    yield RefreshBackupKeys()
+
+
+@phase("Test the backup")
+def drill(run: Run) -> Iterator[Step]:
+    yield ProveBackup(source=run.request.source.get("file", ""))
+
+
+@phase("Extract the objects")
+def extract(run: Run) -> Iterator[Step]:
+    yield ExtractObjects("Extract the objects", run.request.source["file"], run.request.selection)

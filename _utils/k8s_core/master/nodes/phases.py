@@ -1,0 +1,290 @@
+"""This module has the phases of a rollout that concern the nodes: the workers, and the kubelets of controllers."""
+
+from collections.abc import Collection, Iterator
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers import phases as controllers
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.engine.step import Phase, Run, Step, phase, refusal, warning
+from k8s_core.master.nodes import (
+    cni,
+    credentials,
+    drain,
+    endpoint,
+    gaps,
+    inventory,
+    registration,
+    removal,
+    renewal,
+    roll,
+    rollback,
+    update,
+    validation,
+)
+from k8s_core.master.nodes import work as node_work
+from k8s_core.master.nodes.inventory import SurveyNodes
+from k8s_core.master.nodes.manual import RenewWorkers
+from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.master.nodes.work import NodeWork
+from k8s_core.master.pki import links
+from k8s_core.master.pki import workers as shares
+from k8s_core.master.state import node_notes
+from k8s_core.model.checks import upgrade
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import workers
+from k8s_core.model.config.schema import API, PILLAR
+from k8s_core.model.nodes import handover
+from k8s_core.model.nodes.inventory import NodeKind
+from k8s_core.model.runs.request import command
+
+FORMER = "Check the nodes of former controllers"
+
+
+def exist(run: Run) -> bool:
+    return inventory.has_nodes(run.config) or node_notes.exist(run.declaration.record_dir(run.request.cluster))
+
+
+def are_deployed(run: Run) -> bool:
+    """Tell whether this run changes the release and configuration of kubelets. Other runs only keep the nodes connected."""
+    return exist(run) and controllers.is_own_command(run) and controllers.is_automatic(run)
+
+
+@phase("Check the nodes' declaration")
+def check_declaration(run: Run) -> Iterator[Step]:
+    """Refuse what is wrong with the declared nodes, or with the confirmation of a removal."""
+    links.refuse_foreign(run.config["pki"], workers.declared(run.config))
+    if run.request.remove or run.request.confirm:
+        run.nodes = inventory.read(run)
+    if errors := [*filter(None, [_declaration_error(run), *inventory.name_errors(run.config), *removal.argument_errors(run)])]:
+        yield refusal("Check the nodes", "\n".join(errors))
+
+
+def _declaration_error(run: Run) -> str:
+    """Return what is wrong with the declared nodes before anything is touched, or ""."""
+    config, cluster = run.config, run.cluster
+    if not workers.declared(config) or planning.mode(config, run.request.scheduled) != "automatic":
+        return ""
+    if not config["pki"]["authorities"]["kubernetes"]["managed"]:
+        return (
+            f"{PILLAR}:pki:authorities:kubernetes: the master lacks this CA's key, so it cannot issue the certificates of "
+            'declared nodes. docs/workers.md has the manual steps ("With a CA that you brought").'
+        )
+    release, ignore = inventory.release(run), config["rollout"]["ignore"]
+    relation = upgrade.kubelet_skew(release, str(planning.target_releases(config, cluster)[API]))
+    if relation and "kubelet-skew" not in ignore:
+        return f"{PILLAR}:worker:release: {release} is {relation}. {override(run, 'kubelet-skew')}"
+    return ""
+
+
+@phase(roll.PREFLIGHT, when=lambda run: inventory.has_nodes(run.config))
+def preflight(run: Run) -> Iterator[Step]:
+    """
+    Run the nodes' preflight before the control plane changes. The preflight runs again before the nodes change.
+
+    A repair of the control plane and a renewal skip this early check, because no node may block them.
+    """
+    config, cluster = run.config, run.cluster
+    plan = planning.rollout(config, cluster)
+    is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
+    is_repair = is_repair or any(status.get("stopped") for status in cluster.controllers.values())
+    is_converged = len(plan.converged) == len(config["controllers"])
+    if is_repair or run.request.is_renewal or "nodes" in config["rollout"]["ignore"] or is_converged:
+        return
+    yield SurveyNodes()
+    if run.nodes.listing_error:  # the rollout may be what lets the API list them again
+        return
+    work, ending = node_work.plan(run, is_early=True), "Nothing was changed, not even the control plane."
+    if errors := [*work.errors, *_departure(run, plan.membership.leaving).errors(run)]:
+        yield roll.refuse([*dict.fromkeys(errors)], f"{ending} {override(run, 'nodes')}")
+    elif not run.test:
+        yield from validation.steps(work.tasks, True, ending)
+
+
+def _have_leaving_controllers(run: Run) -> bool:
+    plan = controllers.plan_of(run)
+    is_by_hand = controllers.is_own_command(run) and not run.request.scheduled
+    return is_by_hand and plan.serving and bool(plan.membership.leaving) and inventory.has_nodes(run.config)
+
+
+@phase("Remove the kubelets of former controllers", when=_have_leaving_controllers)
+def remove_from_former_controllers(run: Run) -> Iterator[Step]:
+    """Drain and remove the kubelets of former controllers, while their own API servers still serve them."""
+    yield SurveyNodes()
+    yield from _departure(run, controllers.plan_of(run).membership.leaving).steps(run)
+
+
+def _departure(run: Run, leaving: Collection[str]) -> Roll:
+    return removal.roll(run, [node for node in run.nodes.of(NodeKind.LEAVING) if node.id in leaving and not node.error])
+
+
+@phase(renewal.TITLE, when=exist)
+def renew_certificates(run: Run) -> Iterator[Step]:
+    """Survey the nodes, and renew their certificates. No node can fail these steps."""
+    yield SurveyNodes()
+    if not run.results[-1].passed:  # after a failed rollout, each step is tried
+        return
+    yield from renewal.steps(run)
+    if run.cluster.has_workers and not run.cluster.unsynced and any(not node.machine for node in run.nodes.of(NodeKind.MANUAL)):
+        yield RenewWorkers()
+
+
+@phase("Keep the nodes connected", when=lambda run: exist(run) and not are_deployed(run))
+def keep_connected(run: Run) -> Iterator[Step]:
+    """Update only the nodes' credentials."""
+    due = credentials.due(run, is_deploy=False)
+    yield from credentials.reconnect(run, due.reconnections)
+    if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(NodeKind.MANUAL):
+        yield roll.Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares)
+    yield from due.restarts.steps(run)
+
+
+@phase("Plan the update of the nodes")
+def plan(run: Run) -> Iterator[Step]:
+    """Decide what is due on the nodes, and write their files on the master."""
+    if run.nodes.listing_error and not run.test:
+        raise FormulaError(run.nodes.listing_error)
+    work = run.keep(node_work.plan(run))
+    if not run.test:
+        # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
+        managed = {*shares.managed(run.config["pki"])} if work.errors else ()
+        # A postponed node has passed no preflight, so its certificate must not get an address that may be mistyped.
+        members = [node for node in work.machines if node.name not in work.postponed]
+        yield update.IssueNodeFiles(members=[node for node in members if not work.errors or node.id in managed])
+
+
+@phase("Reconnect the nodes")
+def recover(run: Run) -> Iterator[Step]:
+    """Reconnect the nodes that are cut off, even if the preflight has failed. Then clear away what would block an update."""
+    work, reconnections = run.kept(NodeWork), credentials.due(run, is_deploy=True).reconnections
+    renamed, rollbacks = [run.nodes[name] for name in removal.renamed(run)], rollback.roll(work.updates.tasks)
+    yield from credentials.reconnect(run, reconnections)
+    if work.errors:
+        yield roll.refuse(work.errors)
+    yield from removal.roll(run, renamed).steps(run)
+    if rollbacks.tasks and not run.test:
+        yield from rollbacks.steps(run)
+    if (reconnections.tasks or renamed or rollbacks.tasks) and not run.test:
+        yield SurveyNodes()
+
+
+@phase("Prepare the machines")
+def prepare_machines(run: Run) -> Iterator[Step]:
+    """Prepare all machines, so that each has its binaries before any kubelet restarts."""
+    work = run.kept(NodeWork)
+    names = {node.name for node in work.machines}
+    yield from node_work.prepare(run, [node for node in run.nodes if node.name in names])
+    if run.nodes is not work.survey:  # only a new survey has the version of a runtime that was just installed
+        work = run.keep(node_work.plan(run))
+    if work.errors:
+        yield roll.refuse(work.errors)
+
+
+@phase(validation.TITLE)
+def check_files(run: Run) -> Iterator[Step]:
+    work = run.kept(NodeWork)
+    yield from validation.steps(work.tasks, run.test)
+    yield from (*_name_lost_settings(work), *_name_replaced_edits(run, work))
+
+
+def _name_lost_settings(work: NodeWork) -> Iterator[Step]:
+    """
+    Warn about the settings that the kubelets of other installers lose when they are taken over.
+
+    If ``rollout:adopt`` was set from the start, the operator has not seen the refusal that lists these settings.
+    """
+    members = [task.node for task in work.updates.tasks]
+    reports = {
+        node.name: handover.report(node.target, node.machine)
+        for node in members
+        if node.target and node.machine and node.machine["foreign"]
+    }
+    if lines := by_reason({name: f"its kubelet is replaced. {text.rstrip()}" for name, text in reports.items() if text}):
+        yield warning("Name the settings that are not kept", *lines)
+
+
+def _name_replaced_edits(run: Run, work: NodeWork) -> Iterator[Step]:
+    """Warn about the files that somebody has edited on a node, and that its update replaces."""
+    verb = "would replace" if run.test else "replaces"
+    edits = [(task.name, path) for task in work.updates.tasks if task.node.machine for path in task.node.machine["edited"]]
+    if lines := by_reason(
+        (name, f"{path} was edited on the machine. Its update {verb} it, and keeps a copy as {path}{node_schema.EDITED}.")
+        for name, path in edits
+    ):
+        yield warning("Name the edited files", *lines)
+
+
+@phase("Bring the Nodes into service")
+def put_into_service(run: Run) -> Iterator[Step]:
+    """Uncordon, label and admit the nodes that need no change for that, since the pods of the next drain need the room."""
+    work = run.kept(NodeWork)
+    held = {*work.postponed, *(task.name for task in work.tainting.tasks)}
+    yield from drain.uncordon_leftovers(run, but={*held, *(task.name for task in work.updates.tasks if task.drains)})
+    if unmarked := [node for node in work.machines if node.name not in held and registration.is_unmarked(run, node)]:
+        yield registration.MarkNodes(members=unmarked)
+    # These nodes already have the declared files. If they cannot start a pod, no other node gets these files.
+    yield from registration.admit(work.to_admit(is_changing=False), bool(work.tasks) or not run.request.scheduled)
+
+
+@phase("Install the new nodes")
+def install(run: Run) -> Iterator[Step]:
+    return run.kept(NodeWork).installation.steps(run)
+
+
+@phase("Update the nodes")
+def update_kubelets(run: Run) -> Iterator[Step]:
+    work = run.kept(NodeWork)
+    yield from work.updates.steps(run)
+    yield from work.tainting.steps(run)
+
+
+@phase("Update the nodes' credentials")
+def update_credentials(run: Run) -> Iterator[Step]:
+    yield from credentials.due(run, is_deploy=True).restarts.steps(run)
+    if not run.test:  # for a certificate that has got another address, while the other files have stayed the same
+        yield from renewal.steps(run)
+
+
+@phase("Check the nodes that earlier runs have left")
+def recheck(run: Run) -> Iterator[Step]:
+    """Admit the nodes that an update has mended, close the trials of those that work again, and name the postponed ones."""
+    work = run.kept(NodeWork)
+    yield from registration.admit(work.to_admit(is_changing=True), is_required=not run.request.scheduled)
+    if any(node.trials and not node.minion for node in run.nodes):
+        inventory.find_controllers(run)
+    yield from roll.recheck_all(run, run.nodes, but=cni.PluginUpdate.name)
+    if work.postponed:
+        advice = f"Next: `{command(run.request, 'deploy')}`"
+        lines = by_reason({name: f"not updated, as {reason}. {advice}" for name, reason in work.postponed.items()})
+        yield warning("Leave nodes to a deploy", *lines, pending=f"has not updated {some(work.postponed)}")
+
+
+remove = Phase(removal.TITLE, removal.steps)
+update_cni_plugins = Phase("Update the CNI plugins", cni.steps)
+
+
+@phase(gaps.TITLE)
+def report_gaps(run: Run) -> Iterator[Step]:
+    work = run.kept(NodeWork)
+    # What the survey has found may have been mended since, or may only have followed a restart of the API servers.
+    if run.has_reached_nodes and gaps.troubled(run, work.registering):
+        yield SurveyNodes()
+    yield from gaps.steps(run, work.registering, work.changing)
+
+
+def _have_lost_controllers(run: Run) -> bool:
+    return bool(endpoint.vacated(run) or planning.replaced(run.config, run.cluster)) and not (run.test or run.request.scheduled)
+
+
+@phase(FORMER, when=_have_lost_controllers)
+def check_after_member_change(run: Run) -> Iterator[Step]:
+    inventory.list_objects(run, run.nodes)
+    without_kubelet = endpoint.controllers_without_kubelet(run.config, run.nodes, planning.replaced(run.config, run.cluster))
+    if texts := [*endpoint.left_behind(run, endpoint.vacated(run)), *filter(None, [without_kubelet])]:
+        yield warning(FORMER, *texts)
+
+
+@phase("")
+def verdict(run: Run) -> Iterator[Step]:
+    """Fail a deploy or a renewal for what it could not do on single nodes."""
+    yield from (*renewal.verdict(run), *gaps.verdict(run))

@@ -1,0 +1,1 @@
+"""This package has the master's checks that can refuse a workflow before its first disruptive step."""
