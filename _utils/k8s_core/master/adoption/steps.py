@@ -149,7 +149,7 @@ class RemovePredecessors(Step):
     """
 
     sources: Mapping[str, Mapping[str, str]] = field(repr=False)
-    part, changes_nodes = "adoption", True
+    part, changes_machines = "adoption", True
 
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]

@@ -135,7 +135,7 @@ class ControllersStep(RestoreStep):
     """Serves as the base of the restore steps that change controllers."""
 
     controllers: Sequence[str]
-    changes_nodes = True
+    changes_machines = True
 
     def changed(self, message: str, controllers: Sequence[str]) -> Result:
         return Result(f"{message} {', '.join(controllers)}.", changes=dict.fromkeys(controllers, self.title))
@@ -261,7 +261,7 @@ class AbandonRestore(RestoreStep):
 
     states: States
     forward: bool
-    changes_nodes = True
+    changes_machines = True
 
     def execute(self, run: Run) -> Result:
         controllers = [controller for controller, state in self.states.items() if state.get("step")]

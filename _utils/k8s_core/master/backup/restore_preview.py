@@ -74,7 +74,7 @@ class UnpackCertificates(OpenBackup):
 class InstallBinaries(Apply):
     """Installs the declared releases. No running component changes, so the controllers need not report their health again."""
 
-    changes_nodes = False
+    changes_machines = False
 
 
 @dataclass(frozen=True)

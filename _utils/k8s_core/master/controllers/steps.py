@@ -104,7 +104,7 @@ class Apply(Step):
     sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
     options: Options = field(default_factory=Options)
     prefix: ClassVar[str] = f"{FORMULA}."
-    part, activity, changes_nodes = "control plane", "finish the state run", True
+    part, activity, changes_machines = "control plane", "finish the state run", True
 
     @property
     def minions(self) -> Sequence[str]:
@@ -164,7 +164,7 @@ class StartAll(Step):
 
     title: str = "Start all controllers"
     part = "control plane"
-    changes_nodes = True
+    changes_machines = True
 
     def execute(self, run: Run) -> Result:
         minions = list(run.config["controllers"])

@@ -24,7 +24,7 @@ class Repair(Step):
     controller: str
     function: str
     part = "repair"
-    changes_nodes = True
+    changes_machines = True
 
     def execute(self, run: Run) -> Result:
         if run.test:

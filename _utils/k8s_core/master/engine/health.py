@@ -12,12 +12,12 @@ HEALTH_S = 20  # a short timeout, because the result is needed only for the reco
 
 def complete(run: Run) -> None:
     """Fetch the health of the controllers that have not reported it since they were last changed."""
-    nodes = [node for node in run.cluster.controllers if node not in run.health]
-    note(run, run.transport.call(nodes, "k8s_controller.health", give_up=Deadline(HEALTH_S).is_over))
+    controllers = [controller for controller in run.cluster.controllers if controller not in run.health]
+    note(run, run.transport.call(controllers, "k8s_controller.health", give_up=Deadline(HEALTH_S).is_over))
 
 
 def note(run: Run, responses: Mapping[str, Any]) -> None:
     """Store the well-formed health reports among ``responses`` in ``run.health``."""
-    for node, health in responses.items():
+    for controller, health in responses.items():
         if isinstance(health, dict) and "serving" in health and isinstance(health.get("certificates"), dict):
-            run.health[node] = cast(Health, health)
+            run.health[controller] = cast(Health, health)

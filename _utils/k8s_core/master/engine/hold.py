@@ -73,12 +73,12 @@ def conclude(run: Run, outcome: Outcome, before: Holds) -> None:
     if not _applies(run):
         return
     if request.scheduled:
-        if outcome is Outcome.STOPPED and run.has_reached_nodes:
+        if outcome is Outcome.STOPPED and run.has_reached_machines:
             _write(_path(run), {**_entry(run), **before})
     elif outcome in (Outcome.OK, Outcome.PAUSED) or run.is_complete:
         others = {name: began for name, began in before.items() if name not in _entry(run)}
         _write(_path(run), {} if request.workflow in ROLLOUTS else others)
-    elif not (run.has_reached_nodes or run.interrupted()):
+    elif not (run.has_reached_machines or run.interrupted()):
         _write(_path(run), before)
 
 

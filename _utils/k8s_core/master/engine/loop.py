@@ -63,7 +63,7 @@ def run(workflow: Phases, request: Request, declaration: Declaration, reporter: 
         transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
         stack.callback(transport.close)
         context = Run(request, config, declaration, transport, stop_requested, reporter.note, lambda: flush(config))
-        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested(), bool(context.outage))
+        transport.on_wait = lambda minions, activity: reporter.waiting(minions, activity, stop_requested(), bool(context.outage))
         stack.enter_context(context.cleanup)
         outcome = perform(workflow, context, reporter)
         with suppress(CommandExecutionError, OSError):  # an error here must not hide the result of the run
@@ -198,8 +198,8 @@ def _titles(phases: Iterable[Phase | When | Step], run: Run) -> Iterator[str]:
 def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
     run.upcoming = [title for title in run.upcoming if title != step.title]
     observer.started(step)
-    if step.changes_nodes and not run.test:
-        run.has_reached_nodes = True
+    if step.changes_machines and not run.test:
+        run.has_reached_machines = True
         run.health.clear()
     try:
         result = step.attempt(run)

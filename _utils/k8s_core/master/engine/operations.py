@@ -240,7 +240,7 @@ def _is_ended_by(operation: Operation, request: Request) -> bool:
 
 
 def _notes(run: Run) -> dict[str, restore.RestoreNote]:
-    return {node: status.get("restore", {}) for node, status in run.cluster.controllers.items()}
+    return {controller: status.get("restore", {}) for controller, status in run.cluster.controllers.items()}
 
 
 def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.RestoreNote]) -> Iterator[Operation]:
@@ -270,9 +270,11 @@ def _orphans(run: Run, notes: Mapping[str, restore.RestoreNote]) -> Iterator[Ope
     names = {note["name"] for note in notes.values() if restore.is_held(note)}
     plan = restoring.plan(run.config["backups"]["sets"]) if names else {}
     for name in sorted(names - {plan["name"]} if plan.get("state") == restoring.BEGUN else names):
-        nodes = ", ".join(node for node, note in notes.items() if note.get("name") == name and restore.is_held(note))
+        controllers = ", ".join(
+            controller for controller, note in notes.items() if note.get("name") == name and restore.is_held(note)
+        )
         resume = abandon_command(run.request, OperationKind.RESTORE)
-        yield Operation(OperationKind.RESTORE, f"restore {name} on {nodes}", resume, name, data={"resumable": False})
+        yield Operation(OperationKind.RESTORE, f"restore {name} on {controllers}", resume, name, data={"resumable": False})
 
 
 def _adoptions(run: Run) -> Iterator[Operation]:

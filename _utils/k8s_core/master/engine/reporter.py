@@ -53,7 +53,7 @@ class Reporter(Observer):
         self._heading = f"{what} {jid}{cluster}, all times UTC. Ctrl-C stops it after the current step."
         self._path: str | None = None  # of record and log, without the suffix
         self._step, self._began, self._spoke = Step(""), 0.0, time.monotonic()
-        self._doing: dict[str, str] = {}  # by node: the component and step that it last reported
+        self._doing: dict[str, str] = {}  # by minion: the component and step that it last reported
         self._waited = self._stopping = False
         self._debt = 0  # the size of the last save, minus BYTES_PER_LINE for each line since
         self._saved_at = time.monotonic()
@@ -112,10 +112,12 @@ class Reporter(Observer):
     def started(self, step: Step) -> None:
         self._step, self._began, self._doing = step, time.time(), {}
         self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"
-        nodes = step.minions
-        self._recorder.add_machines(nodes)
+        minions = step.minions
+        self._recorder.add_machines(minions)
         if step.listed:
-            self._line(f"{step.title}: starts" + (f" on {', '.join(nodes)}" if len(nodes) > 1 else ""), shown=step.changes_nodes)
+            self._line(
+                f"{step.title}: starts" + (f" on {', '.join(minions)}" if len(minions) > 1 else ""), shown=step.changes_machines
+            )
 
     def ended(self, step: Step, result: Result) -> None:
         if not step.listed and result.passed:
@@ -125,7 +127,7 @@ class Reporter(Observer):
         self.results.append((step, result, now - self._began))
         is_note = isinstance(step, Report) and step.prominent
         text, took = _ending(result), "" if is_note else f" ({now - self._began:.1f} s)"
-        shown = step.changes_nodes or bool(result.changes) or is_note
+        shown = step.changes_machines or bool(result.changes) or is_note
         detail = result.message if result.passed and text != result.message else ""
         self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail)
 
@@ -140,28 +142,28 @@ class Reporter(Observer):
             text for text in warnings if all(text not in failure["said"] for failure in self.record["failures"])
         ]
 
-    def progress(self, node: str, event: Mapping[str, Any]) -> None:
+    def progress(self, minion: str, event: Mapping[str, Any]) -> None:
         """Record and print a minion's progress event."""
-        self._recorder.add_machines([node])
-        if self._recorder.progress(node, event, time.time()):
+        self._recorder.add_machines([minion])
+        if self._recorder.progress(minion, event, time.time()):
             step, text = word(event.get("step")), " ".join(str(event.get("said") or "").split())[:MAX_LINE_CHARS]
             (name, text), component, detail = describe(step, text), event["component"], ""
             if step in ("go_back", "failed") or event.get("result") == "failed":  # the summary has the reason
                 text, detail = label(word(event.get("result") or "returning to the last good generation")), text
-            self._doing[node] = "" if "result" in event or "seconds" in event else f" ({component}: {name})"
-            self._line(f"{component:<23}  {name:<9}  {text}".rstrip(), node, detail=detail)
+            self._doing[minion] = "" if "result" in event or "seconds" in event else f" ({component}: {name})"
+            self._line(f"{component:<23}  {name:<9}  {text}".rstrip(), minion, detail=detail)
 
     def note(self, text: str) -> None:
         self._line(text)
 
-    def waiting(self, nodes: Sequence[str], activity: str, stopping: bool, outage: bool = False) -> None:
+    def waiting(self, minions: Sequence[str], activity: str, stopping: bool, outage: bool = False) -> None:
         """Acknowledge a request to stop, or print what the run is waiting for if it has been quiet for a while."""
         if stopping and not self._stopping:
             self._stopping = True
             self._warn(f"stopping: {'the API servers are started first' if outage else STOPPING}")
-        elif nodes and time.monotonic() - self._spoke > QUIET_S:
-            doing, title = [self._doing.get(node, "") for node in nodes], self._step.title
-            awaited = ", ".join(map("".join, zip(nodes, doing, strict=True)))
+        elif minions and time.monotonic() - self._spoke > QUIET_S:
+            doing, title = [self._doing.get(minion, "") for minion in minions], self._step.title
+            awaited = ", ".join(map("".join, zip(minions, doing, strict=True)))
             awaited += "" if any(doing) else f" to {activity or self._step.activity}"
             self.record["awaits"] = f"{title} (since {terminal.time_of_day(self._began)}); waiting for {awaited}"
             self._line(f"{title}: after {time.time() - self._began:.0f} s, waiting for {awaited}")
@@ -171,13 +173,13 @@ class Reporter(Observer):
         record = self.record
         surveyed = run.cluster.controllers or run.cluster.unsynced or run.cluster.errors
         record["nodes"] = [*dict.fromkeys([*(run.config["controllers"] if surveyed else ()), *record["nodes"]])]
-        record["certificates"] = {node: expiry.judged(health["certificates"]) for node, health in run.health.items()}
+        record["certificates"] = {minion: expiry.judged(health["certificates"]) for minion, health in run.health.items()}
         with suppress(OSError, ValueError):
             record["certificates"]["master"] = master_certificates(run.config["pki"]["directory"])
         self._recorder.end(outcome, time.time())
         if record["result"] in ("failed", "stopped") and outcome is not Outcome.UNCONFIRMED and not run.test:
-            serving = {node: run.health[node]["serving"] for node in record["nodes"] if node in run.health}
-            record["api_down"] = [] if True in serving.values() else [node for node in serving if serving[node] is False]
+            serving = {minion: run.health[minion]["serving"] for minion in record["nodes"] if minion in run.health}
+            record["api_down"] = [] if True in serving.values() else [minion for minion in serving if serving[minion] is False]
         self._save()
 
     def append_to_log(self, text: str) -> None:

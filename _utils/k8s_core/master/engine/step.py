@@ -63,7 +63,7 @@ class Run:
     fallback: "Phases" = ()  # if the run fails, each of their steps is tried before ``undo``
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
-    has_reached_nodes: bool = False  # a step that may change a node has begun
+    has_reached_machines: bool = False  # a step that may change a machine has begun
     results: list[Result] = field(default_factory=list)  # of the steps so far
     upcoming: list[str] = field(default_factory=list)  # the titles of the steps that the present phase is known to have left
     skips_rest: bool = False  # the present phase is the last one, and the run succeeds with it
@@ -112,15 +112,15 @@ class Run:
         declared = clusters.foreign_machines(self.declaration.stored, self.request.cluster) if self.request.cluster else ()
         return [minion for minion in minions if minion in declared or links.other_cluster(self.config["pki"], minion)]
 
-    def call(self, node: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
+    def call(self, minion: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
         """
         Call a function on one minion, and return its response.
 
         Raises FormulaError if the response is not of the ``expected`` type, because Salt returns an error as text.
         """
-        response = self.transport.call([node], function, *arguments, **keywords).get(node)
+        response = self.transport.call([minion], function, *arguments, **keywords).get(minion)
         if not isinstance(response, expected):
-            raise FormulaError(f"{node}: {error_of(response)}")
+            raise FormulaError(f"{minion}: {error_of(response)}")
         return response
 
 
@@ -136,9 +136,9 @@ class Step:
     title: str  # what it does, in the imperative
     on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
     part: ClassVar[str] = ""  # what a failure is about, for its heading
-    activity: ClassVar[str] = "respond"  # completes "waiting for NODE to"
+    activity: ClassVar[str] = "respond"  # completes "waiting for MINION to"
     expected_errors: ClassVar[tuple[type[Exception], ...]] = ()  # beside FormulaError and OSError
-    changes_nodes: ClassVar[bool] = False  # if True, the start of the step is printed, too
+    changes_machines: ClassVar[bool] = False  # if True, the start of the step is printed, too
     listed: ClassVar[bool] = True  # False for bookkeeping that tells the operator nothing
 
     @property

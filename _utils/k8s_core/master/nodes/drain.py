@@ -110,7 +110,7 @@ class Drain(Step):
     names: Sequence[str]
     harm: str  # what the action does to pods that stay; see ``Action.without_drain``
     waiting: Sequence[str] = ()  # nodes that must not get the drained pods, and are cordoned, too
-    part, changes_nodes = "drain", True
+    part, changes_machines = "drain", True
 
     @property
     def concerns(self) -> str:

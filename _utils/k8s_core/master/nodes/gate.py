@@ -254,7 +254,7 @@ class AwaitWorkloads(Step):
     action: str
     members: Sequence[Node]
     is_required: bool = True  # False: it waits only briefly, and warns
-    part, changes_nodes = "drain", True
+    part, changes_machines = "drain", True
 
     @property
     def concerns(self) -> str:

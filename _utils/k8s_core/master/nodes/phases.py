@@ -267,7 +267,7 @@ update_cni_plugins = Phase("Update the CNI plugins", cni.steps)
 def report_gaps(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
     # What the survey has found may have been mended since, or may only have followed a restart of the API servers.
-    if run.has_reached_nodes and gaps.troubled(run, work.registering):
+    if run.has_reached_machines and gaps.troubled(run, work.registering):
         yield SurveyNodes()
     yield from gaps.steps(run, work.registering, work.changing)
 

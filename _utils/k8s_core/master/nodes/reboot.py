@@ -146,7 +146,7 @@ class RebootStep(Step):
 class Reboot(RebootStep):
     """Reboots a machine, and waits until it is back with a new boot ID."""
 
-    changes_nodes = True
+    changes_machines = True
 
     def execute(self, run: Run) -> Result:
         node = self.node
@@ -180,7 +180,7 @@ class Reboot(RebootStep):
 class Recover(RebootStep):
     """Waits for the machine at which an earlier run ended, and starts its components if it has not rebooted."""
 
-    changes_nodes = True
+    changes_machines = True
 
     def execute(self, run: Run) -> Result:
         if run.test:

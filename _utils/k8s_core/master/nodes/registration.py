@@ -97,7 +97,7 @@ class Admit(Step):
 
     members: Sequence[Node]
     is_required: bool
-    part, changes_nodes = "nodes", True
+    part, changes_machines = "nodes", True
 
     def execute(self, run: Run) -> Result:
         names = [node.name for node in self.members]
@@ -184,7 +184,7 @@ class CheckReconnected(Step):
     """
 
     members: Sequence[Node]
-    part, changes_nodes = "nodes", True
+    part, changes_machines = "nodes", True
 
     def execute(self, run: Run) -> Result:
         obstacles = {node.name: "" for node in self.members if node.name not in run.stranded}

@@ -137,7 +137,7 @@ class RemoveNode(Step):
 
     node: Node
     successor: str
-    part, changes_nodes = "nodes", True
+    part, changes_machines = "nodes", True
 
     def execute(self, run: Run) -> Result:
         node, name = self.node, self.node.name

@@ -71,7 +71,7 @@ class RenewNodes(Step):
     """Gives nodes their new certificate and key. A failure is only a warning here, so that it holds up no other node."""
 
     members: Sequence[Node]
-    part, activity, changes_nodes = "nodes", "install its certificate", True
+    part, activity, changes_machines = "nodes", "install its certificate", True
 
     def execute(self, run: Run) -> Result:
         errors = {} if run.test else self._deliver(run)

@@ -342,7 +342,7 @@ class PassGate(Step):
     roll: Roll
     batch: Batch
     alone: Sequence[str] = ()  # drained nodes whose pods have nowhere else to go
-    part, activity, changes_nodes = "nodes", "pass the gate", True
+    part, activity, changes_machines = "nodes", "pass the gate", True
 
     def execute(self, run: Run) -> Result:
         roll, action, began = self.roll, self.roll.action, time.monotonic()
@@ -452,7 +452,7 @@ class Recheck(Step):
     members: Sequence[Node]
     timeout_s: float
     is_required: bool
-    part, activity, changes_nodes = "nodes", "pass the gate", True
+    part, activity, changes_machines = "nodes", "pass the gate", True
 
     def execute(self, run: Run) -> Result:
         verdicts = gate.wait(run, self.action, self.members, self.timeout_s)

@@ -262,7 +262,7 @@ class FetchBinaries(Step):
     """Lets the nodes download and verify the programs that they lack."""
 
     members: Sequence[Node]
-    part, activity, changes_nodes = "nodes", "download", True
+    part, activity, changes_machines = "nodes", "download", True
 
     def execute(self, run: Run) -> Result:
         groups: dict[object, list[Node]] = {}
