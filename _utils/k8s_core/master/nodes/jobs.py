@@ -26,15 +26,13 @@ def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
 
     Raises FormulaError if no controller has a result.
     """
-    errors = {}
-    for node in run.config["controllers"]:
-        if node not in run.cluster.unsynced:
-            response = run.transport.call(
-                [node], f"k8s_node.{function}", *arguments, activity=ACTIVITIES.get(function, "ask the API")
-            ).get(node)
+    errors, activity = {}, ACTIVITIES.get(function, "ask the API")
+    for controller in run.config["controllers"]:
+        if controller not in run.cluster.unsynced:
+            response = run.transport.call([controller], f"k8s_node.{function}", *arguments, activity=activity).get(controller)
             if isinstance(response, dict):
                 return response
-            errors[node] = [error_of(response)]
+            errors[controller] = [error_of(response)]
     raise FormulaError("\n".join(messages.grouped(errors)))
 
 

@@ -143,7 +143,7 @@ def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]
     """
     pki, addresses = run.config["pki"], workers.addresses(run.config["pki"])
     places = {name: (addresses[name], _port(f"{workers.share(pki, name)}/kubelet.yaml")) for name in names}
-    responses = (run.transport.call([node], "k8s_controller.kubelets", places).get(node) for node in run.config["controllers"])
+    responses = (run.transport.call([name], "k8s_controller.kubelets", places).get(name) for name in run.config["controllers"])
     served = next((response for response in responses if isinstance(response, dict)), {})
     silent, outdated = [name for name in names if not isinstance(served.get(name), dict)], []
     for name in (name for name in names if name not in silent):

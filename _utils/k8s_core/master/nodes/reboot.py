@@ -51,19 +51,19 @@ class RebootProgress:
 
     @property
     def remaining(self) -> list[str]:
-        return [node for node in self.nodes if node not in self.done]
+        return [minion for minion in self.nodes if minion not in self.done]
 
     @property
     def interrupted(self) -> list[str]:
         """Return the machines that were told to reboot and are not done yet."""
-        return [node for node in self.remaining if node in self.boot_ids]
+        return [minion for minion in self.remaining if minion in self.boot_ids]
 
     def is_stale(self, now: float) -> bool:
         return not operation.is_fresh(max(self.times.values(), default=0), now)
 
-    def when(self, node: str) -> str:
+    def when(self, minion: str) -> str:
         """Return a machine's name for a message, with the time of its reboot if that is known."""
-        return f"{node} ({clock.timestamp(self.times[node])})" if node in self.times else node
+        return f"{minion} ({clock.timestamp(self.times[minion])})" if minion in self.times else minion
 
 
 def selection(request: Request) -> RebootSelection:
@@ -86,7 +86,7 @@ class CheckRestartable(Step):
     def execute(self, run: Run) -> Result:
         names = list(run.config["controllers"])
         responses = dict.fromkeys(names, "no response") | run.transport.call(names, "k8s_reboot.problems")
-        problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
+        problems = {minion: response if isinstance(response, list) else [str(response)] for minion, response in responses.items()}
         if errors := messages.grouped(problems):
             raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
         return Result("Passed.")
@@ -103,7 +103,7 @@ class ApplyOwn(jobs.ApplyOnNodes):
 class RebootStep(Step):
     """Is the base class of the steps that concern one machine of a rolling reboot."""
 
-    node: str
+    minion: str
     progress: RebootProgress
     part = "reboot"
 
@@ -117,27 +117,27 @@ class RebootStep(Step):
         deadline = run.deadline(timeout_s)
         for _ in deadline.attempts(POLL_S):
             # The transport would skip a minion that it knows as silent, and wait long for a minion that it knows as alive.
-            transport.silent.discard(self.node)
-            transport.alive.discard(self.node)
+            transport.silent.discard(self.minion)
+            transport.alive.discard(self.minion)
             contact_s = max(CONTACT_S, transport.opts.get("timeout", 0) / 3)  # or a slow minion would never count as back
             responses = transport.call(
-                [self.node], "k8s_reboot.status", activity="boot", timeout_s=contact_s, give_up=deadline.is_over
+                [self.minion], "k8s_reboot.status", activity="boot", timeout_s=contact_s, give_up=deadline.is_over
             )
-            response = responses.get(self.node)
+            response = responses.get(self.minion)
             if isinstance(response, dict) and not response["pending"]:
                 break
         else:
-            transport.silent.add(self.node)
+            transport.silent.add(self.minion)
             run.stop_if_requested()
             state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not respond"
             raise FormulaError(
-                f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
+                f"{self.minion} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
                 "No other machine is rebooted until it is ready."
             )
-        if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
+        if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.minion]:
             return True
-        _start(run, self.node)
-        del self.progress.boot_ids[self.node]
+        _start(run, self.minion)
+        del self.progress.boot_ids[self.minion]
         self.progress.save(run)
         return False
 
@@ -149,31 +149,31 @@ class Reboot(RebootStep):
     changes_machines = True
 
     def execute(self, run: Run) -> Result:
-        node = self.node
+        minion = self.minion
         if run.test:
-            self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
-            return Result(f"{node} would be rebooted.", Outcome.PLANNED, changes={node: "reboot"})
+            self.progress.boot_ids[minion] = ""  # for the summary; a test run saves nothing
+            return Result(f"{minion} would be rebooted.", Outcome.PLANNED, changes={minion: "reboot"})
         with run.transport.limited(jobs.QUESTION_S):
-            boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
-        self.progress.times[node] = time.time()
+            boot_id = self.progress.boot_ids[minion] = run.call(minion, "k8s_reboot.status", dict)["boot_id"]
+        self.progress.times[minion] = time.time()
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
-        if node in run.config["controllers"]:
+        if minion in run.config["controllers"]:
             responses = run.transport.call(
-                [node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="shut down gracefully"
+                [minion], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="shut down gracefully"
             )
         else:
             with run.transport.limited(jobs.change_s(run)):
-                responses = run.transport.call([node], "k8s_node.reboot", boot_id)
-        if (response := responses.get(node, True)) is not True:
-            raise FormulaError(f"{node} was not rebooted: {str(response).removeprefix('ERROR: ')}")
+                responses = run.transport.call([minion], "k8s_node.reboot", boot_id)
+        if (response := responses.get(minion, True)) is not True:
+            raise FormulaError(f"{minion} was not rebooted: {str(response).removeprefix('ERROR: ')}")
         drain.keep_cordoned(run)
         began = time.monotonic()
         if not self.await_boot(run):
             raise FormulaError(
-                f"{node} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there."
+                f"{minion} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there."
             )
-        return Result(f"It is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={node: "reboot"})
+        return Result(f"It is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={minion: "reboot"})
 
 
 @dataclass(frozen=True)
@@ -184,7 +184,7 @@ class Recover(RebootStep):
 
     def execute(self, run: Run) -> Result:
         if run.test:
-            return Result(f"{self.node} would be waited for, and its components started.", Outcome.PLANNED)
+            return Result(f"{self.minion} would be waited for, and its components started.", Outcome.PLANNED)
         return Result("It has rebooted." if self.await_boot(run) else "It has not rebooted, and its components were started.")
 
 
@@ -192,23 +192,23 @@ class Recover(RebootStep):
 class StartComponents(Step):
     """Starts the components of the machine at which a reboot is abandoned."""
 
-    node: str
+    minion: str
     part = "reboot"
 
     def execute(self, run: Run) -> Result:
-        status = run.transport.call([self.node], "k8s_reboot.status").get(self.node)
+        status = run.transport.call([self.minion], "k8s_reboot.status").get(self.minion)
         if not isinstance(status, dict):
-            return Result("Not known.", warnings=[f"{self.node} does not respond, so it stays as it is. Check its console."])
+            return Result("Not known.", warnings=[f"{self.minion} does not respond, so it stays as it is. Check its console."])
         if status["pending"]:
-            raise FormulaError(f"{self.node} is still shutting down. Run this again when it is back.")
-        _start(run, self.node)
-        return Result(f"The components of {self.node} are started.")
+            raise FormulaError(f"{self.minion} is still shutting down. Run this again when it is back.")
+        _start(run, self.minion)
+        return Result(f"The components of {self.minion} are started.")
 
 
-def _start(run: Run, node: str) -> None:
+def _start(run: Run, minion: str) -> None:
     """Start the components of a controller. A worker needs no start, because nothing is stopped there before a reboot."""
-    if node in run.config["controllers"]:
-        run.call(node, "k8s_reboot.start", bool)
+    if minion in run.config["controllers"]:
+        run.call(minion, "k8s_reboot.start", bool)
 
 
 @dataclass(frozen=True)
@@ -217,7 +217,7 @@ class Settle(RebootStep):
 
     def execute(self, run: Run) -> Result:
         if not run.test:
-            run.call(self.node, "k8s_reboot.settle", bool)
+            run.call(self.minion, "k8s_reboot.settle", bool)
             waiting.pause(run.config["rollout"]["turn"]["settle_s"])
         return Result("Passed.")
 
@@ -227,8 +227,8 @@ class MarkDone(RebootStep):
     """Records that a machine is done, so that a resumed reboot skips it."""
 
     def execute(self, run: Run) -> Result:
-        self.progress.done.append(self.node)
-        self.progress.times.setdefault(self.node, time.time())
+        self.progress.done.append(self.minion)
+        self.progress.times.setdefault(self.minion, time.time())
         if not run.test:
             self.progress.save(run)
         return Result("Noted.")
@@ -245,14 +245,14 @@ class Finish(Step):
     def execute(self, run: Run) -> Result:
         progress, groups = self.progress, dict[str, list[str]]()
         unreached = {node.minion for node in run.nodes if node.error}
-        for node in progress.nodes:
-            if node not in progress.boot_ids and node in unreached:
-                groups.setdefault("Did not reach", []).append(node)
-            elif node not in progress.boot_ids:
-                groups.setdefault("No reboot is required on", []).append(node)
-            elif self.earlier.get(node) == progress.boot_ids[node]:
-                groups.setdefault("An earlier run rebooted", []).append(progress.when(node))
+        for minion in progress.nodes:
+            if minion not in progress.boot_ids and minion in unreached:
+                groups.setdefault("Did not reach", []).append(minion)
+            elif minion not in progress.boot_ids:
+                groups.setdefault("No reboot is required on", []).append(minion)
+            elif self.earlier.get(minion) == progress.boot_ids[minion]:
+                groups.setdefault("An earlier run rebooted", []).append(progress.when(minion))
             else:
-                groups.setdefault("Would reboot" if run.test else "Rebooted", []).append(node)
+                groups.setdefault("Would reboot" if run.test else "Rebooted", []).append(minion)
         summary = " ".join(f"{label} {', '.join(names)}." for label, names in groups.items())
         return Result(summary, summary=summary)

@@ -69,8 +69,8 @@ def reboot(run: Run) -> Iterator[Step]:
         progress = replace(earlier, done=[minion for minion in earlier.done if minion not in again])
     else:
         leaders = [minion for minion, status in run.cluster.controllers.items() if status.get("member", {}).get("leads")]
-        nodes = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders))
-        progress, again = RebootProgress(selection, nodes), []
+        order = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders))
+        progress, again = RebootProgress(selection, order), []
         if earlier.nodes:
             reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
             done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
@@ -114,7 +114,7 @@ def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: li
 def _question(run: Run, progress: RebootProgress, again: list[str], members: dict[str, Node]) -> str:
     """Return the preview of the reboot that the operator is asked to confirm."""
     wanted, count = run.request.reboot, len(run.config["controllers"])
-    nodes = [minion for minion in progress.remaining if minion in again or minion not in progress.boot_ids]
+    due = [minion for minion in progress.remaining if minion in again or minion not in progress.boot_ids]
     done = ", ".join(map(progress.when, progress.done))
     lines = []
     if done:
@@ -122,12 +122,12 @@ def _question(run: Run, progress: RebootProgress, again: list[str], members: dic
     lines += [
         f"It first waits for {minion}, and reboots it only if it has not rebooted yet."
         for minion in progress.remaining
-        if minion not in nodes
+        if minion not in due
     ]
-    controllers = [minion for minion in nodes if minion in run.config["controllers"]]
+    controllers = [minion for minion in due if minion in run.config["controllers"]]
     if controllers:
         lines.append(f"These controllers are shut down gracefully and rebooted, one at a time: {', '.join(controllers)}.")
-    if workers := [minion for minion in nodes if minion not in controllers]:
+    if workers := [minion for minion in due if minion not in controllers]:
         lines.append(f"These workers are drained and rebooted, one at a time: {', '.join(workers)}.")
     if down := [f"{node.name} ({node.trouble})" for node in run.nodes if node.api and not node.works]:
         lines.append(f"These nodes do not work now, and take no drained pods: {some(down)}.")

@@ -167,7 +167,7 @@ class RemoveNode(Step):
 
 def steps(run: Run) -> Iterator[Step]:
     """Yield the steps that remove the nodes whose removal is confirmed, and that report the other undeclared nodes."""
-    members = confirmed(run)  # before a takeover is cancelled, after which that node would count as leaving
+    members = confirmed(run)
     leaving, others = [node.id for node in members], [node for node in _leaving(run) if node not in members]
     yield from [handback.HandBack(f"Cancel the takeover of {node.name}", node) for node in handback.due(run)]
     yield from roll(run, members).steps(run)
