@@ -61,8 +61,7 @@ def store(
                     shutil.copyfileobj(source, stream, MIB)
         files.move(f"{path}.part", path)
     finally:
-        with suppress(FileNotFoundError):
-            os.unlink(f"{path}.part")
+        files.remove(f"{path}.part")
     files.write(os.path.join(directory, name + backup.INDEX), json.dumps({**note, "size": os.path.getsize(path)}) + "\n")
     return path
 
@@ -72,8 +71,7 @@ def prune(path: str, keep: int) -> list[str]:
     directory, file = os.path.split(path)
     expired = backup.expired(scan(directory), keep, file.partition(".")[0])
     for name in expired:
-        with suppress(FileNotFoundError):
-            os.unlink(os.path.join(directory, name))
+        files.remove(os.path.join(directory, name))
     return backup.describe_pruned(directory, expired)
 
 

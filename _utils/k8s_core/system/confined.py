@@ -22,7 +22,7 @@ import subprocess
 from collections.abc import Callable
 from typing import ParamSpec, TypedDict, TypeVar
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Credentials, CutOff, Failed, finish
 
 TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy machine
@@ -55,12 +55,10 @@ class Damaged(FormulaError):
 
 def is_a(path: str, *kinds: Callable[[int], bool]) -> bool:
     """Tell whether there is something of one of these ``kinds`` (functions of ``stat``), as links lead to it."""
-    try:
+    with suppress(OSError, ValueError):
         mode = os.stat(path).st_mode
-    except (OSError, ValueError) as exc:
-        log_ignored(exc)
-        return False
-    return any(kind(mode) for kind in kinds)
+        return any(kind(mode) for kind in kinds)
+    return False
 
 
 def run(command: list[str], writable: str | None = None, account: Credentials = NOBODY) -> ConfinedResult:

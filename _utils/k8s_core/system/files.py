@@ -28,11 +28,7 @@ from k8s_core.model.util.paths import holds, lineage
 
 SCRATCH = ".new-"
 OF_PROCESS = re.compile(r"-(\d+)-\w+$")  # how the name of what a process writes ends until it is whole
-EXACTLY: dict[str, Any] = {
-    "encoding": "utf-8",
-    "errors": "surrogateescape",
-    "newline": "",
-}  # bytes that are not UTF-8 are kept as they are
+EXACTLY: dict[str, Any] = {"encoding": "utf-8", "errors": "surrogateescape", "newline": ""}  # keeps bytes that are not UTF-8
 
 
 def write(path: str, text: str, mode: str = "0600", user: str | None = None, group: str | None = None) -> None:
@@ -133,12 +129,9 @@ def orphans(pattern: str) -> list[str]:
 
 def text(path: str) -> str:
     """Return the content of a text file; "" if it cannot be read."""
-    try:
-        with open(path, "rb") as file:
-            return encoding.plain(file.read())
-    except OSError as exc:
-        log_ignored(exc)
-        return ""
+    with suppress(OSError), open(path, "rb") as file:
+        return encoding.plain(file.read())
+    return ""
 
 
 def has(path: str, content: str, mode: int) -> bool:
@@ -161,11 +154,9 @@ def aside(directory: str, label: str) -> str:
 
 def load(path: str) -> dict[str, Any]:
     """Return the object in a JSON file; {} if it cannot be read."""
-    try:
+    document = None
+    with suppress(ValueError):
         document = json.loads(text(path) or "{}")
-    except ValueError as exc:
-        log_ignored(exc)
-        return {}
     return document if isinstance(document, dict) else {}
 
 
@@ -250,19 +241,15 @@ def explain(error: Exception, directory: str = "") -> str:
 
 
 def _name(look_up: Callable[[int], pwd.struct_passwd | grp.struct_group], number: int) -> str:
-    try:
+    with suppress(KeyError):
         return str(look_up(number)[0])
-    except KeyError as exc:
-        log_ignored(exc)
-        return str(number)
+    return str(number)
 
 
 def _ids(path: str, user: str | None, group: str | None) -> tuple[int, int]:
     """Return the numbers of owner and group that a file is to have; -1 for those of whoever writes it."""
-    try:
+    known = -1, -1
+    with suppress(FileNotFoundError):
         status = os.stat(path)
         known = status.st_uid, status.st_gid
-    except FileNotFoundError as exc:
-        log_ignored(exc)
-        known = -1, -1
     return pwd.getpwnam(user).pw_uid if user else known[0], grp.getgrnam(group).gr_gid if group else known[1]

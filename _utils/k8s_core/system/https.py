@@ -174,12 +174,11 @@ def _left(deadline: Deadline, silence_s: float | None = None) -> float:
 
 
 def _read(response: http.client.HTTPResponse, most_mib: int) -> bytes:
-    parts, size = [], 0
+    body = bytearray()
     while part := response.read(PIECE):
-        parts.append(part)
-        size += len(part)
-        if size > most_mib * MIB:
+        body += part
+        if len(body) > most_mib * MIB:
             raise ValueError(f"the response is larger than {most_mib} MiB")
     if response.length:
         raise http.client.IncompleteRead(b"", response.length)
-    return b"".join(parts)
+    return bytes(body)

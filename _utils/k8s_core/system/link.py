@@ -7,7 +7,7 @@ import struct
 from collections.abc import Collection
 from typing import Any
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import suppress
 from k8s_core.system import run
 from k8s_core.system.waiting import Deadline
 
@@ -57,12 +57,10 @@ def receives(protocol: int, address: str, timeout_s: float) -> bool:
     """Tell whether a packet of an IP protocol, in the family of ``address``, passes this machine's firewall in time."""
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_RAW, protocol) as connection:
         connection.settimeout(timeout_s)
-        try:
+        with suppress(TimeoutError):
             connection.recv(1)
-        except TimeoutError as exc:
-            log_ignored(exc)
-            return False
-    return True
+            return True
+    return False
 
 
 def _arp_request(mac: bytes, source: bytes, target: bytes) -> tuple[bytes, bytes]:

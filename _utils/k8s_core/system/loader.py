@@ -44,12 +44,8 @@ def state(subject: str = "") -> Callable[[Callable[..., Outcome]], Callable[...,
             except (CommandExecutionError, OSError) as exc:
                 prefix = f"{subject}: ".format(**given) if subject else ""
                 outcome = {"result": False, "comment": prefix + describe(exc)}
-            return {
-                "name": given["name"],
-                "result": None if JOB.test and outcome.get("changes") else True,
-                "changes": {},
-                **outcome,
-            }
+            result = None if JOB.test and outcome.get("changes") else True
+            return {"name": given["name"], "result": result, "changes": {}, **outcome}
 
         run.__signature__ = inspect.signature(function)  # type: ignore[attr-defined]  # by which Salt passes arguments
         return run

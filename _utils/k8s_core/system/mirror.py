@@ -49,10 +49,8 @@ class MirrorRequest:
     def send(self, method: str) -> "requests.Response":
         import requests
 
-        timeout_s, authority = self.download["timeout_s"], _trusted(self.download)
-        return requests.request(
-            method, self.url, stream=True, timeout=timeout_s, verify=authority, hooks={"response": self._follow}
-        )
+        timeout_s, authority, hooks = self.download["timeout_s"], _trusted(self.download), {"response": self._follow}
+        return requests.request(method, self.url, stream=True, timeout=timeout_s, verify=authority, hooks=hooks)
 
     def _follow(self, response: "requests.Response", **_: Any) -> None:
         if not response.is_redirect:

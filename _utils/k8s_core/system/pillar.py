@@ -12,8 +12,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
 
 import salt.cache
-import salt.pillar
-import salt.utils.state
 import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
@@ -256,10 +254,8 @@ def _facts(job: Job) -> dict[str, Any]:
 def _some_address(job: Job, interface: object) -> str:
     """Return an address of this minion: of the declared interface, or else of any other but the loopback."""
     interfaces = salt_minion.interfaces(job)
-    addresses = [
-        *interfaces.get(str(interface), []),
-        *(address for name in interfaces if name != "lo" for address in interfaces[name]),
-    ]
+    others = [address for name in interfaces if name != "lo" for address in interfaces[name]]
+    addresses = [*interfaces.get(str(interface), []), *others]
     return next((address for address in addresses if not address.startswith(("fe80:", "169.254."))), "127.0.0.1")
 
 

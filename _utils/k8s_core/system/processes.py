@@ -8,7 +8,7 @@ import sys
 import time
 from typing import NamedTuple
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.util import net
 from k8s_core.system import files, observations, run
 
@@ -89,13 +89,10 @@ def listener(port: int, address: str | None = None) -> Listener | None:
     if not inodes:
         return None
     for pid in filter(str.isdigit, os.listdir("/proc")):
-        try:
+        with suppress(OSError):
             for handle in os.scandir(f"/proc/{pid}/fd"):
                 if os.readlink(handle.path) in inodes:
                     return Listener(int(pid), executable(int(pid)))
-        except OSError as exc:
-            log_ignored(exc)
-            continue
     return Listener()
 
 
@@ -106,11 +103,9 @@ def of_another_account(process: Process) -> bool:
     """
     if not process.pid or process.state != "active":  # while it starts it is root's for a moment
         return False
-    try:
+    with suppress(OSError, KeyError):  # it exited meanwhile, or the unit names its account by number
         return os.stat(f"/proc/{process.pid}").st_uid != pwd.getpwnam(process.user or "root").pw_uid
-    except (OSError, KeyError) as exc:  # it exited meanwhile, or the unit names its account by number
-        log_ignored(exc)
-        return False
+    return False
 
 
 def restart(*names: str, verb: str = "restart") -> None:
@@ -154,7 +149,9 @@ def complaint(name: str, since: float | None = None) -> str:
 
     By default, what earlier processes logged does not count once the present one has run for a while.
     """
-    lines = journal(name, since or _steady_since(name))
+    if not since and (process := of_unit(name)).age_s > STEADY_S:
+        since = process.started
+    lines = journal(name, since)
     for pattern in (VERDICT, TELLING):
         if matches := [line for line in lines if pattern.search(line)]:
             return _quote(matches[-1])
@@ -165,11 +162,6 @@ def last_error(name: str) -> str:
     """Return the last error that the running process logged in the last minute, or ""."""
     since = max(of_unit(name).started or 0, time.monotonic() - RECENT_S)
     return next((_quote(line) for line in reversed(journal(name, since)) if ERROR.search(line)), "")
-
-
-def _steady_since(name: str) -> float | None:
-    process = of_unit(name)
-    return process.started if process.age_s > STEADY_S else None
 
 
 def _quote(line: str) -> str:
@@ -194,21 +186,14 @@ def systemctl(*arguments: str, check: bool = True) -> str:
 
 def available_mib() -> int | None:
     """Return the kernel's estimate of how many MiB of memory can be had without swapping, or None."""
-    try:
-        with open("/proc/meminfo", encoding="ascii") as handle:
-            known = dict(line.split(":", 1) for line in handle if ":" in line)
-        return int(known["MemAvailable"].split()[0]) // 1024
-    except (OSError, KeyError, ValueError) as exc:
-        log_ignored(exc)
-        return None
+    match = re.search(r"^MemAvailable:\s*(\d+)", files.text("/proc/meminfo"), re.M)
+    return int(match[1]) // 1024 if match else None
 
 
 def executable(pid: int) -> str | None:
-    try:
+    with suppress(OSError):
         return os.readlink(f"/proc/{pid}/exe")
-    except OSError as exc:
-        log_ignored(exc)
-        return None
+    return None
 
 
 def _listening(port: int, address: str | None = None) -> set[str]:

@@ -60,9 +60,7 @@ class Rclone:
         """Return what rclone prints, or with ``digest`` the SHA-256 of that. Raises FormulaError with rclone's reason."""
         timeout_s = max(round(min(timeout_s, self._deadline.left_s)), 1)
         # Copies are encrypted, and a master that does not run as root has to read what a controller's root wrote.
-        script = 'umask 022; "$@"'
-        if digest:
-            script += " | sha256sum"
+        script = 'umask 022; "$@" | sha256sum' if digest else 'umask 022; "$@"'
         shell = ["bash", "-o", "pipefail", "-c", script, "bash"]
         with tempfile.TemporaryDirectory() as directory:
             files.write(f"{directory}/rclone.conf", self._config)

@@ -157,9 +157,8 @@ class _Guard:
             _check_size(path, whole=bool(self.template))
             text = _read(path)
             if text.startswith(f"{BOM}#!") and not self.template and re.search(DECLARATION, text):
-                raise ConfigError(
-                    [f"{path}, line 1: a byte order mark hides the #! line from Salt. Save it as UTF-8 without BOM."]
-                )
+                error = f"{path}, line 1: a byte order mark hides the #! line from Salt. Save it as UTF-8 without BOM."
+                raise ConfigError([error])
             if re.search(r"import_(yaml|json)", self.template):
                 limits.check_yaml(text, path)
         except ConfigError as exc:
@@ -248,9 +247,8 @@ def _read(path: str) -> str:
         raise ConfigError([f"{path}: {exc.strerror}."]) from None
     except UnicodeDecodeError as exc:
         line = data.count(b"\n", 0, exc.start) + 1
-        raise ConfigError(
-            [f"{path}, line {line}: is not UTF-8, but perhaps Latin-1 or Windows-1252. Save it as UTF-8."]
-        ) from None
+        error = f"{path}, line {line}: is not UTF-8, but perhaps Latin-1 or Windows-1252. Save it as UTF-8."
+        raise ConfigError([error]) from None
 
 
 def _describe(path: str, text: str, imports: list[str], exc: BaseException) -> str:

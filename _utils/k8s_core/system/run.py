@@ -9,9 +9,9 @@ import signal
 import subprocess
 import threading
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.util.units import MIB
 from k8s_core.system import files
 from k8s_core.system.waiting import Deadline
@@ -75,20 +75,8 @@ def program(
     A program that reads or writes all of the data runs ``within`` a systemd slice, with a low weight, as the first victim if
     memory runs out, and exits with this process.
     """
-    _require_trusted(command, account, env)
-    arguments = [*(_low_priority(within) if within else []), *(as_account(account) if account else []), *command]
-    try:
-        process = subprocess.Popen(
-            arguments,
-            env=_environment(env),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            start_new_session=True,
-            cwd=directory,
-        )
-    except OSError as exc:
-        raise Failed(command, exc.strerror or str(exc)) from exc
+    prefix = [*(_low_priority(within) if within else []), *(as_account(account) if account else [])]
+    process = _start(prefix, command, env, account, stdin=subprocess.PIPE, start_new_session=True, cwd=directory)
     assert process.stdin
     with suppress(BrokenPipeError), process.stdin as pipe:  # it may have exited
         pipe.write(stdin.encode())
@@ -163,14 +151,7 @@ class Companion:
 
     def __init__(self, command: Command, env: Mapping[str, str] | None = None, account: Credentials = NOBODY) -> None:
         """Start it, see ``program``. Raises Failed."""
-        _require_trusted(command, account, env)
-        tied = [*as_account(account, end="TERM"), *command]
-        try:
-            self._process = subprocess.Popen(
-                tied, env=_environment(env), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE
-            )
-        except OSError as exc:
-            raise Failed(command, exc.strerror or str(exc)) from exc
+        self._process = _start(as_account(account, end="TERM"), command, env, account, stdin=subprocess.DEVNULL)
         self.pid = self._process.pid
         self._complaints: collections.deque[bytes] = collections.deque(maxlen=16)
         self._reader = threading.Thread(target=self._read_complaints, daemon=True)  # a full pipe would stop the program
@@ -188,12 +169,10 @@ class Companion:
     def end(self) -> str:
         """Terminate it, and return the last line of its standard error."""
         self._process.terminate()
-        try:
+        with suppress(subprocess.TimeoutExpired):
             self._process.wait(5)
-        except subprocess.TimeoutExpired as exc:
-            log_ignored(exc)
-            self._process.kill()
-            self._process.wait()
+        self._process.kill()  # does nothing if it has exited
+        self._process.wait()
         self._reader.join(1)
         return last_line(b"".join(self._complaints).decode(errors="replace"))
 
@@ -203,16 +182,19 @@ class Companion:
             self._complaints.append(part)
 
 
-def _require_trusted(command: Command, account: Credentials | None, env: Mapping[str, str] | None) -> None:
-    """Raise Failed if a program is to run as root, and another account could have replaced it."""
+def _start(
+    prefix: list[str], command: Command, env: Mapping[str, str] | None, account: Credentials | None, **options: Any
+) -> subprocess.Popen[bytes]:
+    """Start a program. Raises Failed if that fails, or if it is to run as root and another account could have replaced it."""
+    environment = {"PATH": os.environ.get("PATH", PATH), **(env or {})}
     is_root = (account.user if account else os.geteuid()) == ROOT.user
-    path = shutil.which(os.fsdecode(command[0]), path=_environment(env)["PATH"]) if is_root else None
+    path = shutil.which(os.fsdecode(command[0]), path=environment["PATH"]) if is_root else None
     if path and (error := files.untrusted(os.path.abspath(path))):
         raise Failed(command, error)
-
-
-def _environment(env: Mapping[str, str] | None) -> dict[str, str]:
-    return {"PATH": os.environ.get("PATH", PATH), **(env or {})}
+    try:
+        return subprocess.Popen([*prefix, *command], env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options)
+    except OSError as exc:
+        raise Failed(command, exc.strerror or str(exc)) from exc
 
 
 def _low_priority(within: str) -> list[str]:

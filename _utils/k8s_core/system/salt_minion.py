@@ -4,10 +4,8 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
-import salt.cache
 import salt.pillar
 import salt.utils.state
-import salt.version
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.schema import ARCHITECTURES

@@ -4,7 +4,7 @@ import datetime
 import time
 import zoneinfo
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.grammar import oncalendar
 from k8s_core.model.config.grammar.kinds import Invalid
 from k8s_core.model.config.schema import PILLAR
@@ -46,9 +46,6 @@ def errors(cfg: Shared) -> list[str]:
 
 
 def _exists(zone: str) -> bool:
-    try:
-        zoneinfo.ZoneInfo(zone)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError) as exc:
-        log_ignored(exc)
-        return False
-    return True
+    with suppress(zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+        return bool(zoneinfo.ZoneInfo(zone))
+    return False

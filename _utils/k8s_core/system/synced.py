@@ -32,12 +32,9 @@ def digest(content: bytes) -> str:
 
 def installed(root: str, kinds: Iterable[str] = KINDS) -> dict[str, str]:
     """Return the digests of the formula's files in ``root``, Salt's extension_modules, by their paths below it."""
-    digests = {}
-    for pattern in (f"{kind}/{part}" for kind in kinds for part in ("k8s_*.py", "k8s_*/**/*.py")):
-        for path in glob.glob(pattern, root_dir=root, recursive=True):
-            with open(os.path.join(root, path), "rb") as file:
-                digests[path] = digest(file.read())
-    return digests
+    patterns = [f"{kind}/{part}" for kind in kinds for part in ("k8s_*.py", "k8s_*/**/*.py")]
+    paths = [path for pattern in patterns for path in glob.glob(pattern, root_dir=root, recursive=True)]
+    return {path: digest(Path(root, path).read_bytes()) for path in paths}
 
 
 def install(root: str, kinds: Sequence[str], code: Mapping[str, bytes]) -> bool:

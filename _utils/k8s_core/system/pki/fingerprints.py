@@ -20,8 +20,6 @@ from k8s_core.system.pki import tree
 
 RUNBOOK = 'docs/runbook-keys.md, "The master is older than the cluster"'
 Texts = Mapping[str, str]  # a directory of certificates: {relative path: content}
-
-
 Reports = Mapping[str, InUse]  # by minion
 
 
@@ -68,10 +66,9 @@ def _encryption_errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
     for minion, report in reports.items():
         for name, fingerprint in report["encryption"].items():
             path = secret_path(pki, texts, name, minion)
-            if path not in texts:
-                users_by_error.setdefault(f"{path} is missing, but in use", []).append(minion)
-            elif of_secret(texts[path]) != fingerprint:
-                users_by_error.setdefault(f"{path} differs from the key in use", []).append(minion)
+            if path not in texts or of_secret(texts[path]) != fingerprint:
+                problem = "differs from the key in use" if path in texts else "is missing, but in use"
+                users_by_error.setdefault(f"{path} {problem}", []).append(minion)
     return [f"{error} on {', '.join(names)}." for error, names in users_by_error.items()]
 
 

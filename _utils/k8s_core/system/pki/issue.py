@@ -86,15 +86,8 @@ def leaf_certificate(pki: Pki, certificate: Certificate) -> str:
     refuse_if_expired(pki, certificate["authority"])
     subject = distinguished_name(certificate["common_name"], certificate.get("organization"))
     names = x509.SubjectAlternativeName(general_names(certificate)) if certificate["sans"] else None
-    return leaf(
-        pki,
-        certificate["authority"],
-        subject,
-        read_key(certificate["key"]).public_key(),
-        certificate["usage"],
-        certificate["days_valid"],
-        names,
-    )
+    public_key = read_key(certificate["key"]).public_key()
+    return leaf(pki, certificate["authority"], subject, public_key, certificate["usage"], certificate["days_valid"], names)
 
 
 def leaf(

@@ -69,12 +69,9 @@ def locked(directory: str) -> Iterator[None]:
     if not os.path.isdir(directory):
         yield
         return
-    handle = os.open(os.path.join(directory, ".lock"), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
+    with open(os.path.join(directory, ".lock"), "ab", opener=files.private) as handle:
         fcntl.flock(handle, fcntl.LOCK_EX)
         yield
-    finally:
-        os.close(handle)
 
 
 def make_directories(directory: str, path: str) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored
+from k8s_core.errors import FormulaError, NotYetAvailable, suppress
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import contents, pem
 from k8s_core.model.util import net
@@ -18,6 +18,7 @@ from k8s_core.system import files
 from k8s_core.system.pki import issue, kept
 
 KEPT = 5
+MALFORMED = (yaml.YAMLError, AttributeError, IndexError, KeyError, RecursionError, TypeError, ValueError)
 EMERGENCY = (
     "It has full access (system:masters) for {hours} hours. RBAC does not limit it, and only a new cluster CA can revoke it "
     "earlier. Delete it after use."
@@ -31,17 +32,14 @@ def render(server: str, cluster: str, user: str, authority: str, certificate: st
     ``authority``, ``certificate`` and ``key`` are PEM texts, or without ``embed`` the absolute paths of such files.
     """
     if embed:
-        authority, certificate = map(contents.without_private_keys, (authority, certificate))
-        data = [base64.b64encode(text.encode()).decode() for text in (authority, certificate, key)]
-        names = ("certificate-authority-data", "client-certificate-data", "client-key-data")
-    else:
-        data = [authority, certificate, key]
-        names = ("certificate-authority", "client-certificate", "client-key")
+        texts = (*map(contents.without_private_keys, (authority, certificate)), key)
+        authority, certificate, key = (base64.b64encode(text.encode()).decode() for text in texts)
+    suffix = "-data" if embed else ""
     document = {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": cluster, "cluster": {"server": server, names[0]: data[0]}}],
-        "users": [{"name": user, "user": {names[1]: data[1], names[2]: data[2]}}],
+        "clusters": [{"name": cluster, "cluster": {"server": server, f"certificate-authority{suffix}": authority}}],
+        "users": [{"name": user, "user": {f"client-certificate{suffix}": certificate, f"client-key{suffix}": key}}],
         "contexts": [{"name": cluster, "context": {"cluster": cluster, "user": user}}],
         "current-context": cluster,
     }
@@ -128,14 +126,12 @@ def write(
 
 def certificate(text: str) -> str:
     """Return the client certificate of a kubeconfig, embedded or read from its path; "" if it has none."""
-    try:
+    with suppress(*MALFORMED):
         user = yaml.safe_load(text)["users"][0]["user"]
         if "client-certificate-data" in user:
             return base64.b64decode(user["client-certificate-data"]).decode()
         return files.text(user["client-certificate"])
-    except (ValueError, AttributeError, KeyError, IndexError, RecursionError, TypeError, yaml.YAMLError) as exc:
-        log_ignored(exc)
-        return ""
+    return ""
 
 
 def pair(text: str) -> tuple[str, str]:
@@ -144,17 +140,15 @@ def pair(text: str) -> tuple[str, str]:
         user = yaml.safe_load(text)["users"][0]["user"]
         certificate, key = (base64.b64decode(user[f"client-{part}-data"]).decode() for part in ("certificate", "key"))
         return certificate, key
-    except (yaml.YAMLError, AttributeError, IndexError, KeyError, RecursionError, TypeError, ValueError) as exc:
+    except MALFORMED as exc:  # a parser's own words quote the text
         mark = getattr(exc, "problem_mark", None)
         position = f" (line {mark.line + 1})" if mark else ""
-        raise FormulaError(
-            f"not a kubeconfig with a client's certificate and key{position}"
-        ) from None  # a parser's own words quote the text
+        raise FormulaError(f"not a kubeconfig with a client's certificate and key{position}") from None
 
 
 def facts(text: str) -> dict[str, Any]:
     """Return what identifies a kubeconfig without its secrets: server, user, and a description of the credentials."""
-    try:
+    with suppress(*MALFORMED, FormulaError):
         document = yaml.safe_load(text)
         cluster, user = document["clusters"][0], document["users"][0]
         summary = {"server": cluster["cluster"].get("server"), "user": user["name"]}
@@ -168,9 +162,7 @@ def facts(text: str) -> dict[str, Any]:
             f"key {hashlib.sha256(secret.encode()).hexdigest()[:12]}" if secret else None
         )
         return summary
-    except (yaml.YAMLError, AttributeError, KeyError, IndexError, RecursionError, TypeError, ValueError, FormulaError) as exc:
-        log_ignored(exc)
-        return {"server": "unreadable"}
+    return {"server": "unreadable"}
 
 
 def _resolve(reference: str, pillar: Mapping[str, Any] | None) -> str:
