@@ -63,12 +63,9 @@ def _component(
     files, unit = _files(cfg, key, words), _unit(cfg["unit"], declared["unit"], words)
     settings, errors = _flags(declared["settings"], words, f"{here}:settings")
     if key == "controller_manager" and not certificates.signs(cfg):
-        unused = [flag for flag in settings if flag.startswith("cluster-signing-")]
-        settings = {
-            flag: value
-            for flag, value in settings.items()
-            if flag not in unused or declared["settings"][flag] != own["settings"].get(flag)
-        }
+        for flag in [flag for flag in settings if flag.startswith("cluster-signing-")]:
+            if declared["settings"][flag] == own["settings"].get(flag):
+                del settings[flag]
     errors += consistency.of_flags(key, settings, files, words) + consistency.of_pairs(key, declared, own)
     first_start = {}
     if key == "etcd":
@@ -146,11 +143,10 @@ def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[s
 
 def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str, Any]) -> Unit:
     """Return the systemd unit as a dictionary of sections; the component's own options replace the common ones."""
-    unit = {section: {**common.get(section, {}), **own.get(section, {})} for section in SECTIONS}
-    unit = {
-        section: placeholders.fill({option: value for option, value in options.items() if value is not None}, words)
-        for section, options in unit.items()
-    }
+    unit = {}
+    for section in SECTIONS:
+        options = {**common.get(section, {}), **own.get(section, {})}
+        unit[section] = placeholders.fill({option: value for option, value in options.items() if value is not None}, words)
     if variables := unit["Service"].get("Environment"):
         lines = [line for part in listed(variables) for line in _assignments(part)]
         unit["Service"]["Environment"] = lines if isinstance(variables, (list, dict)) else variables
@@ -168,10 +164,8 @@ def _assignments(value: Any) -> list[Any]:
 def _own_options(cfg: Declared, key: ComponentKey, defaults: Mapping[str, Any]) -> dict[str, str]:
     """Return the pillar key of each unit option that differs from its default, as {SECTION:OPTION: key}."""
     places: dict[str, str] = {}
-    for place, declared, known in (
-        ("unit", cfg["unit"], defaults["unit"]),
-        (f"{key}:unit", cfg[key]["unit"], defaults[key]["unit"]),
-    ):
+    layers = (("unit", cfg["unit"], defaults["unit"]), (f"{key}:unit", cfg[key]["unit"], defaults[key]["unit"]))
+    for place, declared, known in layers:
         for section, options in declared.items():
             changed = [option for option, value in options.items() if value != known.get(section, {}).get(option)]
             places |= {f"{section}:{option}": f"{PILLAR}:{place}:{section}:{option}" for option in changed}

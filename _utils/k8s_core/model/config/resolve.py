@@ -43,10 +43,8 @@ def resolve(
     if not pillar:
         master = "the master's own minion id" + (f", {master_id}" if master_id else "")
         whose = f"minion {facts['id']}" if facts else master
-        fault = (
-            f"Pillar has no key `{PILLAR}` for {whose}. Add it, with `controllers` at least (see pillar.example), to a pillar SLS"
-        )
-        raise ConfigError([f"{fault} that top.sls gives to {whose}."])
+        advice = f"Add it, with `controllers` at least (see pillar.example), to a pillar SLS that top.sls gives to {whose}."
+        raise ConfigError([f"Pillar has no key `{PILLAR}` for {whose}. {advice}"])
     pillar, errors = normalise.read(pillar)
     pillar = normalise.without(pillar, errors) if errors else pillar
     cfg, incomplete = merge.over(defaults, pillar)

@@ -14,18 +14,7 @@ from k8s_core.model.config.grammar.flags import Flags
 from k8s_core.model.config.grammar.kinds import Many, Section, Table, TableEntry
 from k8s_core.model.config.grammar.recipients import recipients
 from k8s_core.model.config.grammar.table import section
-from k8s_core.model.config.grammar.values import (
-    choice,
-    days,
-    directory,
-    mebibytes,
-    number,
-    optional,
-    port,
-    seconds,
-    timeout,
-    whole_seconds,
-)
+from k8s_core.model.config.grammar.values import choice, days, directory, number, optional, port, seconds, timeout
 from k8s_core.model.config.schema import API, CONTROL_PLANE, MANAGER, SCHEDULER, ComponentKey
 
 Mode = Literal["automatic", "manual", "renewals"]
@@ -88,22 +77,22 @@ class Binaries(TypedDict):
     ca: Annotated[str, optional(values.path), ""]
     #: Which of the mirror's checksum files to use: `sha256` or `sha512`.
     algorithm: Annotated[Literal["sha256", "sha512"], "sha256"]
-    timeout_s: Annotated[int, whole_seconds, 60]  #: A download times out if the mirror sends nothing for this long.
+    timeout_s: Annotated[int, values.whole_seconds, 60]  #: A download times out if the mirror sends nothing for this long.
 
 
 class Preflight(TypedDict):
-    max_clock_skew_s: Annotated[int, whole_seconds, 5]  #: How much the clocks of two controllers may differ.
+    max_clock_skew_s: Annotated[int, values.whole_seconds, 5]  #: How much the clocks of two controllers may differ.
     #: The free disk space required wherever the components' files, data, logs and binaries are stored.
-    min_free_mib: Annotated[int, mebibytes, 200]
+    min_free_mib: Annotated[int, values.mebibytes, 200]
     #: The available memory required for a rehearsal, in addition to twice the size of etcd's data. 0 turns the check off.
-    min_available_memory_mib: Annotated[int, mebibytes, 1024]
+    min_available_memory_mib: Annotated[int, values.mebibytes, 1024]
 
 
 class LockSettings(TypedDict):
     key: Annotated[str, values.etcd_key, "/kubernetes_controller/turn"]  #: The lock's key in etcd.
     timeout_s: Annotated[float, timeout, 900]  #: How long a controller waits for the lock.
     #: How long it takes for the lock to expire if its holder loses the connection to etcd.
-    ttl_s: Annotated[int, whole_seconds, 15]
+    ttl_s: Annotated[int, values.whole_seconds, 15]
     #: How long the holder of the lock waits for the other controllers to be ready before it gives up.
     neighbours_timeout_s: Annotated[float, seconds, 60]
     #: How long a controller keeps the lock after its API server has restarted, so that your load balancer uses that server again
@@ -121,10 +110,10 @@ class Rehearsal(TypedDict):
     #: memory.
     directory: Annotated[str, optional(directory), ""]
     #: The size of the largest etcd database that a rehearsal copies. With a larger database, the run fails before copying.
-    max_mib: Annotated[int, mebibytes, 2560]
+    max_mib: Annotated[int, values.mebibytes, 2560]
     #: The memory limit of a rehearsal, including a copy of etcd's data in memory. 0: 2048 MiB plus four times the size of the
     #: data.
-    memory_max_mib: Annotated[int, mebibytes, 0]
+    memory_max_mib: Annotated[int, values.mebibytes, 0]
     #: How long the rehearsed components may take to start and pass their checks. The check of the workloads has a separate limit
     #: of the same length.
     timeout_s: Annotated[float, timeout, 120]
@@ -209,7 +198,8 @@ class Backups(TypedDict):
     # The resolved configuration has only the names of the remotes, because their options contain credentials.
     #: The options of each rclone remote, by its name, such as `offsite: {type: s3, provider: AWS}`.
     remotes: Annotated[dict[str, dict[str, Any]], Table(compounds.remote, values.remote_name), {}]
-    timeout_s: Annotated[int, whole_seconds, 3600]  #: The time limit of a scheduled backup, including its upload and `command`.
+    #: The time limit of a scheduled backup, including its upload and `command`.
+    timeout_s: Annotated[int, values.whole_seconds, 3600]
     #: The health check fails if the newest backup is older than this. 0: derive the limit from `schedule`.
     max_age_h: Annotated[int, number("hours"), 0]
     #: The health check fails if the newest backup that passed a drill is older than this. 0: no limit.

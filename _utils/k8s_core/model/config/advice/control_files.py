@@ -114,10 +114,8 @@ def _problems(cfg: Shared, document: Any, program: str) -> Notes:
         for issuer in _entries(document, "jwt"):
             text = str(fields.value_at(issuer, "issuer", "certificateAuthority") or "")
             if contents.without_private_keys(text) != text:
-                yield (
-                    ("jwt", "issuer", "certificateAuthority"),
-                    f"{API} would miss a certificate in it. Give each BEGIN and END a line of its own, equally indented.",
-                )
+                note = f"{API} would miss a certificate in it. Give each BEGIN and END a line of its own, equally indented."
+                yield ("jwt", "issuer", "certificateAuthority"), note
     elif kind == ADMISSION:
         yield from _plugins(cfg, _entries(document, "plugins"))
 
@@ -137,13 +135,10 @@ def _audit_rules(rules: list[Mapping[str, Any]]) -> Notes:
         for verb in (verb for verb in map(str, rule.get("verbs") or ()) if verb not in VERBS):
             advice = "Write such verbs as get, list, create and delete in lower case, or no `verbs` for all."
             yield ("rules", "verbs"), f"no request has the verb {verb!r}. {advice}"
-        for key in (
-            key for key in ("users", "userGroups", "namespaces") if any("*" in str(name) for name in rule.get(key) or ())
-        ):
-            yield (
-                ("rules", key),
-                f"takes no wildcard, so rule {number} does not match by it. Write each name, or no `{key}` for all.",
-            )
+        for key in ("users", "userGroups", "namespaces"):
+            if any("*" in str(name) for name in rule.get(key) or ()):
+                note = f"takes no wildcard, so rule {number} does not match by it. Write each name, or no `{key}` for all."
+                yield ("rules", key), note
         yield from (note for group in _entries(rule, "resources") for note in _audited_group(number, rule, group))
 
 
@@ -156,9 +151,8 @@ def _audited_group(number: int, rule: Mapping[str, Any], entry: Mapping[str, Any
     elif group and "/" in group or group not in ("", "*", *SHORT_GROUPS) and "." not in group:
         yield ("rules", "resources", "group"), f"no request has the API group {group}. Write its full name, without a version."
     elif unknown:
-        subject, hint = (
-            (f"the API group {group}", "") if group else ("the core API group", messages.hint(unknown[0].lower(), AUDITED))
-        )
+        subject = f"the API group {group}" if group else "the core API group"
+        hint = "" if group else messages.hint(unknown[0].lower(), AUDITED)
         yield (
             ("rules", "resources"),
             f"{subject} has no resource {unknown[0]}{hint}, so rule {number} does not match it. Write its plural in lower case, "
@@ -170,10 +164,8 @@ def _audited_group(number: int, rule: Mapping[str, Any], entry: Mapping[str, Any
 
 def _silence(rules: list[Mapping[str, Any]]) -> Notes:
     if rules and all(rule.get("level") == "None" for rule in rules):
-        yield (
-            ("rules",),
-            "replaces the default rules, and each has the level None, so nothing is audited. End it with another level.",
-        )
+        note = "replaces the default rules, and each has the level None, so nothing is audited. End it with another level."
+        yield ("rules",), note
 
 
 def _plugins(cfg: Shared, plugins: list[Mapping[str, Any]]) -> Notes:
@@ -186,10 +178,8 @@ def _plugins(cfg: Shared, plugins: list[Mapping[str, Any]]) -> Notes:
     for plugin in plugins:
         name = str(plugin.get("name"))
         if name not in (*PLUGINS, *enabled):
-            yield (
-                ("plugins", "name"),
-                f"no plugin {name} takes a configuration{messages.hint(name, PLUGINS)}, so this is ignored.",
-            )
+            note = f"no plugin {name} takes a configuration{messages.hint(name, PLUGINS)}, so this is ignored."
+            yield ("plugins", "name"), note
         elif name in disabled or not (name in enabled or PLUGINS[name]):
             yield ("plugins",), f"{name} is not enabled, so its configuration has no effect. Add it to enable-admission-plugins."
         elif name in seen:

@@ -54,10 +54,8 @@ FLAGS: dict[str, Path] = {  # the flags whose field in kubelet.yaml has a differ
     "v": ("logging", "verbosity"),
 }
 SWITCHES = {
-    (
-        "serverTLSBootstrap",
-        True,
-    ): "the kubelet requests serving certificates, which the formula does not approve, as it issues its own",
+    ("serverTLSBootstrap", True): "the kubelet requests serving certificates, which the formula does not approve, "
+    "as it issues its own",
     ("rotateCertificates", False): "the kubelet does not renew its client certificate, and loses the API when that expires",
     ("registerNode", False): "a new kubelet gets no Node, as the formula creates none",
 }
@@ -110,10 +108,8 @@ def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any], members: Sequ
         places = (("flags", flag, *path[len(field) :]) for field, flag in sources.items() if path[: len(field)] == field)
         yield next(places, ("files", *path)), text
     if values.plain_path(str(arguments.get("cert-dir", CERTIFICATES))) != CERTIFICATES:
-        yield (
-            ("flags", "cert-dir"),
-            f"kube-proxy's unit and CA rotations need the certificate in {CERTIFICATES}. Remove this flag.",
-        )
+        note = f"kube-proxy's unit and CA rotations need the certificate in {CERTIFICATES}. Remove this flag."
+        yield ("flags", "cert-dir"), note
 
 
 def _field_of(flag: str) -> Path:
@@ -294,24 +290,19 @@ def _unfit(own: NodeSettings, kubelet: Mapping[str, Any], members: Sequence[work
         or (members and all(workers.gets_reservation(node, own, kubelet) for node in members))
     )
     if kubelet.get("cpuManagerPolicy") == "static" and not has_reserve:
-        yield (
-            (KUBELET, "cpuManagerPolicy"),
-            "needs reservedSystemCPUs, or `cpu` in systemReserved or kubeReserved, or the kubelet would not start.",
-        )
+        note = "needs reservedSystemCPUs, or `cpu` in systemReserved or kubeReserved, or the kubelet would not start."
+        yield (KUBELET, "cpuManagerPolicy"), note
 
 
 def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]) -> Notes:
-    words, provided = (
-        placeholders.values(cfg, None),
-        [f"/etc/kubernetes/{name}" for name in (*own["files"], *node_schema.CREDENTIALS)],
-    )
+    words = placeholders.values(cfg, None)
+    provided = [f"/etc/kubernetes/{name}" for name in (*own["files"], *node_schema.CREDENTIALS)]
+    services = words["service_cidr"].split(",")
     for server in (entry for entry in listed(value_at(documents, KUBELET, "clusterDNS")) if isinstance(entry, str)):
         ip = net.parse_ip(server)
         if not ip:
             yield (KUBELET, "clusterDNS"), "has an entry that is not an IP address, which the kubelet ignores."
-        elif not (
-            ip.is_link_local or server in (ADDRESS, words["dns_ip"]) or net.is_within(server, words["service_cidr"].split(","))
-        ):
+        elif not (ip.is_link_local or server in (ADDRESS, words["dns_ip"]) or net.is_within(server, services)):
             yield (
                 (KUBELET, "clusterDNS"),
                 f"{server} is outside of {PILLAR}:cluster:service_cidr ({words['service_cidr']}), so no Service can have it. "
@@ -331,12 +322,7 @@ def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]
                 yield (KUBELET, key), f"is missing, so {harm}. Copy it from the formula's defaults.yaml."
     driver, text = value_at(documents, KUBELET, "cgroupDriver"), json.dumps(own["containerd"])
     actual = "systemd" if re.search(r'SystemdCgroup[\\" ]*[:=] *"?true', text, re.I) else "cgroupfs"
-    if (
-        driver in ("systemd", "cgroupfs")
-        and driver != actual
-        and workers.socket(own, documents[KUBELET]) == node_schema.CONTAINERD
-    ):
-        yield (
-            (KUBELET, "cgroupDriver"),
-            f"is {driver}, but the formula's containerd uses {actual} (SystemdCgroup). Remove this key.",
-        )
+    is_other = driver in ("systemd", "cgroupfs") and driver != actual
+    if is_other and workers.socket(own, documents[KUBELET]) == node_schema.CONTAINERD:
+        note = f"is {driver}, but the formula's containerd uses {actual} (SystemdCgroup). Remove this key."
+        yield (KUBELET, "cgroupDriver"), note

@@ -105,14 +105,10 @@ def _has_reservation(cfg: Shared, pool: str) -> bool:
 
 
 def _addresses(cfg: Shared) -> Iterator[str]:
-    members = workers.declared(cfg).values()
-    addresses = [
-        (node.minion, ipaddress.ip_address(text)) for node in members if not node.is_controller for text in node.addresses
-    ]
-    for key, ranges, owner in (
-        ("pod_cidr", cfg["cluster"]["pod_cidr"], "pod"),
-        ("service_cidr", cfg["cluster"]["service_cidr"], "Service"),
-    ):
+    members, cluster = workers.declared(cfg).values(), cfg["cluster"]
+    machines = [node for node in members if not node.is_controller]
+    addresses = [(node.minion, ipaddress.ip_address(text)) for node in machines for text in node.addresses]
+    for key, ranges, owner in (("pod_cidr", cluster["pod_cidr"], "pod"), ("service_cidr", cluster["service_cidr"], "Service")):
         for network in map(ipaddress.ip_network, ranges.split(",")):
             for minion, address in [pair for pair in addresses if pair[1] in network][:1]:
                 yield (

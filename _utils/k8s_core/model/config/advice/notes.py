@@ -65,7 +65,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
     warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
     warnings += [*_backups(cfg), *remotes.notes(pillar.get("backups", {}).get("remotes", {}))]
     warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg), *nesting.notes(cfg)]
-    warnings += _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+    warnings += [*_even(cfg), *_for_one_run(cfg), *_replaced(cfg), *_killed(cfg), *_unused(cfg, pillar)]
     named = {*map(key_of, warnings)}  # a note that knows the key says more
     return unaccepted(cfg, dict.fromkeys([*warnings, *(note for note in stray_texts.notes(pillar) if key_of(note) not in named)]))
 
@@ -182,16 +182,13 @@ def _anonymous(cfg: Shared) -> Iterator[str]:
 def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
     """Yield a note for each misspelled or unintended placeholder. Braces may mean something else, so these are not errors."""
     words = {**placeholders.values(cfg, None), **dict.fromkeys(("live", "port", "user", "group"))}
-    groups = {
-        "worker": pillar.get("worker", {}),
-        **{f"pools:{name}": pool or {} for name, pool in pillar.get("pools", {}).items()},
-    }
+    groups = {"worker": pillar.get("worker", {})}
+    groups |= {f"pools:{name}": pool or {} for name, pool in pillar.get("pools", {}).items()}
     sections = {"unit": pillar.get("unit", {})}
     sections |= {f"{key}:{part}": group.get(part) or {} for key, group in groups.items() for part in ("files", "flags")}
     sections |= {key: {"containerd": group.get("containerd")} for key, group in groups.items()}
-    sections |= {
-        f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("settings", "files", "unit")
-    }
+    for key in CONTROL_PLANE:
+        sections |= {f"{key}:{part}": pillar.get(key, {}).get(part, {}) for part in ("settings", "files", "unit")}
     for place, text in ((f"{key}:{name}", json.dumps(value)) for key, part in sections.items() for name, value in part.items()):
         for word in placeholders.misspelled(text.replace("${", ""), words)[:1]:
             yield f"{PILLAR}:{place}: {{{word}}} is not a placeholder{messages.hint(word.lower(), words)}, and stays as it is."
@@ -202,10 +199,8 @@ def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
 def _variables(cfg: Shared) -> Iterator[str]:
     """Yield a note for each ``Environment`` option that will not work as intended. No value is shown, as it may be a secret."""
     common = cfg["unit"]["Service"].get("Environment")
-    for key, value in {
-        "": common,
-        **{f"{key}:": cfg[key]["unit"]["Service"].get("Environment") for key in CONTROL_PLANE},
-    }.items():
+    own = {f"{key}:": cfg[key]["unit"]["Service"].get("Environment") for key in CONTROL_PLANE}
+    for key, value in {"": common, **own}.items():
         here, lines = f"{PILLAR}:{key}unit:Service:Environment", [line for line in listed(value) if isinstance(line, str)]
         if any("=" not in word for line in lines for word in re.findall(r"""(?:"[^"]*"|'[^']*'|\\.|\S)+""", line)):
             yield f"{here}: has a word without =, which systemd ignores. Write NAME: VALUE, and quote a value with a comma."
@@ -235,12 +230,10 @@ def _pins(cfg: Shared) -> Iterator[str]:
                 yield f"{PILLAR}:{section}:checksums:{name}: is no sha256:HEX or sha512:HEX, so this file cannot be installed."
 
 
-def _for_one_run(cfg: Shared) -> list[str]:
-    """Return a list with one note if overrides are set, because each disables a check for as long as it stays in the pillar."""
-    given = [RENAMED.get(key, key) for key in ONE_RUN if cfg["rollout"].get(key) not in (False, [], LASTING)]
-    if not given:
-        return []
-    return [f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."]
+def _for_one_run(cfg: Shared) -> Iterator[str]:
+    """Yield a note if overrides are set, because each disables a check for as long as it stays in the pillar."""
+    if given := [RENAMED.get(key, key) for key in ONE_RUN if cfg["rollout"].get(key) not in (False, [], LASTING)]:
+        yield f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."
 
 
 def _even(cfg: Shared) -> list[str]:
@@ -261,13 +254,11 @@ def short_timeouts(cfg: Shared) -> dict[str, int]:
     """Return the timeouts that are too short for an API server's graceful shutdown, as {pillar key: minimum value}."""
     if not (stops_s := _stop_s(cfg)):
         return {}
-    known = {"apiserver:unit:Service:TimeoutStopSec": stops_s, "rollout:gate:timeout_s": stops_s + START_S}
-    present = [cfg["apiserver"]["unit"]["Service"].get("TimeoutStopSec"), cfg["rollout"]["gate"]["timeout_s"]]
-    return {
-        place: least
-        for (place, least), value in zip(known.items(), present, strict=True)
-        if isinstance(value, (int, float)) and value < least
-    }
+    timeouts = (
+        ("apiserver:unit:Service:TimeoutStopSec", cfg["apiserver"]["unit"]["Service"].get("TimeoutStopSec"), stops_s),
+        ("rollout:gate:timeout_s", cfg["rollout"]["gate"]["timeout_s"], stops_s + START_S),
+    )
+    return {place: least for place, value, least in timeouts if isinstance(value, (int, float)) and value < least}
 
 
 def _stop_s(cfg: Shared) -> int:
@@ -289,12 +280,11 @@ def _killed(cfg: Shared) -> list[str]:
     ]
 
 
-def _replaced(cfg: Shared) -> list[str]:
-    """Return a note for each list in the pillar that replaces a default list, and lacks an item that most clusters need."""
-    warnings = []
+def _replaced(cfg: Shared) -> Iterator[str]:
+    """Yield a note for each list in the pillar that replaces a default list, and lacks an item that most clusters need."""
     plugins = flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins", "")).split(",")
     if cfg["apiserver"]["enabled"] and "NodeRestriction" not in plugins:
-        warnings.append(
+        yield (
             f"{PILLAR}:apiserver:settings:enable-admission-plugins: NodeRestriction is not in this list, so each kubelet may "
             "change other nodes and their pods. Add it."
         )
@@ -302,11 +292,10 @@ def _replaced(cfg: Shared) -> list[str]:
     profiles = [profile for profile in listed(config.get("profiles") or []) if isinstance(profile, Mapping)]
     names = [profile.get("schedulerName", DEFAULT_PROFILE) for profile in profiles]
     if cfg["scheduler"]["enabled"] and names and DEFAULT_PROFILE not in names:
-        warnings.append(
+        yield (
             f"{PILLAR}:scheduler:config:profiles: {DEFAULT_PROFILE} is not among them ({', '.join(map(str, names))}), so pods "
             f"that name no scheduler are never scheduled. Add {{schedulerName: {DEFAULT_PROFILE}}}."
         )
-    return warnings
 
 
 def _unused(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:

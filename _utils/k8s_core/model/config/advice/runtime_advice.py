@@ -16,6 +16,7 @@ from k8s_core.model.config.sections import NodeSettings
 from k8s_core.model.util import messages
 
 RUNC = "io.containerd.runc.v2"
+MOVED = ("containerd", "cni", "registry", "sandbox_image")  # out of the CRI's section, in version 3
 RUNC_OPTIONS = (
     *("BinaryName", "CriuImagePath", "CriuPath", "CriuWorkPath", "IoGid", "IoUid", "NoNewKeyring", "NoPivotRoot", "Root"),
     *("ShimCgroup", "SystemdCgroup", "TaskApiAddress", "TaskApiVersion"),
@@ -66,29 +67,22 @@ def _containerd(own: NodeSettings) -> Notes:
 
 def _plugin(name: str, section: Any, version: int, is_downloaded: bool) -> Notes:
     path, known = ("plugins", name), (CRI, IMAGES, RUNTIME)
+    is_foreign = re.fullmatch(r"io\.containerd\..*\bv\d+\..+", name) and "cri" not in name.split(".")
     if version == 1 and name.startswith("io.containerd."):
         yield ("version",), "is missing or 1, so containerd ignores the sections of plugins. Write `version = 2`."
-    elif (
-        version > 1
-        and name not in known
-        and (not re.fullmatch(r"io\.containerd\..*\bv\d+\..+", name) or "cri" in name.split("."))
-    ):
+    elif version > 1 and name not in known and not is_foreign:
         yield path, f"containerd has no such plugin{messages.hint(name, known) or f' (nearest: {CRI})'}."
     elif version == 2 and name in (IMAGES, RUNTIME) and not is_downloaded:
         yield path, f"only containerd 2 reads this. Write it below {CRI}, or set `runtime:release`."
-    elif (
-        version > 2 and name == CRI and any(value_at(section, key) for key in ("containerd", "cni", "registry", "sandbox_image"))
-    ):
+    elif version > 2 and name == CRI and any(value_at(section, key) for key in MOVED):
         yield (
             ("version",),
             f"is {version}, which containerd 1 cannot read, and which has moved the settings of {CRI}. Keep version 2, or move "
             f"them to {RUNTIME} and {IMAGES}, and set that section to null.",
         )
     if name == CRI and value_at(section, "systemd_cgroup") is True:
-        yield (
-            (*path, "systemd_cgroup"),
-            "is for a former runtime, and stops the CRI of containerd 1. runc has the option SystemdCgroup.",
-        )
+        note = "is for a former runtime, and stops the CRI of containerd 1. runc has the option SystemdCgroup."
+        yield (*path, "systemd_cgroup"), note
     if value_at(section, "registry", "config_path") and value_at(section, "registry", "mirrors"):
         yield (*path, "registry", "mirrors"), "stops the CRI if `config_path` is set, too. Write `registries` in place of both."
     yield from _handlers(path, section, is_downloaded or version > 2)

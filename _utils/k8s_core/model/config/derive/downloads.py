@@ -51,13 +51,9 @@ def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
 
 def releases(cfg: Shared) -> list[Releases]:
     """Return a row for each directory of releases, with the declared release and the number of releases to keep."""
+    homes, keep = sections.homes(cfg).values(), cfg["rollout"]["keep_releases"]
     return [
-        {
-            "directory": owner["release_dir"],
-            "declared": owner["release"],
-            "homes": list(sections.homes(cfg).values()),
-            "keep": cfg["rollout"]["keep_releases"],
-        }
+        {"directory": owner["release_dir"], "declared": owner["release"], "homes": list(homes), "keep": keep}
         for owner in (cfg, cfg["etcd"])
     ]
 

@@ -42,25 +42,20 @@ def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> d
     for key in unsaid(pillar):
         homes = [_home(defaults, pillar, section) for section in HOMES[key]]
         live = next(filter(None, (of_start(read(f"{home}/live/start")) for home in homes)), None)
-        if live:
-            defaults = {
-                **defaults,
-                **({"release": live} if key == "release" else {"etcd": {**defaults["etcd"], "release": live}}),
-            }
+        if live and key == "release":
+            defaults = {**defaults, "release": live}
+        elif live:
+            defaults = {**defaults, "etcd": {**defaults["etcd"], "release": live}}
     return defaults
 
 
 def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:
     """Return a sentence for each release that the configuration keeps, although the formula has a new default."""
-    pairs = {
-        "release": (cfg["release"], defaults["release"]),
-        "etcd:release": (cfg["etcd"]["release"], defaults["etcd"]["release"]),
-    }
     return [
-        f"{PILLAR}:{key} is not declared: this controller keeps {live}, although this formula's default is {default}. "
-        "Declare the release that you want."
-        for key, (live, default) in pairs.items()
-        if key in cfg["unsaid"] and live != default
+        f"{PILLAR}:{key} is not declared: this controller keeps {live['release']}, although this formula's default is "
+        f"{default['release']}. Declare the release that you want."
+        for key, live, default in (("release", cfg, defaults), ("etcd:release", cfg["etcd"], defaults["etcd"]))
+        if key in cfg["unsaid"] and live["release"] != default["release"]
     ]
 
 

@@ -87,9 +87,9 @@ def _image_plugin(document: Any) -> str:
 def parsed(settings: NodeSettings) -> Any:
     """Return the key ``containerd`` as a document; None if this Python reads no TOML. Raises ValueError."""
     content = settings["containerd"]
-    return (
-        toml.load(content) if isinstance(content, str) else fields.converted(content, fields.schema(node_schema.RUNTIME_CONFIG))
-    )
+    if isinstance(content, str):
+        return toml.load(content)
+    return fields.converted(content, fields.schema(node_schema.RUNTIME_CONFIG))
 
 
 def systemd_cgroup(handler: Any) -> Any:

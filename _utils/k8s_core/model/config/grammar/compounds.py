@@ -5,18 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.model.config.grammar import kinds, values
-from k8s_core.model.config.grammar.kinds import (
-    Document,
-    Invalid,
-    Json,
-    Many,
-    Place,
-    Section,
-    Table,
-    TableEntry,
-    ValueKind,
-    outline,
-)
+from k8s_core.model.config.grammar.kinds import Invalid, Json, Many, Place, Section, Table, TableEntry, ValueKind, outline
 from k8s_core.model.config.schema import ARCHITECTURES, PROVIDERS, SECTIONS
 from k8s_core.model.util import messages
 
@@ -217,7 +206,7 @@ checksum = kinds.Scalar(
     _checksum,
     {"type": ["string", "object"], "propertyNames": {"enum": [*ARCHITECTURES.values()]}},
 )
-yaml = Document("YAML", _not_text, {"type": ["object", "array"]})
-content = Document("a text, or a dictionary that becomes YAML", _content, {"type": ["string", "object"]})
-remote = Document("the options of an rclone remote", _remote, {"type": "object", "required": ["type"]})
-kubernetes_object = Document("a Kubernetes object", _object, {"type": "object"})
+yaml = kinds.Document("YAML", _not_text, {"type": ["object", "array"]})
+content = kinds.Document("a text, or a dictionary that becomes YAML", _content, {"type": ["string", "object"]})
+remote = kinds.Document("the options of an rclone remote", _remote, {"type": "object", "required": ["type"]})
+kubernetes_object = kinds.Document("a Kubernetes object", _object, {"type": "object"})

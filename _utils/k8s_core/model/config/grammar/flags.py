@@ -71,11 +71,8 @@ class Value(ValueKind):
 
     def json(self) -> Json:
         scalar = ["string", "number", "boolean"]
-        return {
-            "type": [*scalar, "array", "object"],
-            "items": {"type": scalar},
-            "additionalProperties": {"type": [*scalar, "null"]},
-        }
+        parts = {"items": {"type": scalar}, "additionalProperties": {"type": [*scalar, "null"]}}
+        return {"type": [*scalar, "array", "object"], **parts}
 
 
 @dataclass(frozen=True)
@@ -117,10 +114,8 @@ class Flags(Table):
         return value
 
     def json(self) -> Json:
-        return super().json() | {
-            "items": {"type": ["object", "string"]},
-            "propertyNames": {"pattern": "^-*[a-z0-9][a-z0-9._-]*$"},
-        }
+        names = {"pattern": "^-*[a-z0-9][a-z0-9._-]*$"}
+        return super().json() | {"items": {"type": ["object", "string"]}, "propertyNames": names}
 
 
 def _name(name: str) -> str:
@@ -137,9 +132,8 @@ def _pairs(entry: Any) -> Iterator[tuple[str, Any]]:
     elif isinstance(entry, Mapping) and not {"name", "value"} & {*entry}:
         yield from kinds.pairs(entry.items()).items()
     elif isinstance(entry, str):  # perhaps pasted from a unit or a shell
-        yield from (
-            _argument(word.strip().removesuffix(" \\").strip()) for word in re.split(r"\s(?=--[a-z])", entry) if word.strip()
-        )
+        words = [word.strip() for word in re.split(r"\s(?=--[a-z])", entry)]
+        yield from (_argument(word.removesuffix(" \\").strip()) for word in words if word)
     else:
         raise Invalid(f"expected --name=value, or a dictionary of name and value, found {kinds.outline(entry)}")
 

@@ -78,14 +78,10 @@ def outline(value: Any) -> str:
         return f"{len(value)} bytes that are not UTF-8"
     if isinstance(value, int) and value.bit_length() > 64:
         return "a very large number"
-    if (
-        not isinstance(value, str)
-        or len(value) <= LONG
-        and "@" not in value[1:]
-        or re.fullmatch(r"https?://[\w.:/-]{0,200}", value)
-    ):
+    if not isinstance(value, str):
         return repr(value)
-    return f"a text of {len(value)} characters"
+    is_harmless = (len(value) <= LONG and "@" not in value[1:]) or re.fullmatch(r"https?://[\w.:/-]{0,200}", value)
+    return repr(value) if is_harmless else f"a text of {len(value)} characters"
 
 
 def plain(value: Any) -> Any:

@@ -5,21 +5,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model.config import masking
-from k8s_core.model.config.grammar import values
-from k8s_core.model.config.grammar.kinds import (
-    IS_NOT,
-    SWITCHED_OFF,
-    Invalid,
-    Json,
-    Many,
-    Place,
-    Scalar,
-    Section,
-    Table,
-    TableEntry,
-    nullable,
-    outline,
-)
+from k8s_core.model.config.grammar import kinds, values
+from k8s_core.model.config.grammar.kinds import Invalid, Json, Many, Place, Scalar, Section, Table, TableEntry, nullable
 
 HOST = r"(?:[a-z0-9](?:[a-z0-9.-]{0,200}[a-z0-9])?|\[[0-9a-f:]{2,39}\])(?::[0-9]{1,5})?"
 # In an image's name, any other first word is an account of Docker Hub.
@@ -33,6 +20,7 @@ REFERENCE: Json = {
     "required": ["pillar"],
     "additionalProperties": False,
 }
+ADDRESSES: Json = {"type": ["string", "array"], "pattern": r"^[\[\]0-9A-Fa-f.:/, ]+$", "items": values.address.forms}
 HIDDEN = "expected {words}"  # the value may be a secret
 NO_PROXY_WORDS = ("none", "null", "false", "no", "off", "direct")  # as people write it, and as Jinja prints an unset value
 CA_DIRECTORY = re.compile(r".*/(certs(\.d)?|ca-certificates|anchors|ssl|tls|pki)")
@@ -72,7 +60,7 @@ class PoolSection(Section):
 
     def _entry(self, key: str, value: Any, place: Place) -> Any:
         if value is False and key in INHERITED and key != "proxy":
-            (place / key).fail(str(self.mismatch(value, SWITCHED_OFF)))
+            (place / key).fail(str(self.mismatch(value, kinds.SWITCHED_OFF)))
             return value
         return None if value is None and key in INHERITED else super()._entry(key, value, place)
 
@@ -109,7 +97,7 @@ class Labels(Table):
             elif "=" in entry:
                 yield entry.strip().partition("=")[::2]
             else:
-                name = repr(entry.strip()) if re.fullmatch(r"[\w./: -]{0,320}", entry) else outline(entry)
+                name = repr(entry.strip()) if re.fullmatch(r"[\w./: -]{0,320}", entry) else kinds.outline(entry)
                 raise Invalid(f"the entry {name} has no =. Write KEY=VALUE, or KEY= for a label without a value")
 
     def json(self) -> Json:
@@ -204,12 +192,7 @@ def _image(value: Any) -> str:
     return name
 
 
-addresses = Scalar(
-    "an IP address",
-    _addresses,
-    {"type": ["string", "array"], "pattern": r"^[\[\]0-9A-Fa-f.:/, ]+$", "items": values.address.forms},
-    IS_NOT,
-)
+addresses = Scalar("an IP address", _addresses, ADDRESSES, kinds.IS_NOT)
 labels = Labels(values.label_value, values.label_key)
 own_labels = Labels(values.label_value, values.label_key, keeps_null=True)  # a null removes a label of the pool
 taints = Many(values.taint, distinct=True)

@@ -70,10 +70,6 @@ def _is_intact_ssh(key: str) -> bool:
     return len(fields) == 3 if kind == "ssh-rsa" else [*map(len, fields[1:])] == [32]
 
 
-recipients = Recipients(
-    Scalar(
-        "a public key of age (age1…), ssh-ed25519 or ssh-rsa", _parse, {"type": "string", "pattern": f"^({PATTERN})$"}, IS_NOT
-    ),
-    separator="\n",
-    optional=True,
-)
+FORMS: Json = {"type": "string", "pattern": f"^({PATTERN})$"}
+recipient = Scalar("a public key of age (age1…), ssh-ed25519 or ssh-rsa", _parse, FORMS, IS_NOT)
+recipients = Recipients(recipient, separator="\n", optional=True)

@@ -76,10 +76,8 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
     known = dict(defaults)
     for key in CONTROL_PLANE:  # its unit is merged over the common one
         units = (defaults["unit"], pillar.get("unit", {}), defaults[key]["unit"])
-        known[key] = {
-            **known[key],
-            "unit": {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in SECTIONS},
-        }
+        options = {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in SECTIONS}
+        known[key] = {**known[key], "unit": options}
     if pillar.get("pools"):  # each is merged over ``worker``
         common = _laid(TABLE.completed(defaults)["worker"], pillar.get("worker", {}), TABLE.child("worker"), Place())
         known["pools"] = dict.fromkeys(pillar["pools"], common)

@@ -64,11 +64,10 @@ def losses(text: str, prefix: str = "") -> list[Loss]:
                 if reading := _reading(event.value, is_key, ":remotes:" in place):
                     results.append(Loss(line, True, f"{path} YAML reads a name here as {reading}, not as written. Quote it."))
             elif not is_key and not event.value:
-                for advice in (
-                    advice for pattern, advice in ENTRIES.items() if pattern.fullmatch(place) and not _is_stray(place)
-                ):
-                    message = f"{path} has no value, so it is removed. Write {advice}, or null if you mean that."
-                    results.append(Loss(line, False, message))
+                for pattern, advice in ENTRIES.items():
+                    if pattern.fullmatch(place) and not _is_stray(place):
+                        message = f"{path} has no value, so it is removed. Write {advice}, or null if you mean that."
+                        results.append(Loss(line, False, message))
             elif not is_key and TEXTS.fullmatch(place):
                 if not _is_kept_or_refused(place, event.value) and (reading := _reading(event.value, False, False)):
                     results.append(Loss(line, False, f"{path} YAML reads this as {reading}, not as written. Quote it."))

@@ -429,9 +429,8 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
     inner = [f"{home}/{name}" for home in homes for name in ("generations", "live", "good")]
     for component in components.values():
         account = (component["user"], component["group"])
-        others = [
-            path for other in components.values() if (other["user"], other["group"]) != account for path in other["directories"]
-        ]
+        strangers = [other for other in components.values() if (other["user"], other["group"]) != account]
+        others = [path for other in strangers for path in other["directories"]]
         below = {parent: path for path in reversed([*homes, *places, *others]) for parent in paths.lineage(path)}
         closed = {*inner, *others}
         for directory in component["directories"]:

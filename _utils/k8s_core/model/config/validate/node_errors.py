@@ -108,10 +108,8 @@ def _files(own: NodeSettings) -> Iterator[tuple[Path, str]]:
         yield ("files", name), f"the formula writes this file. containerd's configuration is {PILLAR}:worker:containerd."
     for program in workers.programs(own):
         if not workers.command(program).search(str(files[f"{program}.service"])):
-            yield (
-                ("files", f"{program}.service"),
-                f"needs a line that begins with `ExecStart={program}`, where the release's path goes.",
-            )
+            error = f"needs a line that begins with `ExecStart={program}`, where the release's path goes."
+            yield ("files", f"{program}.service"), error
 
 
 def _unmerged(common: NodeSettings, own: NodeSettings) -> Iterator[tuple[Path, str]]:
