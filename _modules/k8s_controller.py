@@ -7,7 +7,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
-from k8s_core.machine.cluster import pods as running
+from k8s_core.machine.cluster import workloads
 from k8s_core.machine.generation import disk
 from k8s_core.machine.preflight import early
 from k8s_core.machine.preflight import trust as trusted
@@ -94,7 +94,7 @@ def trust() -> TrustReport:
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
     """Internal. Return the pods that depend on an old CA or key. ``signed`` has the time at which each new one began to sign."""
     salt_minion.refresh(JOB)
-    return running.survey(pillar.api_server(JOB), signed)
+    return workloads.key_users(pillar.api_server(JOB), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:

@@ -10,7 +10,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
-from k8s_core.machine.cluster import canary, nodes, probes, volumes, workloads
+from k8s_core.machine.cluster import canary, nodes, probes, workloads
 from k8s_core.machine.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
@@ -233,7 +233,7 @@ def handler_users(handlers: dict[str, list[str]]) -> dict[str, dict[str, list[st
 
 def stranded_claims(names: list[str]) -> dict[str, list[str]]:
     """Internal. On a controller: return by node the claims whose volumes no node could reach if these nodes were removed."""
-    return volumes.stranded(_api(), names)
+    return nodes.stranded(_api(), names)
 
 
 def readiness(owners: list[str]) -> dict[str, WorkloadReadiness]:

@@ -30,12 +30,9 @@ class ApiError(FormulaError):
     """A request failed. ``reason`` is the server's message, which may quote a stored object."""
 
     def __init__(self, path: str, status: int, reason: str, quote: bool = True) -> None:
-        if not status:
+        outcome = f"returned {status}: {reason[:300]}" if quote else f"returned {status}"
+        if status == NO_ANSWER:
             outcome = f"does not respond: {reason}"
-        elif quote:
-            outcome = f"returned {status}: {reason[:300]}"
-        else:
-            outcome = f"returned {status}"
         super().__init__(f"{path.partition('?')[0]}: the API server {outcome}")
         self.status, self.reason = status, reason
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from cryptography.x509.oid import NameOID
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.generation import adoption, cluster_mark, disk, live
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.etcd.space import NO_SPACE
@@ -32,6 +32,10 @@ CLIENT = ("etcd-servers", "etcd-cafile", "etcd-certfile", "etcd-keyfile")
 VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 Access = dict[str, str]  # the environment in which etcdctl reaches somebody
 DENIED = re.compile(r"etcdserver: (permission denied|user name not found|user name is empty)")
+MUST_ANSWER = (
+    "This step needs a response from etcd. `salt 'controller-*' k8s_health.status` shows which member or API server is down, "
+    "and why. Fix that, then run this again."
+)
 
 
 class EtcdError(FormulaError):
@@ -181,12 +185,10 @@ def reader(access: Access) -> run.Credentials:
     Return whose rights etcdctl gets: nobody's, with the group that reads the key; if the key is a user's own, that user's.
     Only a component that runs as root has a key of root's alone.
     """
-    try:
+    with suppress(KeyError, OSError):  # etcdctl says what it lacks
         key = os.stat(access["ETCDCTL_KEY"])
-    except (KeyError, OSError) as exc:  # etcdctl says what it lacks
-        log_ignored(exc)
-        return run.NOBODY
-    return run.Credentials(run.NOBODY.user if key.st_gid and not key.st_uid else key.st_uid, key.st_gid)
+        return run.Credentials(run.NOBODY.user if key.st_gid and not key.st_uid else key.st_uid, key.st_gid)
+    return run.NOBODY
 
 
 def query(component: Component, arguments: run.Command, access: Access, **options: Any) -> Any:
@@ -320,26 +322,14 @@ def closed(server: str) -> str | None:
 
 
 def greeting(server: str, access: Access, timeout_s: float = 1) -> tuple[https.Greeting, str]:
-    """
-    Return the result of ``https.greet`` with this controller's identity. A member that is not ready listens, and does not
-    respond.
-    """
+    """Return the result of ``https.greet`` with this controller's identity. A member that is not ready listens, but is silent."""
     parts, pair = urllib.parse.urlsplit(server), (access["ETCDCTL_CERT"], access["ETCDCTL_KEY"])
     return https.greet(parts.hostname or "", parts.port or 2379, access["ETCDCTL_CACERT"], pair, timeout_s)
 
 
-def must_answer() -> str:
-    """Return the advice for a step that cannot continue without etcd."""
-    return (
-        "This step needs a response from etcd. `salt 'controller-*' k8s_health.status` shows which member or API server is down, "
-        "and why. Fix that, then run this again."
-    )
-
-
 def _trouble(component: Component, server: str, access: Access) -> str | None:
     """Return why one etcd server is not healthy, or None."""
-    reason = closed(server)
-    if reason is not None:
+    if (reason := closed(server)) is not None:
         return reason
     try:
         ask(component, ["endpoint", "health"], at(access, server))
@@ -355,13 +345,9 @@ def _trouble(component: Component, server: str, access: Access) -> str | None:
 
 def _reason(output: str) -> str:
     """Return the innermost reason in what etcdctl says of a failure."""
-    lines = [line for line in output.splitlines() if line.strip() and "unhealthy cluster" not in line]
-    reasons = []
-    for line in lines:
-        try:
-            reasons.append(json.loads(line)["error"] if line.startswith("{") else line)
-        except (ValueError, KeyError, TypeError) as exc:
-            log_ignored(exc)
-            reasons.append(line)
+    reasons = [line for line in output.splitlines() if line.strip() and "unhealthy cluster" not in line]
+    for index, line in enumerate(reasons):
+        with suppress(ValueError, KeyError, TypeError):
+            reasons[index] = json.loads(line)["error"] if line.startswith("{") else line
     telling = [line for line in reasons if "desc = " in line] or reasons or ["no reason given"]
     return re.sub(r"^Error: ", "", telling[0].rpartition("desc = ")[2].replace('\\"', '"').strip().strip('"'))

@@ -34,8 +34,7 @@ def neighbours(component: Component, directory: str | None = None) -> dict[str, 
 
     ``directory`` has the API server's declared generation, for a controller on which none is live yet.
     """
-    access = _access(component, directory)
-    if access is None:
+    if not (access := _access(component, directory)):
         return {}
     return observations.parallel(lambda minion: _ask(component["neighbours"][minion], *access), component["neighbours"])
 
@@ -44,12 +43,12 @@ def read(component: Component, path: str) -> dict[str, https.Response | None]:
     """Return each other API server's response for the metadata of one object, by minion; None without one."""
     access, headers = _access(component, None), {**apiserver.FORMULA_USER, "Accept": apiserver.HEAD}
 
-    def get(address: str) -> https.Response | None:
+    def get(minion: str) -> https.Response | None:
         with suppress(OSError):
-            return access and https.request(address, access[0], path, access[1], access[2], headers=headers)
+            return access and https.request(component["neighbours"][minion], access[0], path, *access[1:], headers=headers)
         return None
 
-    return observations.parallel(lambda minion: get(component["neighbours"][minion]), component["neighbours"])
+    return observations.parallel(get, component["neighbours"])
 
 
 def _access(component: Component, directory: str | None) -> tuple[int, str, tuple[str, str]] | None:

@@ -41,8 +41,7 @@ def serves(component: Component, timeout_s: float = 0) -> bool:
 
     The probe is repeated for ``timeout_s`` while its process runs.
     """
-    flags = live.flags(component)
-    if not flags:
+    if not (flags := live.flags(component)):
         return False
     deadline = Deadline(timeout_s, stop=lambda: not processes.of_unit(live.unit_name(component)).pid)
     for _ in deadline.attempts(0.5):

@@ -1,7 +1,6 @@
 """List the approved CertificateSigningRequests that wait for a signature, and answer one."""
 
 import base64
-from typing import Any
 
 from k8s_core.machine.clients import apiserver
 from k8s_core.model.config.types import Instance
@@ -30,13 +29,13 @@ def answer(api: Instance, name: str, certificate: str, refusal: str) -> None:
     apiserver.Client(api).call(f"{path}/status", "PUT", item)
 
 
-def _waits(item: dict[str, Any]) -> bool:
+def _waits(item: apiserver.Object) -> bool:
     status = item.get("status") or {}
     conditions = {condition["type"] for condition in status.get("conditions") or []}
     return item["spec"]["signerName"] in USAGE and not status.get("certificate") and conditions == {"Approved"}
 
 
-def _request(item: dict[str, Any]) -> SigningRequest:
+def _request(item: apiserver.Object) -> SigningRequest:
     spec = item["spec"]
     return {
         "name": item["metadata"]["name"],

@@ -14,7 +14,7 @@ from k8s_core.machine.cluster import inventory, kms
 from k8s_core.machine.generation import adoption, disk
 from k8s_core.model.backups.resources import Resource
 from k8s_core.model.config import schema
-from k8s_core.model.config.types import Component, Components
+from k8s_core.model.config.types import Component
 from k8s_core.model.keys import configuration
 from k8s_core.model.util.job import Job
 from k8s_core.system import pillar
@@ -47,7 +47,8 @@ WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers th
 def live(job: Job) -> dict[str, Any]:
     """Return what this controller's API server encrypts with; see ``k8s_encryption.live``."""
     cfg = pillar.valid(job, fresh=True)
-    api = _api(cfg["components"])
+    if not (api := cfg["components"].get(schema.API)):
+        raise FormulaError("this controller runs no kube-apiserver")
     providers, named = configuration.flat(configured(api)), configuration.named(cfg["encryption"])
     return {"serves": readiness.serves(api), "providers": providers, "elsewhere": _elsewhere(api), "declared": named}
 
@@ -160,16 +161,9 @@ def rewrite(api: Component) -> dict[str, int]:
     return done
 
 
-def _api(components: Components) -> Component:
-    if "kube-apiserver" not in components:
-        raise FormulaError("this controller runs no kube-apiserver")
-    return components["kube-apiserver"]
-
-
 def configured(api: Component) -> list[configuration.Entry]:
     """Return the resources of the live EncryptionConfiguration, with names of keys only."""
-    path = adoption.flags(api).get(FLAG)
-    if not path:
+    if not (path := adoption.flags(api).get(FLAG)):
         return []
     try:
         with open(path, encoding="utf-8", errors="replace") as handle:
@@ -200,21 +194,11 @@ def declared(api: Component) -> configuration.Pairs:
 
 
 def _writer(value: bytes) -> configuration.Identity:
-    """Return with what a stored value was written; the reverse of ``_written_as``."""
+    """Return with what a stored value was written. See k8s.io/apiserver, pkg/server/options/encryptionconfig."""
     if not value.startswith(MARK):
         return "identity", "", "v1"
     kind, version, name = value[len(MARK) :].split(b":", 3)[:3]
     return kind.decode(), name.decode(), version.decode()
-
-
-def _written_as(pair: configuration.Pair) -> bytes | None:
-    """
-    Return what a value begins with that was written with a pair; None for one that is plain.
-
-    See k8s.io/apiserver, pkg/server/options/encryptionconfig.
-    """
-    kind, name, version = configuration.provider_identity(pair)
-    return None if kind == "identity" else f"k8s:enc:{kind}:{version}:{name}:".encode()
 
 
 def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], since: float) -> list[str]:
@@ -227,9 +211,10 @@ def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], s
         raise FormulaError(error)
     if configuration.is_among(_elsewhere(api), resource):
         raise FormulaError(configuration.not_asked([resource]))
-    begin, outdated, present = _written_as(pairs[0]), [], ""
     kind, name, version = configuration.provider_identity(pairs[0])
+    begin = None if kind == "identity" else MARK + f"{kind}:{version}:{name}:".encode()  # of each value that it writes
     prefixes, rotates = _prefixes(api, resource), (kind, version) == ("kms", "v2")
+    outdated, present = [], ""
     if begin and rotates and any(value.startswith(begin) for prefix in prefixes for _, value in _stored(api, prefix)):
         present = kms.in_use(api, name, since)  # before any of them counts: until then it may write under an old key
     for prefix in prefixes:

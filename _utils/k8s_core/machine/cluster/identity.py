@@ -78,7 +78,8 @@ def renumber(component: Component) -> None:
 def served(component: Component) -> Identity:
     """Return whose data a component serves now, as in ``remembered``; {} if it has no data of its own."""
     if component["name"] == "kube-apiserver":
-        return _known({"kube_system": _uid_by_api(component), "prefix": _prefix(component)}, "kube_system", "prefix")
+        uid = (apiserver.peek(component, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
+        return _known({"kube_system": uid, "prefix": _prefix(component)}, "kube_system", "prefix")
     if component["name"] != "etcd":
         return {}
     flags = disk.flags(component["home"])
@@ -171,12 +172,6 @@ def ask(component: Component, access: etcdctl.Access, prefix: str, consistency: 
 
 def _known(identity: Identity, *names: str) -> Identity:
     return {name: identity[name] for name in names if identity.get(name)}
-
-
-def _uid_by_api(component: Component) -> str | None:
-    """Return the UID of kube-system as this controller's API server tells it, or None."""
-    uid: str | None = (apiserver.peek(component, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
-    return uid
 
 
 def read_namespace(component: Component, access: etcdctl.Access, prefix: str, consistency: str, **options: Any) -> Identity:

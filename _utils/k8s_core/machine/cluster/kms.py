@@ -10,7 +10,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.system import protobuf, waiting
 
 # What the API server tells of the key id that the plugin named last, each minute: k8s.io/apiserver 0.37.2,
-# pkg/storage/value/encrypt/envelope/metrics. Its label has the hash of ``fingerprint``.
+# pkg/storage/value/encrypt/envelope/metrics. Its label has the hash that ``of_value`` computes.
 KEY_METRIC = re.compile(r"^apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds\{(.*)\} (\S+)$", re.M)
 TIMEOUT_S, PAUSE_S = 120, 2  # it asks the plugin each minute, and for /readyz if its last response is 20 s old
 KEY_ID = 2  # field of EncryptedObject in pkg/storage/value/encrypt/envelope/kmsv2/v2/api.proto
@@ -54,10 +54,5 @@ def of_value(stored: bytes) -> str:
     with suppress(ValueError):
         for number, value in protobuf.fields(stored):
             if number == KEY_ID and isinstance(value, bytes):
-                return fingerprint(value)
+                return f"sha256:{hashlib.sha256(value).hexdigest()}"
     return ""
-
-
-def fingerprint(key_id: bytes) -> str:
-    """Return the hash by which the API server names a key id in its metrics."""
-    return f"sha256:{hashlib.sha256(key_id).hexdigest()}"

@@ -144,19 +144,17 @@ def _rewrite(client: Client, path: str) -> list[str]:
     except FormulaError as exc:
         return [str(exc)]
     failures: dict[str, list[str]] = {}  # the objects, by error
-    resource, skipped = path.rpartition("/")[2], 0
+    resource, skipped = path.rpartition("/")[2], []
     for index, place in enumerate(places):
         if sum(map(len, failures.values())) == MAX_ERRORS:
-            skipped = len(places) - index
+            skipped = [f"{resource}: {len(places) - index} more were not tried."]
             break
         try:
             encrypted.put_back(client, path, place)
         except FormulaError as exc:
             failures.setdefault(_without_name(exc, place), []).append(place)
     errors = [f"{resource} {messages.some(names, NAMED)} cannot be rewritten: {error}" for error, names in failures.items()]
-    if skipped:
-        errors.append(f"{resource}: {skipped} more were not tried.")
-    return errors
+    return errors + skipped
 
 
 def _without_name(error: FormulaError, place: str) -> str:

@@ -1,4 +1,4 @@
-"""Read the cluster's Nodes, set their labels and taints, and evict their pods."""
+"""Read the cluster's Nodes and their volumes, set their labels and taints, and evict their pods."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.config.types import Instance
-from k8s_core.model.nodes import drain, node_reports
+from k8s_core.model.nodes import displacement, drain, node_reports
 from k8s_core.model.nodes.drain import Blocker
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.system import observations, waiting
@@ -93,6 +93,31 @@ def _sources(client: Client, pod: Object) -> Iterator[Object]:
             yield (client.find(f"/api/v1/persistentvolumes/{bound}") or {}).get("spec", {})
 
 
+def stranded(api: Instance, leaving: Collection[str]) -> dict[str, list[str]]:
+    """Return by node the claims whose volumes no node could reach without the ``leaving`` ones. Raises FormulaError."""
+    objects, claims = listed(api), dict[str, list[str]]()
+    with Client(api, TRIES) as client:
+        for volume in client.items("/api/v1/persistentvolumes"):
+            if not (required := volume["spec"].get("nodeAffinity", {}).get("required")):
+                continue
+            hosts = [name for name in leaving if name in objects and displacement.fits(required, objects[name]["labels"], name)]
+            others = (name for name in objects if name not in leaving)
+            if hosts and not any(displacement.fits(required, objects[name]["labels"], name) for name in others):
+                for name in hosts if (claim := _lasting_claim(client, volume)) else ():
+                    claims.setdefault(name, []).append(claim)
+    return claims
+
+
+def _lasting_claim(client: Client, volume: Object) -> str:
+    """Return the claim of a volume as NAMESPACE/NAME; "" if it has none, or only an ephemeral one, which ends with its pod."""
+    if volume.get("status", {}).get("phase") != "Bound":
+        return ""
+    namespace, name = (volume["spec"]["claimRef"][key] for key in ("namespace", "name"))
+    claim = client.find(f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
+    owners = claim["metadata"].get("ownerReferences", ()) if claim else ()
+    return f"{namespace}/{name}" if claim and not any(owner["kind"] == "Pod" for owner in owners) else ""
+
+
 def start_times(api: Instance, names: Collection[str]) -> dict[str, float]:
     """Return when these kubelets started. One that does not tell is left out."""
 
@@ -110,10 +135,12 @@ def pods_on(client: Client, name: str) -> list[Object]:
 
 
 def cordon(api: Instance, names: Collection[str]) -> None:
-    """Cordon the nodes that are not cordoned yet."""
+    """Cordon the uncordoned nodes. Only server-side apply records its manager on an object that has no such records yet."""
     with Client(api, TRIES) as client:
         for name in (name for name, node in listed(api, names).items() if not node["cordon"]):
-            _cordon(client, name)
+            patch = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {"unschedulable": True}}
+            path = f"{NODES}/{name}?fieldManager={node_schema.CORDON_MANAGER}&force=true"
+            client.call(path, "PATCH", patch, content_type="application/apply-patch+yaml")
 
 
 def uncordon(api: Instance, names: Collection[str]) -> list[str]:
@@ -127,13 +154,6 @@ def uncordon(api: Instance, names: Collection[str]) -> list[str]:
 
 def delete(api: Instance, name: str) -> None:
     Client(api, TRIES).find(f"{NODES}/{name}", method="DELETE")
-
-
-def _cordon(client: Client, name: str) -> None:
-    """Cordon a Node by server-side apply. Only that records its manager on an object that has no such records yet."""
-    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {"unschedulable": True}}
-    path = f"{NODES}/{name}?fieldManager={node_schema.CORDON_MANAGER}&force=true"
-    client.call(path, "PATCH", node, content_type="application/apply-patch+yaml")
 
 
 def _patch(client: Client, name: str, patch: Mapping[str, Any], manager: str) -> None:

@@ -3,9 +3,11 @@
 import collections
 import time
 from collections.abc import Collection, Mapping
+from typing import Any
 
-from k8s_core.machine.clients.apiserver import Client, Object
-from k8s_core.machine.cluster.nodes import NODES, TRIES, pods_on
+from k8s_core.machine.clients.apiserver import HEADS, Client, Object
+from k8s_core.machine.cluster.nodes import NODES, TRIES, listed, pods_on
+from k8s_core.model.checks.pods import dependents
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import displacement, drain, node_gate
 from k8s_core.model.nodes.node_gate import WorkloadReadiness
@@ -118,3 +120,21 @@ def delete_stale(api: Instance, name: str, ranges: Collection[str]) -> list[str]
                 client.find(f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}", method="DELETE")
                 deleted.append(drain.name_of(pod))
     return deleted
+
+
+def key_users(api: Instance, signed: Mapping[str, str | None]) -> dict[str, Any]:
+    """
+    Return the pods that may still depend on an old key or CA, as ``dependents``. Raises FormulaError.
+
+    The result also has the ``now`` of this controller, whose clock is in the timestamps of pods.
+    ``signed`` has for each rotation since when all controllers sign with the new CA or key; None for "since now".
+    """
+    now = clock.timestamp(time.time())
+    with Client(api, quote=False) as client:
+        secrets = client.items("/api/v1/secrets", "type=kubernetes.io/service-account-token", accept=HEADS)
+        running = client.items("/api/v1/pods", "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName!=")
+        # The pods of a machine that is off cannot be restarted. They start with the current CA and tokens when it returns.
+        down = {name for name, node in listed(api).items() if not node["reports"]}
+        running = (pod for pod in running if pod["spec"]["nodeName"] not in down)
+        signed_since = {name: since or now for name, since in signed.items()}
+        return {"now": now, "dependents": dependents(running, secrets, signed_since, now)}

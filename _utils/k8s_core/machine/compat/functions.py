@@ -1,13 +1,11 @@
 """Functions of release 0.1.0 whose arguments or results differ from those of the core. All others call the core directly."""
 
-import difflib
 import glob
-import hashlib
 import os
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.hazmat.primitives import hashes
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.etcd import leader
@@ -42,11 +40,11 @@ def own_keywords(keywords: dict[str, Any]) -> dict[str, Any]:
 def unknown_flags(binary: str, flags: Iterable[str]) -> dict[str, str | None]:
     known = accepted.options(binary)["flags"]
     unknown = [flag for flag in flags if flag not in known and not accepted.is_hidden(binary, flag)]
-    return {flag: next(iter(difflib.get_close_matches(flag, known, n=1, cutoff=0.5)), None) for flag in unknown}
+    return {flag: messages.closest(flag, known) or None for flag in unknown}
 
 
 def fingerprint(text: str) -> str:
-    return hashlib.sha256(pem.certificates(text)[0].public_bytes(Encoding.DER)).hexdigest()
+    return pem.certificates(text)[0].fingerprint(hashes.SHA256()).hex()
 
 
 def certificate_ends(directory: str, within_days: float | None) -> dict[str, str]:

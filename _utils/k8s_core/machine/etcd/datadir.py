@@ -5,7 +5,7 @@ import os
 import re
 from collections.abc import Iterable
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import suppress
 from k8s_core.machine.generation import cluster_mark, disk
 from k8s_core.model.adoption import inspection
 from k8s_core.model.config.types import Component, Settings
@@ -73,22 +73,16 @@ def beside(etcd: Component) -> list[str]:
     logs = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
     for above in ("", "*", "*/*"):  # the runbook moves data away to where this does not look
         logs += glob.glob(os.path.join(glob.escape(parent), above, *WAL))
-    logs = [directory for directory in logs if _has_log(directory)]
-    return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in logs})
+    return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in logs if _logs(directory)})
 
 
 def member(etcd: Component) -> str | None:
     """Return the member ID (hex) in the write-ahead log of the declared directory, if it can be read."""
-    directory = wal_directory(etcd["settings"])
-    logs = sorted(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
-    try:
-        with open(logs[-1], "rb") as handle:
-            head = handle.read(4096)  # a checksum and the metadata begin each file
-        member_id = _metadata(head)
-    except (OSError, IndexError, ValueError) as exc:
-        log_ignored(exc)
-        return None
-    return format(member_id, "x") if member_id else None
+    logs = _logs(wal_directory(etcd["settings"]))
+    with suppress(OSError, IndexError, ValueError), open(logs[-1], "rb") as handle:
+        if member_id := _metadata(handle.read(4096)):  # a checksum and the metadata begin each file
+            return format(member_id, "x")
+    return None
 
 
 def has_data(etcd: Component) -> bool:
@@ -97,7 +91,7 @@ def has_data(etcd: Component) -> bool:
 
     etcd itself judges by its write-ahead log (https://github.com/etcd-io/etcd, server/embed: ``isMemberInitialized``).
     """
-    return _has_log(wal_directory(etcd["settings"]))
+    return bool(_logs(wal_directory(etcd["settings"])))
 
 
 def wal_directory(settings: Settings) -> str:
@@ -112,7 +106,7 @@ def _foreign(etcd: Component) -> tuple[str | None, bool]:
     place = other_place(etcd, pid, unit.unit)
     inside = f"/proc/{pid}/root{place}" if pid else ""  # of a container
     for directory in (place, inside) if place else ():
-        if directory and (_has_log(os.path.join(directory, *WAL)) or os.path.exists(os.path.join(directory, "member/snap/db"))):
+        if directory and (_logs(os.path.join(directory, *WAL)) or os.path.exists(os.path.join(directory, "member/snap/db"))):
             return place, bool(pid)
     return None, False
 
@@ -136,8 +130,8 @@ def _named(text: str) -> str:
     return str((configured or FLAG.findall(text) or VARIABLE.findall(text) or [""])[-1])
 
 
-def _has_log(directory: str) -> bool:
-    return bool(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
+def _logs(directory: str) -> list[str]:
+    return sorted(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
 
 
 def _metadata(head: bytes) -> int | None:

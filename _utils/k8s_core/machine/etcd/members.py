@@ -1,13 +1,12 @@
 """Change the members of a managed etcd, as etcd itself lists them, and let a member without data start."""
 
-import os
 import time
 from collections.abc import Callable
 from typing import Any, Literal
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.etcd import datadir, leader, survey
 from k8s_core.machine.generation import cluster_mark, disk
@@ -15,7 +14,7 @@ from k8s_core.model.config import components
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.etcd import bootstrap, faults, first_start, transition
 from k8s_core.model.etcd.transition import How, MembershipChange
-from k8s_core.model.etcd.types import FirstStart, Me, MemberSurvey
+from k8s_core.model.etcd.types import FirstStart, Me, Member, MemberSurvey
 from k8s_core.model.formats import systemd
 from k8s_core.system import files
 from k8s_core.system.waiting import Deadline
@@ -29,23 +28,25 @@ MADE = ("member not found", "can only promote a learner member", "Peer URLs alre
 
 def ids(etcd: Component) -> dict[str, str]:
     """Return the member IDs (hex) of the declared controllers, by minion; {} if etcd cannot be queried."""
-    addresses, listed = transition.addresses, []
-    with suppress(CommandExecutionError):
-        listed = survey.survey(etcd)["members"] or []
-    by_minion = {
-        minion: [member["id"] for member in listed if address in addresses(member)]
-        for minion, address in cluster_mark.controllers(etcd).items()
-    }
-    return {minion: members[0] for minion, members in by_minion.items() if members}
+    cluster, addresses = _survey(etcd), cluster_mark.controllers(etcd)
+    return {minion: member["id"] for minion, address in addresses.items() if (member := _member_at(address, cluster))}
 
 
 def own_peers(etcd: Component) -> list[str]:
     """Return the peer URLs by which the other members know this controller's; [] if that cannot be asked."""
+    member = _member_at(etcd["address"], _survey(etcd))
+    return member["peer_urls"] if member else []
+
+
+def _survey(etcd: Component, directory: str | None = None) -> MemberSurvey | None:
     with suppress(CommandExecutionError):
-        for member in survey.survey(etcd)["members"] or []:
-            if etcd["address"] in transition.addresses(member):
-                return member["peer_urls"]
-    return []
+        return survey.survey(etcd, directory)
+    return None
+
+
+def _member_at(address: str, cluster: MemberSurvey | None) -> Member | None:
+    listed = cluster["members"] if cluster else None
+    return next((member for member in listed or () if address in transition.addresses(member)), None)
 
 
 def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any] = str) -> Literal["found", "join", "data"]:
@@ -64,9 +65,7 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
     deadline = Deadline(etcd["turn"]["neighbours_timeout_s"])
     while True:
         for _ in deadline.attempts(1):
-            cluster = None
-            with suppress(CommandExecutionError):  # without an identity there is no survey, and so no bootstrap
-                cluster = survey.survey(etcd, directory)
+            cluster = _survey(etcd, directory)  # without an identity there is no survey, and so no bootstrap
             if datadir.has_data(etcd):
                 for error in of_another(etcd, cluster):
                     raise FormulaError(error)
@@ -93,12 +92,8 @@ def pending_change(etcd: Component, directory: str) -> How | None:
         return None
     if not datadir.has_data(etcd) and not first_start.forbidden(_me(etcd), cluster_mark.mark(etcd), time.time()):
         return None  # in a bootstrap, the first member responds only after this one starts; each request to it takes 6 s
-    try:
-        cluster = survey.survey(etcd, directory)
-    except CommandExecutionError as exc:
-        log_ignored(exc)
-        return None
-    if cluster["members"] is None:
+    cluster = _survey(etcd, directory)
+    if not cluster or cluster["members"] is None:
         return None
     if datadir.has_data(etcd):
         return next((change.how for change in _own(etcd, cluster)), None)
@@ -155,8 +150,7 @@ def make(etcd: Component, change: MembershipChange, cluster: MemberSurvey, direc
 
 def forbid_first_start() -> None:
     """Remove the settings that only a member without data reads. From now on it starts with its data or not at all."""
-    with suppress(FileNotFoundError):
-        os.unlink(FIRST_START)
+    files.remove(FIRST_START)
 
 
 def planned(etcd: Component, cluster: MemberSurvey) -> list[MembershipChange]:
@@ -173,11 +167,8 @@ def _hand_over(etcd: Component, change: MembershipChange, cluster: MemberSurvey,
     """Let another member lead if the one that is to leave is the leader. That may be on another controller."""
     stay = [voter["id"] for voter in cluster["members"] or [] if not voter["learner"] and voter["id"] != change.member]
     for url, response in cluster["asked"].items():
-        if (
-            response.get("member") == change.member
-            and response.get("leads")
-            and leader.transfer(etcd, etcdctl.at(access, url), stay)
-        ):
+        is_leaving_leader = response.get("member") == change.member and response.get("leads")
+        if is_leaving_leader and leader.transfer(etcd, etcdctl.at(access, url), stay):
             return
 
 

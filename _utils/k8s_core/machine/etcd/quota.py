@@ -1,6 +1,4 @@
-"""
-etcd's space quota, and how a full etcd accepts writes again. A ``component`` is etcd or, if that is external, the API server.
-"""
+"""Check etcd's space quota, and let a full etcd write again. A ``component`` is etcd or, if that is external, the API server."""
 
 import os
 import time
@@ -75,9 +73,7 @@ def disarm(etcd: Component) -> None:
 
 
 def with_its_alarms(component: Component) -> Component:
-    """
-    Return etcd with a gate that ignores the alarm CORRUPT. It is part of a snapshot, and fails the probe until it is disarmed.
-    """
+    """Return etcd with a gate that ignores the alarm CORRUPT, which comes with a snapshot and fails the probe until disarmed."""
     return {**component, "probe": {**component["probe"], "path": f"{component['probe']['path']}&exclude=CORRUPT"}}
 
 

@@ -86,7 +86,7 @@ def acquire(component: Component, directory: str | None = None) -> Holder:
         elif any(usage.full for usage in quota.ask(component)):
             advice = f"A full etcd cannot store a lock. {space.ADVICE} {messages.override('lock')}"
         else:
-            advice = etcdctl.must_answer()
+            advice = etcdctl.MUST_ANSWER
         raise FormulaError(f"{exc}; nothing was touched. {advice}") from exc
     return holder
 

@@ -71,7 +71,7 @@ def save(
             raise
         except etcdctl.EtcdError as exc:
             reason = exc.reason
-    raise Unanswered(f"Cannot take a snapshot of etcd: {reason.rstrip('.')}. {etcdctl.must_answer()}")
+    raise Unanswered(f"Cannot take a snapshot of etcd: {reason.rstrip('.')}. {etcdctl.MUST_ANSWER}")
 
 
 def size_mib(component: Component) -> int | None:
@@ -112,9 +112,7 @@ def keep(component: Component, label: str) -> str | None:
 
 
 def of_files(directory: str, target: str) -> str:
-    """
-    Make a snapshot of a stopped member from its directory ``member``. As in etcd's own, the SHA-256 of the data is at the end.
-    """
+    """Make a snapshot of a stopped member from its directory ``member``. Like etcd's own, it ends with the data's SHA-256."""
     total, source = hashlib.sha256(), os.path.join(directory, "snap/db")
     _refuse_too_large(os.path.getsize(source) / MIB, os.path.dirname(target), None)
     with open(source, "rb") as data, open(target, "wb", opener=files.private) as copy:

@@ -53,8 +53,7 @@ def digests(component: Component, access: Access, revisions: Mapping[str, int], 
 
 def _ask(etcd: Component, access: Access, urls: list[str]) -> Answers:
     responses = observations.parallel(etcdctl.reach, urls)
-    reachable = [url for url, response in responses.items() if response["state"] == State.ANSWERS]
-    _update_status(etcd, access, responses, reachable)
+    _update_status(etcd, access, responses, [url for url in responses if responses[url]["state"] == State.ANSWERS])
     return responses
 
 
@@ -165,11 +164,8 @@ def _kept_hash(etcd: Component, access: Access, responses: Answers, voters: list
         return
     hashes = _hashes(etcd, access, [url for url in voters if _has_compacted(etcd, access, url, revision)], revision)
     starts = [entry.get("compact_revision", 0) for entry in hashes.values()]  # a member that missed a compaction hashes more
-    comparable = {
-        url: str(entry["hash"])
-        for url, entry in hashes.items()
-        if entry.get("compact_revision", 0) == max(starts, key=starts.count)
-    }
+    usual = max(starts, key=starts.count, default=0)
+    comparable = {url: str(entry["hash"]) for url, entry in hashes.items() if entry.get("compact_revision", 0) == usual}
     if len({*comparable.values()}) > 1:
         for url, digest in comparable.items():
             responses[url]["hash"] = digest
@@ -192,10 +188,8 @@ def _hashes(etcd: Component, access: Access, urls: list[str], revision: int) -> 
 
 
 def _has_compacted(etcd: Component, access: Access, url: str, revision: int) -> bool:
-    """Tell whether a member has compacted a revision away."""
     try:
-        arguments = ["get", "any", f"--rev={revision}", "--keys-only", "--consistency=s"]
-        etcdctl.ask(etcd, arguments, etcdctl.at(access, url))
+        etcdctl.ask(etcd, ["get", "any", f"--rev={revision}", "--keys-only", "--consistency=s"], etcdctl.at(access, url))
     except etcdctl.EtcdError as exc:
         return "compacted" in exc.reason
     return False  # it had no time for so many keys

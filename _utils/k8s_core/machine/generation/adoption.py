@@ -49,8 +49,7 @@ def forget(name: str) -> None:
         return
     files.remove(f"{HOME}/{name}.json")
     if not any(map(load, ORDER)):
-        with suppress(OSError):
-            os.rmdir(HOME)
+        files.remove_empty(HOME)
     files.flush([os.path.dirname(HOME)])
 
 

@@ -6,7 +6,7 @@ import stat
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.config.schema import listed
 from k8s_core.model.config.types import Settings
 from k8s_core.model.util.paths import holds
@@ -75,13 +75,10 @@ class Belongings:
         """Return the entries of a directory that are not the component's, by path."""
         entries = {}
         for entry in os.scandir(os.path.realpath(directory)) if os.path.isdir(directory) else ():
-            try:
+            with suppress(FileNotFoundError):
                 status = entry.stat(follow_symlinks=False)
-            except FileNotFoundError as exc:
-                log_ignored(exc)
-                continue
-            if entry.name != LOST_AND_FOUND and not self.includes(entry.path, status) and not self._is_on_the_way(entry.path):
-                entries[entry.path] = status
+                if entry.name != LOST_AND_FOUND and not self.includes(entry.path, status) and not self._is_on_the_way(entry.path):
+                    entries[entry.path] = status
         return entries
 
     def _is_on_the_way(self, path: str) -> bool:

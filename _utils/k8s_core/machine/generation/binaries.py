@@ -110,10 +110,8 @@ def awaited(download: Download) -> str | None:
     runs = download["runs"]
     if not runs or disk.release(runs["home"]) == runs["release"]:
         return None
-    return (
-        f"{', '.join(download['links'])}: will be updated once {runs['name']} of this controller is promoted to "
-        f"{runs['release']}."
-    )
+    paths = ", ".join(download["links"])
+    return f"{paths}: will be updated once {runs['name']} of this controller is promoted to {runs['release']}."
 
 
 def link(download: Download) -> list[str]:
@@ -164,10 +162,8 @@ def stale(releases: Releases) -> list[str]:
     declared, or what a generation runs from, always stays.
     """
     installed = _releases(releases["directory"])
-    used: set[str | None] = {releases["declared"]}
-    for home in releases["homes"]:
-        for path in glob.glob(os.path.join(home, "generations", "*")):
-            used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
+    generations = [path for home in releases["homes"] for path in glob.glob(os.path.join(home, "generations", "*"))]
+    used = {releases["declared"], *(disk.release(*os.path.split(path)) for path in generations)}
     idle = sorted((path for path in installed if os.path.basename(path) not in used), key=os.path.getmtime)
     surplus = max(len(installed) - releases["keep"], 0)
     remains = files.orphans(f"{glob.escape(releases['directory'])}/*/bin/{FETCH}*")
@@ -301,8 +297,7 @@ def _extract(download: Download, archive: str, scratch: str) -> dict[str, str]:
         if getattr(exc, "errno", None):  # the disk's fault, not the archive's
             raise
         raise FormulaError(f"{download['source']}: not the expected archive: {exc}") from exc
-    missing_members = sorted(set(download["members"]) - set(paths))
-    if missing_members:
+    if missing_members := sorted(set(download["members"]) - set(paths)):
         raise FormulaError(f"{download['source']}: not the expected archive: it has no {', '.join(missing_members)}")
     return paths
 
@@ -312,11 +307,10 @@ def _place(download: Download, paths: dict[str, str], source: dict[str, str]) ->
     digests = {name: source if not download["members"] else checksums.digests(path) for name, path in paths.items()}
     _refuse_to_replace(download, {os.path.join(download["directory"], name): sums["sha256"] for name, sums in digests.items()})
     for name, path in paths.items():
-        sums = digests[name]
         os.chmod(path, MODE)
         target = os.path.join(download["directory"], name)
         files.move(path, target)
-        entries[name] = {"sha256": sums["sha256"], "source": source, "stat": checksums.file_stat(target)}
+        entries[name] = {"sha256": digests[name]["sha256"], "source": source, "stat": checksums.file_stat(target)}
     _update_record(download["directory"], entries)
     return sorted(entries)
 

@@ -110,10 +110,9 @@ def as_prepared(component: Component, name: str | None) -> Files:
     if not present or disk.is_intact(present, name):
         return present
     groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), component["group"]}
+    modes = {file: _mode(component, file) for file in present}
     for group in groups:
-        original = {
-            file: entry._replace(user="root", group=group, mode=_mode(component, file)) for file, entry in present.items()
-        }
+        original = {file: entry._replace(user="root", group=group, mode=modes[file]) for file, entry in present.items()}
         if disk.is_intact(original, name):
             return original
     return present
@@ -124,15 +123,13 @@ def _checksum(component: Component) -> str:
         return forecast.checksum(component) if forecast.absent(component) else checksums.checksum(component["binary"])
     except CommandExecutionError as exc:
         if component["binary_managed"] and not os.path.lexists(component["binary"]):
-            raise NotYetAvailable(
-                f"{component['name']} {component['release']} has to be downloaded first" if component["job"].test else str(exc)
-            ) from exc
+            message = f"{component['name']} {component['release']} has to be downloaded first"
+            raise NotYetAvailable(message if component["job"].test else str(exc)) from exc
         raise
 
 
 def _entry(component: Component, text: str, mode: str) -> GenerationFile:
-    secret = any(mark in text for mark in disk.SECRET_MARKS)
-    return GenerationFile(text, mode, "root", component["group"], secret)
+    return GenerationFile(text, mode, "root", component["group"], secret=any(mark in text for mark in disk.SECRET_MARKS))
 
 
 def _file(component: Component, name: str, file: sections.DeclaredFile) -> Files:

@@ -28,11 +28,8 @@ def newcomers(component: Component) -> list[str]:
     previous = present.get("nodes") or present.get("members")
     if present.get("state") != FOUNDED or not previous:
         return []
-    return [
-        minion
-        for minion, address in controllers(component).items()
-        if minion not in previous and address not in previous.values()
-    ]
+    declared = controllers(component)
+    return [minion for minion, address in declared.items() if minion not in previous and address not in previous.values()]
 
 
 def former(component: Component) -> dict[str, str]:
@@ -41,8 +38,7 @@ def former(component: Component) -> dict[str, str]:
     if present.get("members") == {}:  # what responds there has the data from before a restore, or is the cluster that was copied
         return {}
     places = {**(present.get("nodes") or {}), **(present.get("coming") or {})}
-    gone = {minion: address for minion, address in places.items() if minion not in declared}
-    return {minion: address for minion, address in gone.items() if address not in declared.values()}
+    return {minion: address for minion, address in places.items() if minion not in declared and address not in declared.values()}
 
 
 def former_address(component: Component, minion: str) -> str | None:

@@ -49,12 +49,8 @@ def differences(component: Component) -> dict[str, Any]:
     if disk.text_of(present, "unit") != wanted["unit"].text:
         texts = (VARIABLE.sub(r"\1=(not shown)", text) for text in (disk.text_of(present, "unit"), wanted["unit"].text))
         changes["unit"] = diff(*texts) or "changed (variables, not shown)"
-    files = {
-        name: _file_change(present.get(name), wanted.get(name))
-        for name in sorted({*present, *wanted} - {*FIXED})
-        if _facts(present.get(name)) != _facts(wanted.get(name))
-    }
-    if files:
+    pairs = {name: (present.get(name), wanted.get(name)) for name in sorted({*present, *wanted} - {*FIXED})}
+    if files := {name: _file_change(before, after) for name, (before, after) in pairs.items() if _facts(before) != _facts(after)}:
         changes["files"] = files
     if set(changes) == {"generation"}:
         changes["damage"] = "files of the live generation have changed since it was prepared"
@@ -106,14 +102,11 @@ def _facts(file: GenerationFile | None) -> GenerationFile | None:
 
 def _head(start: str) -> list[str]:
     """Return the lines of a start script that name the release, its checksum and the binary."""
-    lines = start.splitlines()
-    return [line.removesuffix(" \\") for line in lines if line.startswith("exec ") or " sha256:" in line]
+    return [line.removesuffix(" \\") for line in start.splitlines() if line.startswith("exec ") or " sha256:" in line]
 
 
 def diff(old: str, new: str) -> str:
-    """Return a unified diff of the live and the declared text."""
-    lines = difflib.unified_diff(old.splitlines(), new.splitlines(), "live", "declared", lineterm="", n=1)
-    return "\n".join(lines)
+    return "\n".join(difflib.unified_diff(old.splitlines(), new.splitlines(), "live", "declared", lineterm="", n=1))
 
 
 def _file_change(old: GenerationFile | None, new: GenerationFile | None) -> str | dict[str, str]:
@@ -136,11 +129,7 @@ def _to_be_made(old: str, new: str) -> str:
     before, after = pem.valid_for(old), pem.valid_for(new)
     removed = [san.partition(":")[2] for san in before if san not in after]
     added = [san.partition(":")[2] for san in after if san not in before]
-    parts = []
-    if added:
-        parts.append(f"with {', '.join(added)}")
-    if removed:
-        parts.append(f"without {', '.join(removed)}")
+    parts = [f"{word} {', '.join(names)}" for word, names in (("with", added), ("without", removed)) if names]
     if not parts:
         return "a new one, for the same names" if before else "a new one"
     return f"a new one, {' and '.join(parts)}"
@@ -154,6 +143,5 @@ def _described(text: str) -> str:
     """Return a line for each certificate of a text; a text without any is only said to be another."""
     end = "-----END CERTIFICATE-----"
     with suppress(CommandExecutionError):
-        parts = [part + end for part in text.split(end) if part.strip()]
-        return "; ".join(pem.describe(part) for part in parts)
+        return "; ".join(pem.describe(part + end) for part in text.split(end) if part.strip())
     return "not a certificate"

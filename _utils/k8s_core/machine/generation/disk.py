@@ -20,8 +20,6 @@ Link = Literal["live", "good"]
 
 
 class GenerationFile(NamedTuple):
-    """A file of a generation."""
-
     text: str
     mode: str  # octal, of four digits
     user: str
@@ -110,13 +108,14 @@ def read(directory: str) -> Files:
     contents: Files = {}
     for name in os.listdir(directory):
         path = os.path.join(directory, name)
-        stat, text = os.lstat(path), "(not a file)"
-        if os.path.isfile(path) and not os.path.islink(path):
-            text = _content(path)
+        stat = os.lstat(path)
+        text = _content(path) if os.path.isfile(path) and not os.path.islink(path) else "(not a file)"
         user, group = files.owner(stat)
         secret = any(mark in text for mark in SECRET_MARKS)
         contents[name] = GenerationFile(text, f"{stat.st_mode & 0o7777:04o}", user, group, secret)
-    return contents | {name: contents[name]._replace(secret=True) for name in _never_shown(contents)}
+    listed = re.search(r"^# never shown: (.*)$", text_of(contents, "start"), re.M)
+    never_shown = listed[1].split() if listed else []
+    return {name: file._replace(secret=True) if name in never_shown else file for name, file in contents.items()}
 
 
 def digest_of(files: Files) -> str:
@@ -162,12 +161,6 @@ def _content(path: str) -> str:
     """Return the text of a file as it is, line ends included. One that cannot be read is not empty, so that is an error."""
     with open(path, encoding="utf-8", errors="replace", newline="") as handle:
         return handle.read()
-
-
-def _never_shown(files: Files) -> list[str]:
-    """Return the names that a generation's ``start`` lists as secret, as far as they are there."""
-    match = re.search(r"^# never shown: (.*)$", text_of(files, "start"), re.M)
-    return [name for name in (match[1].split() if match else []) if name in files]
 
 
 def is_installed(component: Instance) -> bool:

@@ -34,8 +34,6 @@ SHOWN = 20
 
 
 class Account(NamedTuple):
-    """Names of a user and a group."""
-
     user: str
     group: str
 
@@ -92,9 +90,8 @@ def drift_of(component: Component) -> dict[str, Any]:
     """
     if not _knowable(component):
         return {}
-    changes: dict[str, Any] = {
-        drift.path: {"old": drift.old, "new": drift.new} for drift in itertools.islice(_drifts(component, MOST), MOST)
-    }
+    drifts = itertools.islice(_drifts(component, MOST), MOST)
+    changes: dict[str, Any] = {drift.path: {"old": drift.old, "new": drift.new} for drift in drifts}
     if len(changes) > SHOWN:
         changes = {**dict(itertools.islice(changes.items(), SHOWN)), "more": len(changes) - SHOWN}
     return changes
@@ -172,8 +169,7 @@ def _knowable(component: Component) -> bool:
 
 def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
     home, owner = component["home"], _account(component)
-    live = disk.links(home)["live"]
-    if not live:
+    if not (live := disk.target(home, "live")):
         return
     yield from _generation(component, live)
     yield from _beside(home, component["directories"])

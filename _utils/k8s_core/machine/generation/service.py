@@ -4,7 +4,7 @@ import os
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import suppress
 from k8s_core.machine.generation import disk
 from k8s_core.model.config.types import Instance
 from k8s_core.system import checksums, files, processes
@@ -36,13 +36,10 @@ def replaced(component: Instance, pid: int) -> bool:
     """
     if not pid or not (processes.executable(pid) or "").endswith(" (deleted)"):
         return False
-    try:
-        started_from = checksums.checksum(f"/proc/{pid}/exe")
-    except (CommandExecutionError, OSError) as exc:  # it exited meanwhile
-        log_ignored(exc)
-        return False
     binary = disk.binary(component["home"])
-    return binary is not None and started_from != binary.sha256
+    with suppress(CommandExecutionError, OSError):  # it exited meanwhile
+        return binary is not None and checksums.checksum(f"/proc/{pid}/exe") != binary.sha256
+    return False
 
 
 def install_unit(component: Instance) -> None:

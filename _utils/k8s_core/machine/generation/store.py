@@ -83,8 +83,7 @@ def promote(home: str, name: str, link: str = "live") -> None:
         raise FormulaError(f"{home}/{target}: there is no such generation.")
     scratch = os.path.join(home, f".{link}.new")
     try:
-        if os.path.lexists(scratch):
-            os.unlink(scratch)
+        files.remove(scratch)
         os.symlink(target, scratch)
         os.rename(scratch, os.path.join(home, link))
     except OSError as exc:
@@ -100,8 +99,7 @@ def failures(home: str) -> dict[str, str]:
 
 def record_failure(home: str, name: str, reason: str) -> None:
     """Remember that generation ``name`` failed its gate, so that a scheduled run does not try it again."""
-    text = json.dumps({**failures(home), disk.digest_in(name): reason}, indent=1)
-    files.write(os.path.join(home, FAILED), text)
+    files.write(os.path.join(home, FAILED), json.dumps({**failures(home), disk.digest_in(name): reason}, indent=1))
 
 
 def forget_failure(home: str, name: str) -> None:

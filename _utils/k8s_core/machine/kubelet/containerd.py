@@ -55,9 +55,8 @@ def _shims() -> Iterator[int]:
     """Yield the shims of this machine, without those of a runtime in a container."""
     for path in glob.glob("/proc/[0-9]*"):
         with suppress(OSError):
-            if files.text(f"{path}/comm").startswith("containerd-shim") and os.path.samefile(
-                f"{path}/ns/pid", "/proc/self/ns/pid"
-            ):
+            is_shim = files.text(f"{path}/comm").startswith("containerd-shim")
+            if is_shim and os.path.samefile(f"{path}/ns/pid", "/proc/self/ns/pid"):
                 yield int(os.path.basename(path))
 
 

@@ -39,16 +39,13 @@ def options() -> dict[str, list[str]]:
     for path, text in texts.items():
         lines = [(option, value) for (_, option), values in directives.parse([text]).items() for value in values]
         for option, value in lines:
-            if option in ("Environment", "EnvironmentFile"):
-                source = path if option == "Environment" else value.lstrip("-")
-                names = (
-                    systemd.variable_names(value)
-                    if option == "Environment"
-                    else systemd.variable_names_in_file(files.text(source))
-                )
-                result.setdefault(source, []).extend(f"${name}" for name in names if name not in arguments)
+            source, entries = path, [option]
+            if option == "Environment":
+                entries = [f"${name}" for name in systemd.variable_names(value) if name not in arguments]
+            elif option == "EnvironmentFile":
+                source = value.lstrip("-")
+                entries = [f"${name}" for name in systemd.variable_names_in_file(files.text(source)) if name not in arguments]
             elif option in ("After", "Wants", "Requires"):
-                result.setdefault(path, []).extend(f"{option}={name}" for name in value.split())
-            else:
-                result.setdefault(path, []).append(option)
+                entries = [f"{option}={name}" for name in value.split()]
+            result.setdefault(source, []).extend(entries)
     return result

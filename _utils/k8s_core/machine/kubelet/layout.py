@@ -55,17 +55,10 @@ def has_kubelet_files() -> bool:
     return len(in_place(["kubelet.crt", "kubelet.service"])) == 2
 
 
-def read(link: disk.Link) -> dict[str, str]:
-    """Return the texts of a generation; {} if there is none."""
-    return _texts(f"{HOME}/{link}")
-
-
-def stored(name: str) -> dict[str, str]:
-    return _texts(f"{HOME}/generations/{name}")
-
-
 @observations.observed
-def _texts(directory: str) -> dict[str, str]:
+def read(link: str) -> dict[str, str]:
+    """Return the texts of the generation at ``live``, ``good`` or ``generations/NAME``; {} if there is none."""
+    directory = f"{HOME}/{link}"
     return {name: files.text(f"{directory}/{name}") for name in sorted(os.listdir(directory))} if os.path.isdir(directory) else {}
 
 
@@ -94,9 +87,8 @@ def keep(texts: Mapping[str, str]) -> str:
     os.makedirs(parent, mode=0o700, exist_ok=True)
     if any(files.text(f"{parent}/{name}/{file}") != text for file, text in texts.items()):
         shutil.rmtree(f"{parent}/{name}", ignore_errors=True)
-        store.write(
-            HOME, name, {file: disk.GenerationFile(text, "0600", "root", "root", True) for file, text in texts.items()}, "root"
-        )
+        generation = {file: disk.GenerationFile(text, "0600", "root", "root", secret=True) for file, text in texts.items()}
+        store.write(HOME, name, generation, "root")
     return name
 
 
@@ -163,9 +155,8 @@ def secrets() -> list[str]:
     """Return the words that must not leave this node in a log. A generation that was rolled back may be quoted there, too."""
     generations = [in_place([node_schema.RUNTIME_CONFIG, "kubelet.yaml"])]
     for directory in glob.glob(f"{HOME}/generations/*"):
-        generations.append(
-            {name: files.text(f"{directory}/{name}") for name in os.listdir(directory) if name != node_schema.MANIFEST}
-        )
+        names = [name for name in os.listdir(directory) if name != node_schema.MANIFEST]
+        generations.append({name: files.text(f"{directory}/{name}") for name in names})
     return sorted({secret for texts in generations for secret in node_files.secrets(texts)}, key=len, reverse=True)
 
 

@@ -92,10 +92,8 @@ def _edits_in_use() -> dict[str, str]:
     live, paths = layout.read("live"), layout.tampered()[0]
     if live != layout.read("good"):
         return {}
-    edits = {
-        name: text for name, text in layout.in_place(live).items() if layout.place(name) in paths and name != node_schema.MANIFEST
-    }
-    return {name: text for name, text in edits.items() if _has_started_with(name)}
+    edited = [name for name in live if layout.place(name) in paths and name != node_schema.MANIFEST]
+    return {name: text for name, text in layout.in_place(edited).items() if _has_started_with(name)}
 
 
 def _has_started_with(name: str) -> bool:
@@ -175,12 +173,8 @@ def remove() -> None:
     if node_schema.RUNTIME_UNIT in texts:
         with suppress(FormulaError):  # a broken runtime must not prevent the removal
             containerd.restart({})
-    for path in (
-        *map(layout.place, node_schema.CREDENTIALS),
-        *glob.glob(f"{layout.STATE}/pki/kubelet[.-]*"),
-        KUBECONFIG,
-        layout.TRUST,
-    ):
+    credentials = [*map(layout.place, node_schema.CREDENTIALS), *glob.glob(f"{layout.STATE}/pki/kubelet[.-]*")]
+    for path in (*credentials, KUBECONFIG, layout.TRUST):
         files.remove(path)
     files.remove_empty(f"{layout.STATE}/pki")
     if manifest := layout.manifest(texts):
@@ -243,7 +237,7 @@ def _activate(name: str) -> dict[str, str]:
     """Put a generation in place. An interrupted change may leave files of the live or the good one, so both are previous."""
     previous = [texts for texts in (layout.read("good"), layout.read("live")) if texts]
     was_interrupted = os.path.exists(layout.ACTIVATING)
-    texts, known = layout.stored(name), {file for former in previous for file in former}
+    texts, known = layout.read(f"generations/{name}"), {file for former in previous for file in former}
     layout.save_edits()
     containerd.save_originals(_of_runtime(texts).keys() - known)
     is_due = bool(files.text(layout.ACTIVATING)) or any(_of_runtime(former) != _of_runtime(texts) for former in previous)
@@ -251,10 +245,7 @@ def _activate(name: str) -> dict[str, str]:
     for former in previous:  # before the switch, after which nothing would name these files
         _withdraw(former, [file for file in former if file not in texts])
     store.promote(HOME, name)
-    changed = {
-        *layout.put(texts),
-        *(file for former in previous for file in texts if former.get(file) != texts[file]),
-    }
+    changed = {*layout.put(texts)} | {file for former in previous for file in texts if former.get(file) != texts[file]}
     processes.systemctl("daemon-reload")
     unit, directory = processes.of_unit(containerd.UNIT), containerd.downloaded(texts).get(containerd.UNIT)
     is_replaced = directory and unit.binary != os.path.realpath(containerd.program(texts))
@@ -313,9 +304,7 @@ def _tidy(texts: Mapping[str, str], keep: Mapping[str, int]) -> None:
 
 
 def _stale_releases(manifest: Mapping[str, str], live: Mapping[str, str], keep: int) -> list[str]:
-    directory, declared = (
-        manifest["directory"].removesuffix(f"/{manifest['release']}/bin"),
-        layout.manifest(live).get("release", ""),
-    )
+    directory = manifest["directory"].removesuffix(f"/{manifest['release']}/bin")
+    declared = layout.manifest(live).get("release", "")
     kubelets = binaries.stale({"directory": directory, "declared": declared, "homes": [], "keep": keep})
     return [*kubelets, *containerd.stale_releases(directory, live, keep)]

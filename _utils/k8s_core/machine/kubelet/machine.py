@@ -24,6 +24,7 @@ from k8s_core.system import files, https, observations, processes, run, salt_min
 EXEMPTION = "/etc/needrestart/conf.d/kubernetes_node.conf"
 NEEDRESTART = systemd.needrestart([KUBELET, PROXY, containerd.UNIT], "nodes")
 RTF_ADDRCONF = 0x40000
+CRI_DISABLED = re.compile(r"^\s*disabled_plugins\s*=[^\]]*cri\b", re.M)
 
 
 class Needs(TypedDict):
@@ -113,9 +114,7 @@ def runtime(socket: str, adopts: bool = False) -> Runtime:
             version = "".join(re.findall(r" v?(\d+\.\d+\.\d+)", run.program([program, "--version"]).stdout)[:1])
     if not managed and not is_listening:
         error = f"nothing listens on {socket}. Start it, or set containerRuntimeEndpoint in worker:files:kubelet.yaml"
-    elif (
-        not managed and is_default and re.search(r"^\s*disabled_plugins\s*=[^\]]*cri\b", files.text(layout.RUNTIME_CONFIG), re.M)
-    ):
+    elif not managed and is_default and CRI_DISABLED.search(files.text(layout.RUNTIME_CONFIG)):
         error = f"{layout.RUNTIME_CONFIG} has cri in disabled_plugins. Remove it there, and restart containerd"
     return {"managed": managed, "version": version, "error": error}
 

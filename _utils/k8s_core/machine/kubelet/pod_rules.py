@@ -53,10 +53,8 @@ def _kinds(sandbox: Mapping[str, Any]) -> set[str]:
     kinds = set()
     with suppress(ValueError, LookupError, TypeError):
         for plugin in json.loads(base64.b64decode(sandbox["config"]))["plugins"]:
-            has_ports = plugin.get("capabilities", {}).get("portMappings") and sandbox.get("capabilityArgs", {}).get(
-                "portMappings"
-            )
-            if plugin["type"] == "portmap" and has_ports:
+            capabilities = plugin.get("capabilities", {}), sandbox.get("capabilityArgs", {})
+            if all(entry.get("portMappings") for entry in capabilities) and plugin["type"] == "portmap":
                 kinds.add(HOST_PORTS)
             if plugin["type"] in ("bridge", "ptp") and plugin.get("ipMasq"):
                 kinds.add(MASQUERADING)

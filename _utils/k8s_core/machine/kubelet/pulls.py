@@ -10,11 +10,10 @@ import re
 import struct
 import tempfile
 import urllib.parse
-from concurrent.futures import ThreadPoolExecutor
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.kubelet import containerd, layout
-from k8s_core.system import files, protobuf, run
+from k8s_core.system import files, observations, protobuf, run
 
 BASELINE = f"{layout.HOME}/pulls.json"  # by tag, the images that could be pulled with the good generation
 METHOD = "http://localhost/runtime.v1.ImageService/PullImage"
@@ -25,8 +24,7 @@ BASELINE_S, TIMEOUT_S = 10, 20
 def record(socket: str) -> None:
     """Note which images can be pulled now."""
     images = _sample()
-    with ThreadPoolExecutor(MAX_IMAGES) as pool:
-        errors = dict(zip(images, pool.map(lambda image: _pull(socket, image, BASELINE_S), images.values()), strict=True))
+    errors = observations.parallel(lambda tag: _pull(socket, images[tag], BASELINE_S), images, MAX_IMAGES)
     files.write(BASELINE, json.dumps({tag: image for tag, image in images.items() if not errors[tag]}))
 
 
@@ -36,15 +34,14 @@ def forget() -> None:
 
 def loss(socket: str) -> str:
     """Return why a recorded image can no longer be pulled; "" if all can."""
+    images = files.load(BASELINE)
 
-    def attempt(tag: str, image: str) -> str:
-        if error := _pull(socket, image, TIMEOUT_S):  # a mirror with only one architecture of an image has another digest
-            error = _pull(socket, tag if error.endswith("not found") else image, TIMEOUT_S)
+    def attempt(tag: str) -> str:
+        if error := _pull(socket, images[tag], TIMEOUT_S):  # a mirror with only one architecture of an image has another digest
+            error = _pull(socket, tag if error.endswith("not found") else images[tag], TIMEOUT_S)
         return error and f"containerd can no longer pull {tag}: {layout.redact(error)}"
 
-    images = files.load(BASELINE)
-    with ThreadPoolExecutor(MAX_IMAGES) as pool:
-        return next(filter(None, pool.map(attempt, images, images.values())), "")
+    return next(filter(None, observations.parallel(attempt, images, MAX_IMAGES).values()), "")
 
 
 def _sample() -> dict[str, str]:

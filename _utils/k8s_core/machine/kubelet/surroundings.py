@@ -69,9 +69,8 @@ def _shortage(disk: os.statvfs_result) -> str:
 
 def package_lock() -> str:
     """Return the process that holds a lock of apt; "" if there is none."""
-    locks = {
-        inode: pid for pid, inode in re.findall(r"^\d+: \w+ +\w+ +WRITE (\d+) \w+:\w+:(\d+) ", files.text("/proc/locks"), re.M)
-    }
+    holders = re.findall(r"^\d+: \w+ +\w+ +WRITE (\d+) \w+:\w+:(\d+) ", files.text("/proc/locks"), re.M)
+    locks = {inode: pid for pid, inode in holders}
     for path in filter(os.path.exists, APT_LOCKS):
         if pid := locks.get(str(os.stat(path).st_ino)):
             return f"{files.text(f'/proc/{pid}/comm').strip()} (process {pid})"

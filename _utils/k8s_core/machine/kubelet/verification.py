@@ -49,9 +49,8 @@ def _authorities(texts: Mapping[str, str], good: Mapping[str, str]) -> Iterator[
     former = node_check.authority_paths(good)
     for path in sorted(node_check.authority_paths(texts)):
         if not pem.is_file(files.text(path)):
-            fault = (
-                "is a directory" if os.path.isdir(path) else "has no certificate in PEM" if os.path.exists(path) else "is missing"
-            )
+            content = "is a directory" if os.path.isdir(path) else "has no certificate in PEM"
+            fault = content if os.path.exists(path) else "is missing"
             text = f"{path}, a `ca` in `registries`, {fault} on this node, so each pull that needs it fails"
             yield node_check.complaint("unchecked" if path in former else "invalid", node_schema.RUNTIME_CONFIG, (), text)
 

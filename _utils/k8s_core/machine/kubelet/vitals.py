@@ -22,12 +22,8 @@ STEADY_S = 30  # for which a unit has to run until its restarts no longer count
 
 def report(job: Job) -> Vitals:
     ranges = sorted({text for own in bridge.ranges().values() for text in own})
-    return {
-        "boot_id": boot_id(),
-        "checks": checks(surroundings.facts(job)),
-        "sandbox_image": _sandbox_image(),
-        "pod_ranges": ranges,
-    }
+    facts = surroundings.facts(job)
+    return {"boot_id": boot_id(), "checks": checks(facts), "sandbox_image": _sandbox_image(), "pod_ranges": ranges}
 
 
 def boot_id() -> str:

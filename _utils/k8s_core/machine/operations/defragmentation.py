@@ -20,7 +20,7 @@ def due(etcd: Component) -> Usage | None:
     """Return the usage of this controller's member if it has space to free. Raises FormulaError if it does not respond."""
     usages = quota.ask(etcd, everybody=False)
     if not usages:
-        raise FormulaError(f"the member of etcd on this controller does not respond. {etcdctl.must_answer()}")
+        raise FormulaError(f"the member of etcd on this controller does not respond. {etcdctl.MUST_ANSWER}")
     return usages[0] if usages[0].full or is_worth_it(usages[0]) else None
 
 

@@ -110,7 +110,7 @@ def access(components: Components, directory: str | None = None) -> list[str]:
     refused = any(CERTIFICATE_TROUBLE.search(reason) for reason in failures.values())
     return [
         f"kubernetes_controller:etcd:servers: {len(complaints) - len(failures)} of {len(complaints)} accept the declared client "
-        f"certificate of kube-apiserver, expected a majority. {listed}. " + (NO_ACCESS if refused else etcdctl.must_answer())
+        f"certificate of kube-apiserver, expected a majority. {listed}. " + (NO_ACCESS if refused else etcdctl.MUST_ANSWER)
     ]
 
 

@@ -131,7 +131,7 @@ def _refused(
             if api and not serving and not readiness.serves({**component, **api, "probe": {"path": "/readyz"}}):
                 return []  # a cluster that is down can always be repaired
             republish = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
-            advice = republish if isinstance(exc, ValueError) else etcdctl.must_answer()
+            advice = republish if isinstance(exc, ValueError) else etcdctl.MUST_ANSWER
             return [f"etcd did not return which new keys or CAs the other controllers accept: {exc}. {advice}"]
         unknown = [minion for minion in serving if kinds - set(records.get(minion, {}))]
         if component["adopt"]:

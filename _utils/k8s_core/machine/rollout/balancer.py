@@ -18,7 +18,7 @@ from typing import Any, Literal
 import salt.utils.templates
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, describe, log_ignored
+from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.machine.etcd import restart_lock
 from k8s_core.machine.generation import difference, disk, edits, service, store
 from k8s_core.machine.generation.disk import Files
@@ -127,11 +127,8 @@ def change(api: Component, declared: Files) -> str:
     with restart_lock.held(api) if served and api["neighbours"] else contextlib.nullcontext():
         check = _promote_and_gate(api, name, CHANGE_S if previous else FIRST_S, served)
         if not check.ok:
-            failure = f"generation {name} did not pass its gate: {check.message}"
-            recovery = (
-                _rollback(api, name, previous, check, served) if previous else "There is no previous generation to roll back to."
-            )
-            raise FormulaError(f"{failure}. {recovery}")
+            recovery = _rollback(api, name, previous, check, served)
+            raise FormulaError(f"generation {name} did not pass its gate: {check.message}. {recovery}")
         store.promote(home, name, link="good")
     store.prune(home, api["keep_generations"])
     return check.message
@@ -201,19 +198,19 @@ def _gate(api: Component, declared: Files, deadline: Deadline, served: bool) -> 
 def _haproxy_has(declared: Files) -> bool:
     """Tell whether HAProxy serves with the configuration of a generation (``show info``, in its management guide)."""
     digest = disk.text_of(declared, "haproxy.conf").rpartition(" ")[2]
-    try:
-        with socket.socket(socket.AF_UNIX) as connection, connection.makefile(encoding="utf-8", errors="replace") as lines:
-            connection.settimeout(5)
-            connection.connect(SOCKET)
-            connection.sendall(b"show info\n")
+    with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(5)
+        connection.connect(SOCKET)
+        connection.sendall(b"show info\n")
+        with connection.makefile(encoding="utf-8", errors="replace") as lines:
             return f"description: {digest}" in lines
-    except OSError as exc:
-        log_ignored(exc)
-        return False
+    return False
 
 
-def _rollback(api: Component, name: str, good: str, check: Check, served: bool) -> str:
+def _rollback(api: Component, name: str, good: str | None, check: Check, served: bool) -> str:
     """Roll back, and describe the result. The failed generation was at fault only if the good one serves."""
+    if not good:
+        return "There is no previous generation to roll back to."
     recovery = _promote_and_gate(api, good, CHANGE_S, served)
     if not recovery.ok:
         return f"Rolled back to generation {good}, which does not serve either: {recovery.message}"

@@ -75,38 +75,30 @@ def _ask(api: Instance, names: Collection[str] | None = None) -> dict[str, str]:
     with Client(api) as client:
         resources, aggregated = inventory.of(client)
         kubelets = [name for name, node in nodes.listed(api).items() if names or node["ready"]]
-        paths = {
-            f"kubelet {name}": f"/api/v1/nodes/{name}/proxy/healthz/ping"
-            for name in (kubelets if names else workloads.spread(kubelets, KUBELETS))
-        }
+        sample = kubelets if names else workloads.spread(kubelets, KUBELETS)
+        paths = {f"kubelet {name}": f"{nodes.NODES}/{name}/proxy/healthz/ping" for name in sample}
         paths |= {f"aggregated API {version}": f"/apis/{version}" for version in aggregated}
         converted = {f"conversion webhook of {resource.name}": resource for resource in resources if resource.converted}
         asked = [name for name in (*paths, *converted) if names is None or name in names]
-        errors = observations.parallel(
-            lambda name: _get(api, paths[name]) if name in paths else _convert(api, converted[name]), asked, KUBELETS
-        )
-        return errors | webhooks.ask(client, resources, names)
+
+        def error_of(name: str) -> str:
+            try:
+                if name in paths:
+                    Client(api).send(paths[name], probe=True)
+                elif converted[name].versions:
+                    _convert(api, converted[name])
+            except ApiError as exc:
+                return exc.reason
+            return ""
+
+        return observations.parallel(error_of, asked, KUBELETS) | webhooks.ask(client, resources, names)
 
 
-def _convert(api: Instance, resource: Resource) -> str:
+def _convert(api: Instance, resource: Resource) -> None:
     """Read one object in each version, as it may be stored in any. Unlike a list, this never comes from the watch cache."""
-    if not resource.versions:
-        return ""
-    try:
-        with Client(api) as client:
-            page = client.call(f"{resource.path(resource.versions[0])}?limit=1", accept=apiserver.HEADS, probe=True)
-            for item in page.get("items") or ():
-                for version in resource.versions:
-                    collection = resource.path(version, item["metadata"].get("namespace", ""))
-                    client.send(f"{collection}/{item['metadata']['name']}", accept=apiserver.HEAD, probe=True)
-    except ApiError as exc:
-        return exc.reason
-    return ""
-
-
-def _get(api: Instance, path: str) -> str:
-    try:
-        Client(api).send(path, probe=True)
-    except ApiError as exc:
-        return exc.reason
-    return ""
+    with Client(api) as client:
+        page = client.call(f"{resource.path(resource.versions[0])}?limit=1", accept=apiserver.HEADS, probe=True)
+        for item in page.get("items") or ():
+            for version in resource.versions:
+                collection = resource.path(version, item["metadata"].get("namespace", ""))
+                client.send(f"{collection}/{item['metadata']['name']}", accept=apiserver.HEAD, probe=True)

@@ -103,9 +103,8 @@ def known_failures(components: Components) -> list[str]:
 def reasons(components: Components) -> str:
     """Return what changes of components, as a gate that fails says it: ``kube-apiserver (flag v), kube-scheduler (unit)``."""
     differences = {name: difference.differences(component) for name, component in components.items()}
-    return ", ".join(
-        f"{name} ({change.for_changes(components[name], changes).reason})" for name, changes in differences.items() if changes
-    )
+    plans = {name: change.for_changes(components[name], changes) for name, changes in differences.items() if changes}
+    return ", ".join(f"{name} ({plan.reason})" for name, plan in plans.items())
 
 
 def drift(component: Component) -> str:

@@ -1,7 +1,7 @@
 """
 Bring a component to the generation that the pillar declares.
 
-After the comparison and the refusals, each ``PromotionStage`` is one function, which reports to the master when it begins.
+After the comparison and the refusals, it passes each ``PromotionStage``, and reports to the master when one begins.
 """
 
 import contextlib
@@ -78,9 +78,10 @@ class LostAnyway(FormulaError):
 def run(component: Component, test: bool) -> StateReturn:
     if error := restore.refusal(hold.last_note({component["name"]: component})) or foreign.process(component):
         return {"result": False, "comment": error}
-    ownership, error = _fix_owners(component, test)
-    if error:
-        return {"result": False, "comment": f"{component['name']}: {error}"}
+    try:
+        ownership = _fix_owners(component, test)
+    except (CommandExecutionError, OSError) as exc:
+        return {"result": False, "comment": f"{component['name']}: {describe(exc)}"}
     outcome: StateReturn = {"result": True, "changes": {}, **_run(component, ownership, test)}
     if ownership and outcome["result"] and test:
         outcome["result"] = None
@@ -155,23 +156,18 @@ def revert(component: Component, record: adoption.AdoptionRecord) -> None:
     _report(component, plan, check, before, "new serving", check.message)
 
 
-def _fix_owners(component: Component, test: bool) -> tuple[Changes, str]:
+def _fix_owners(component: Component, test: bool) -> Changes:
     """
     Give the live generation's files the declared owners and modes, even if the change is refused. No restart is needed.
 
-    Returns the changes and the error. Owners change with a promotion, so an interrupted one is completed first: its process may
-    still run as the previous account.
+    Owners change with a promotion, so an interrupted one is completed first: its process may still run as the previous account.
     """
     links = disk.links(component["home"])
-    if links["live"] != links["good"]:
-        return {}, ""
-    try:
-        drift = owners.drift_of(component)
-        if drift and not test:
-            owners.fix_ownership(component)
-    except (CommandExecutionError, OSError) as exc:
-        return {}, describe(exc)
-    return ({"owners": drift} if drift else {}), ""
+    if links["live"] != links["good"] or not (drift := owners.drift_of(component)):
+        return {}
+    if not test:
+        owners.fix_ownership(component)
+    return {"owners": drift}
 
 
 def _run(component: Component, ownership: Changes, test: bool) -> StateReturn:
@@ -214,7 +210,8 @@ def _renew_edited(component: Component, paths: list[str], test: bool) -> StateRe
 def _change(component: Component, plan: ProcessChange, changes: Changes) -> StateReturn:
     """Bring the declared generation to the process, under the restart lock; raise if it does not pass its gate."""
     before = _facts(component)
-    generation = _prepare(component, plan)
+    _begin(component, PromotionStage.PREPARE, str(plan))
+    generation = store.prepare(component)  # beside the others; nothing that runs reads it yet
     _rehearse(component, generation)
     if decision.needs_manual_promotion(component, plan, changes):
         return _await_manual_promotion(component, plan, changes, test=False)
@@ -266,9 +263,8 @@ def _promote_and_gate(component: Component, plan: ProcessChange, generation: str
         if check.ok and (errors := connections.lost(component, generation)):
             message = connections.describe(errors)
             seconds = round(check.seconds + time.monotonic() - compared, 1)
-            return check._replace(
-                message=message, finding=Finding(Cause.NOT_READY, message), seconds=seconds, has_lost_connections=True
-            )
+            finding = Finding(Cause.NOT_READY, message)
+            return check._replace(message=message, finding=finding, seconds=seconds, has_lost_connections=True)
         return check
     except restart_lock.LockLost:
         raise  # a rollback would restart it, too; the next run completes the promotion
@@ -282,8 +278,7 @@ def _refuse(component: Component, plan: ProcessChange, changes: Changes, test: b
     """Refuse a generation that failed its gate before by its own fault, and a component that is newer than its API server."""
     # In test mode the API server, which comes first in a whole run, is still the old one. So it is if both wait for the operator.
     waits = test or decision.needs_manual_promotion(component, plan, changes)
-    newer = "release" in changes and not waits and versions.newer_than_api(component)
-    if newer:
+    if "release" in changes and not waits and (newer := versions.newer_than_api(component)):
         raise FormulaError(newer)
     declared = changes.get("generation", {}).get("new") or ""
     if error := decision.failed_before(component, declared):
@@ -319,10 +314,9 @@ def _still_serves(component: Component, test: bool) -> StateReturn:
             if component["name"] == "kube-apiserver":
                 _publish(component["job"])
         return {"comment": f"{component['name']} runs as declared: {check.message}"}
-    reason = check.message
+    message = f"{component['name']} is as declared but does not serve: {check.message}"
     if check.blames_generation:
-        reason += ". Next: `salt-run k8s_rollout.status`"
-    message = f"{component['name']} is as declared but does not serve: {reason}"
+        message += ". Next: `salt-run k8s_rollout.status`"
     if test and not (check.finding and causes.TABLE[check.finding.cause].final) and _dependency_is_down(component):
         message += ". A component that it needs is down, too; a real run would start that one first."
         return {"result": None, "comment": message}
@@ -331,15 +325,13 @@ def _still_serves(component: Component, test: bool) -> StateReturn:
 
 def _dependency_is_down(component: Component) -> bool:
     """Tell whether the component needs another one that is down, and that a real run would repair first."""
-    try:
+    with suppress(Exception):  # whatever it is, the dependency does not respond
         if component["name"] == "etcd":
             return any(map(etcdctl.closed, etcdctl.neighbours(component)))
         if component["name"] == "kube-apiserver":
             return component["etcd_managed"] and any(error is not None for error in etcdctl.complaints(component).values())
         return component["api"] is not None and not apiserver.is_ready(component["api"])
-    except Exception as exc:  # noqa: BLE001 (whatever it is, the dependency does not respond)
-        log_ignored(exc)
-        return True
+    return True
 
 
 def _begin(component: Component, step: PromotionStage, message: str = "") -> None:
@@ -361,12 +353,6 @@ def _report(
     progress.tell(component["job"], component["name"], "done" if result == "new serving" else "failed", message, **facts)
 
 
-def _prepare(component: Component, plan: ProcessChange) -> str:
-    """Write the declared generation beside the others; nothing that runs reads it yet."""
-    _begin(component, PromotionStage.PREPARE, str(plan))
-    return store.prepare(component)
-
-
 def _rehearse(component: Component, generation: str) -> None:
     """Rehearse a generation that has not passed yet, with the other components as they are live; raise if it fails."""
     if not stamps.needed(component, generation):
@@ -385,8 +371,7 @@ def _await_manual_promotion(component: Component, plan: ProcessChange, changes: 
         f"manual ({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this controller alone with "
         f"{messages.once({'mode': 'automatic'})}."
     )
-    revived = None if test else _revive(component)
-    if revived:
+    if not test and (revived := _revive(component)):
         message = f"{message} {revived.message}"
         return {"comment": message, "warnings": [message], "changes": {"process": "start"}, "result": revived.ok}
     return {"comment": message, "warnings": [message]}

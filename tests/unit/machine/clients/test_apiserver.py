@@ -5,7 +5,7 @@ import json
 import pytest
 
 from k8s_core.machine.clients import apiserver
-from k8s_core.machine.cluster import pods, review
+from k8s_core.machine.cluster import review, workloads
 from k8s_core.system import waiting
 
 STORED = "c3RvcmVkLXRva2Vu"
@@ -51,7 +51,7 @@ def test_errors_and_probes_are_not_retried(serve, status, options):
 
 
 @pytest.mark.parametrize("status", [200, 500])
-@pytest.mark.parametrize("read", [lambda: pods.survey({}, {"service-account": None}), lambda: review.listed({})])
+@pytest.mark.parametrize("read", [lambda: workloads.key_users({}, {"service-account": None}), lambda: review.listed({})])
 def test_failed_list_of_secrets_does_not_quote_the_server(monkeypatch, read, status):
     def request(api, path, **_):
         return {"status": status, "body": f"cannot decode {STORED}"} if "/secrets" in path else {"status": 200, "body": "{}"}

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from k8s_core.machine.clients import apiserver
-from k8s_core.machine.cluster import canary, nodes, pods, volumes
+from k8s_core.machine.cluster import canary, nodes, workloads
 from k8s_core.model.nodes import drain
 
 POD = {"metadata": {"namespace": "shop", "name": "web", "uid": "1", "creationTimestamp": "2026-01-01T00:00:00Z"}}
@@ -72,11 +72,11 @@ def test_which_volumes_a_removal_strands(api, hosts, phase, owners, is_stranded)
     spec = {"nodeAffinity": affinity, "claimRef": {"namespace": "shop", "name": "data"}}
     api["/api/v1/persistentvolumes"] = {"items": [{"spec": spec, "status": {"phase": phase}}]}
     api["/api/v1/namespaces/shop/persistentvolumeclaims/data"] = {"metadata": {"ownerReferences": owners}}
-    assert volumes.stranded({}, ["w1"]) == ({"w1": ["shop/data"]} if is_stranded else {})
+    assert nodes.stranded({}, ["w1"]) == ({"w1": ["shop/data"]} if is_stranded else {})
 
 
 @pytest.mark.parametrize(("name", "count"), [("w1", 1), ("w2", 0)], ids=["running", "off"])
 def test_rotation_does_not_wait_for_the_pods_of_a_machine_that_is_off(api, name, count):
     spec = {"nodeName": name, "containers": [], "volumes": [{"configMap": {"name": "kube-root-ca.crt"}}]}
     api |= {"/api/v1/secrets": {"items": []}, "/api/v1/pods": {"items": [POD | {"spec": spec}]}}
-    assert pods.survey({}, {"kubernetes": None})["dependents"]["restart"]["count"] == count
+    assert workloads.key_users({}, {"kubernetes": None})["dependents"]["restart"]["count"] == count
