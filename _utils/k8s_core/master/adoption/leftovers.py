@@ -50,11 +50,8 @@ def authorities(pki: Pki, brought: Collection[str] = ()) -> Authorities:
 def judge(pki: Pki, reports: Mapping[str, Any]) -> list[LeftoverVerdict]:
     """Return the verdicts on the leftover files that the controllers have reported."""
     # An external etcd may still use a CA that Kubernetes has dropped. Only a kubeconfig is certainly not meant for that etcd.
-    brought = (
-        []
-        if pki["authorities"]["etcd"]["managed"]
-        else keys_in(f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}")
-    )
+    etcd_ca = f"{pki['directory']}/brought/{pki['files'].get(ETCD_CA, ETCD_CA)}"
+    brought = [] if pki["authorities"]["etcd"]["managed"] else keys_in(etcd_ca)
     known, verdicts = authorities(pki), []
     for controller, report in ((controller, report) for controller, report in reports.items() if isinstance(report, list)):
         others = {verdict.path for verdict in leftovers.judge(controller, report, authorities(pki, brought))} if brought else None

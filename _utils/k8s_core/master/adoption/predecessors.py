@@ -17,6 +17,7 @@ from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Material
 from k8s_core.model.backups import sealed
 from k8s_core.model.config.types import Pki
+from k8s_core.model.keys.pairs import paths_of
 from k8s_core.model.pki import pem
 from k8s_core.system import files, waiting
 
@@ -87,12 +88,8 @@ def _has(path: str, text: str) -> bool:
 
 def _managed(pki: Pki, shared: Material) -> Iterator[tuple[str, str]]:
     """Yield the path and text of each CA file and key that the master is to manage."""
-    places = {
-        f"{name}-ca.{part}": "authorities"
-        for name in keys.AUTHORITIES
-        if pki["authorities"][name]["managed"]
-        for part in ("key", "crt")
-    }
+    names = [name for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]]
+    places = {f"{name}-ca.{part}": "authorities" for name in names for part in ("key", "crt")}
     if pki["service_account"]["managed"]:
         places |= dict.fromkeys(["service-account.key", "service-account.pub"], "shared")
     if pki["encryption"]["managed"]:
@@ -119,9 +116,6 @@ def _brought(pki: Pki, material: Mapping[str, Material]) -> Iterator[tuple[str, 
 
 def authority_keys(pki: Pki) -> list[str]:
     """Return the fingerprints of the CAs whose keys the master has."""
-    pairs = [
-        [files.text(f"{pki['directory']}/authorities/{name}-ca.{part}") for part in ("crt", "key")]
-        for name in keys.AUTHORITIES
-        if pki["authorities"][name]["managed"]
-    ]
+    paths = [paths_of(pki["directory"], name) for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]]
+    pairs = [(files.text(own["public"]), files.text(own["key"])) for own in paths]
     return [pem.public_keys(key)[0] for certificate, key in pairs if pem.is_pair(certificate, key)]

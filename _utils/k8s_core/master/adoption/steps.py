@@ -62,9 +62,8 @@ class ImportKeys(Step):
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]
         store(pki["directory"], self.texts)
-        if not any(
-            status["live"] for status in run.cluster.controllers.values()
-        ):  # an earlier adoption may have left other members
+        has_live = any(status["live"] for status in run.cluster.controllers.values())
+        if not has_live:  # an earlier adoption may have left other members
             cluster.write(pki, {**bootstrap.moment(), "state": bootstrap.FOUNDED, "nodes": dict(run.config["controllers"])})
         names = [os.path.relpath(path, pki["directory"]) for path in self.texts]
         message = f"Imported {messages.some(names, MAX_NAMES)}." if names else "The master has them."

@@ -44,9 +44,8 @@ def provide(directory: str) -> None:
 
 def destination(run: Run, timeout_s: float = math.inf) -> Destination:
     declared = run.declaration.declared(run.request.cluster, run.request.pillar)  # the configuration has no credentials
-    return Destination(
-        run.config["backups"]["destination"], rclone.config(declared.get("backups", {}).get("remotes") or {}), timeout_s
-    )
+    remotes = declared.get("backups", {}).get("remotes") or {}
+    return Destination(run.config["backups"]["destination"], rclone.config(remotes), timeout_s)
 
 
 def cluster_id(run: Run) -> str | None:
@@ -77,9 +76,8 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
 
 def _files_of_others(directory: str) -> list[str]:
     """Return the entries other than backups that another account owns or can read."""
-    statuses = {
-        name: os.lstat(os.path.join(directory, name)) for name in sorted(os.listdir(directory)) if not backup.is_ours(name)
-    }
+    names = [name for name in sorted(os.listdir(directory)) if not backup.is_ours(name)]
+    statuses = {name: os.lstat(os.path.join(directory, name)) for name in names}
     return [name for name, status in statuses.items() if status.st_uid not in (0, os.geteuid()) or status.st_mode & 0o077]
 
 

@@ -126,11 +126,8 @@ def _fetch_snapshot(run: Run, minions: list[str], warnings: list[str], resume: b
     """Fetch a snapshot to the master, preferably from a member with a quorum. Return its ``name``, ``node`` and ``offer``."""
     directory, errors = run.config["backups"]["sets"], []
     pending = files.load(os.path.join(directory, PENDING)) if resume else {}
-    if (
-        pending.get("node") in minions
-        and 0 <= time.time() - pending["at"] < RESUME_S
-        and pending["keys"] == _keys(run, pending["node"])
-    ):
+    is_recent = pending.get("node") in minions and 0 <= time.time() - pending["at"] < RESUME_S
+    if is_recent and pending["keys"] == _keys(run, pending["node"]):
         minion = pending["node"]
         if offer := orders.ask_any(run.transport, [minion], "offer", {"name": pending["name"]})[0].get(minion):
             return _fetch(run, {**pending, "offer": {**pending["offer"], **offer}})
@@ -139,9 +136,8 @@ def _fetch_snapshot(run: Run, minions: list[str], warnings: list[str], resume: b
         name = backups.new_stamp(directory)
         try:
             pending = {"name": name, "node": minion, "at": time.time(), "keys": _keys(run, minion)}
-            pending = _fetch(
-                run, {**pending, "offer": orders.ask(run.transport, [minion], "save", {"name": name, "quorum": quorum})[minion]}
-            )
+            pending["offer"] = orders.ask(run.transport, [minion], "save", {"name": name, "quorum": quorum})[minion]
+            _fetch(run, pending)
         except Stopped:
             raise
         except FormulaError as exc:

@@ -42,11 +42,9 @@ class ExtractObjects(Step):
         origin, remarks = f"{contents.label} ({contents.taken})", _remarks(report)
         unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] if report["unreadable"] else []
         if not report["count"]:
-            advice = (
-                [] if remarks or unreadable else ["Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"]
-            )
+            advice = "Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"
             heading = f"{origin} has no objects to extract with {self.selection}. Nothing was written."
-            raise FormulaError("\n".join([heading, *unreadable, *remarks, *advice]))
+            raise FormulaError("\n".join([heading, *(unreadable + remarks or [advice])]))
         written = extraction.write(run, fetched, path)
         count = written.kinds.total()
         noun = "object" if count == 1 else "objects"

@@ -63,12 +63,9 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
     """
     config, stored = run.config, run.declaration.stored
     declared = clusters.declared(stored, run.request.cluster, is_deployed)  # without the overrides of this run
-    pinned = {
-        "release": releases.get(API) or config["release"],
-        "etcd": {"release": releases.get("etcd") or config["etcd"]["release"]},
-    }
-    values: dict[str, Any] = {PILLAR: with_overrides(declared or {}, pinned)}
-    if pinned["release"] != config["release"] and "binaries" in values[PILLAR]:  # the pins are those of the next release
+    release, etcd_release = releases.get(API) or config["release"], releases.get("etcd") or config["etcd"]["release"]
+    values: dict[str, Any] = {PILLAR: with_overrides(declared or {}, {"release": release, "etcd": {"release": etcd_release}})}
+    if release != config["release"] and "binaries" in values[PILLAR]:  # the pins are those of the next release
         values[PILLAR]["binaries"] = {**values[PILLAR]["binaries"], "checksums": {}}
     warnings = []
     cluster_pillar = clusters.pillar_of(stored, run.request.cluster)

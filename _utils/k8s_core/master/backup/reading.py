@@ -202,11 +202,8 @@ def _used_bytes(head: bytes) -> int:
     """Return the size that the newer of a database's two meta pages claims (go.etcd.io/bbolt, internal/common/meta.go)."""
     order = BOLT_MAGIC[head[16:20]]
     (page_size,) = struct.unpack_from(f"{order}I", head, 24)
-    metas = [
-        struct.unpack_from(f"{order}QQ", head, start + 56)
-        for start in (0, page_size)
-        if head[start + 16 : start + 20] in BOLT_MAGIC
-    ]
+    starts = [start for start in (0, page_size) if head[start + 16 : start + 20] in BOLT_MAGIC]
+    metas = [struct.unpack_from(f"{order}QQ", head, start + 56) for start in starts]
     pages, _ = max(metas, key=lambda meta: meta[1])
     return int(pages * page_size)
 
@@ -232,11 +229,10 @@ def _read_part(
         signed = _facts(members, contents.label)
         contents.facts = {**{name: unsigned.get(name) for name in ("made", "cluster", "quorum")}, **signed}
         # The master signs the date of its own snapshots. A controller could give any date to old keys.
-        contents.taken = (
-            f"a backup of {signed['made']}"
-            if "made" in signed
-            else f"a scheduled backup with keys signed at {signed.get('sealed')}"
-        )
+        if "made" in signed:
+            contents.taken = f"a backup of {signed['made']}"
+        else:
+            contents.taken = f"a scheduled backup with keys signed at {signed.get('sealed')}"
     if contents.facts.get("quorum") is False:
         contents.taken += ", taken WITHOUT A QUORUM"
     prefix = f"{backup.PKI}/"

@@ -152,9 +152,8 @@ class PrepareData(ControllersStep):
     def execute(self, run: Run) -> Result:
         plan = self.plan(run)
         restore_preview.deliver(run, plan, list(self.controllers))
-        self.require(
-            run, self.controllers, "prepare", {"bump": plan["bump"], "token": f"{run.config['cluster']['name']}-{self.name}"}
-        )
+        token = f"{run.config['cluster']['name']}-{self.name}"
+        self.require(run, self.controllers, "prepare", {"bump": plan["bump"], "token": token})
         return self.changed("Prepared on", self.controllers)
 
 

@@ -18,6 +18,7 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
 from k8s_core.master.state import restoring
+from k8s_core.master.state.restoring import RestorePlan
 from k8s_core.model.backups.backup import Contents
 from k8s_core.model.config.types import Config
 from k8s_core.model.runs import request
@@ -97,12 +98,7 @@ class TrySnapshot(PreviewStep):
         catalog.provide(directory)
         name, adopts = restoring.new_name(directory), bool(contents and contents.pki) and not material.begun(config["pki"])
         try:
-            plan: restoring.RestorePlan = {
-                "name": name,
-                "source": dict(self.source),
-                "state": restoring.ASKED,
-                "controllers": config["controllers"],
-            }
+            plan = RestorePlan(name=name, source=dict(self.source), state=restoring.ASKED, controllers=config["controllers"])
             plan |= {**self._try(run, contents, name, adopts), "adopts": adopts, "at": time.time(), "preview": self._command(run)}
             if contents and adopts:
                 archives.write_directory(restoring.keys_path(directory, name), contents.pki)
@@ -132,18 +128,16 @@ class TrySnapshot(PreviewStep):
         words = [self.source["file"]] if "file" in self.source else []
         return request.command(run.request, "restore", *words, **secrets) if words else ""
 
-    def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> restoring.RestorePlan:
+    def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> RestorePlan:
         config, transport, controllers = run.config, run.transport, list(run.config["controllers"])
         path, order = restoring.snapshot_path(config["backups"]["sets"], name), Order(name=name)
         if contents:
             files.move(catalog.staged(run), path)
-        facts = (
-            restoring.RestorePlan(taken=contents.taken, size=contents.size)
-            if contents
-            else _fetch_own(run, name, self.source, path)
-        )
+            facts = RestorePlan(taken=contents.taken, size=contents.size)
+        else:
+            facts = _fetch_own(run, name, self.source, path)
         deliver(run, {**facts, "name": name, "path": path}, controllers)
-        facts |= cast(restoring.RestorePlan, orders.ask(transport, controllers, "check", order)[controllers[0]])
+        facts |= cast(RestorePlan, orders.ask(transport, controllers, "check", order)[controllers[0]])
         states = orders.ask(transport, controllers, "known", {**order, "preview": True})
         in_use = {controller: state["keys"] for controller, state in states.items() if "keys" in state}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
@@ -158,10 +152,8 @@ class TrySnapshot(PreviewStep):
             run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
             pillar.forget(transport.opts, able)
         for controller in able:
-            facts |= cast(
-                restoring.RestorePlan,
-                orders.ask(transport, able, "rehearse", {**order, "member_down": controller in down})[controller],
-            )
+            results = orders.ask(transport, able, "rehearse", {**order, "member_down": controller in down})
+            facts |= cast(RestorePlan, results[controller])
             facts["node"] = controller
         if contents:  # the rehearsal used the controller's keys, not the backup's
             keys.verify(contents, config["pki"], in_use)
@@ -176,7 +168,7 @@ def opened(run: Run, file: str) -> Contents | None:
     return run.backup
 
 
-def deliver(run: Run, plan: restoring.RestorePlan, minions: list[str]) -> None:
+def deliver(run: Run, plan: RestorePlan, minions: list[str]) -> None:
     """Send the snapshot to controllers. Each needs room for the snapshot, and for the data that is restored from it."""
     transfer.deliver(run, minions, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
 
@@ -197,7 +189,7 @@ def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None
         )
 
 
-def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> restoring.RestorePlan:
+def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> RestorePlan:
     """Fetch a snapshot of a controller's current or previous data to ``path``, and return its description and size."""
     controllers = list(run.config["controllers"])
     order = Order(name=name, own=True)
@@ -216,7 +208,5 @@ def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> res
     newest = max(offers, key=lambda controller: offers[controller]["revision"])
     transfer.fetch(run, newest, offers[newest], path)
     orders.ask(run.transport, [controller for controller in offers if controller != newest], "clear", {"name": name})
-    return {
-        "taken": f"the {'previous' if 'former' in source else 'current'} data of {newest}",
-        "size": offers[newest].get("totalSize", 0),
-    }
+    which = "previous" if "former" in source else "current"
+    return {"taken": f"the {which} data of {newest}", "size": offers[newest].get("totalSize", 0)}

@@ -27,7 +27,8 @@ UNSIGNED = "none"
 
 def own_signer(directory: str) -> str:
     """Return the fingerprint of this master's signing key; "" if it has none yet."""
-    return _fingerprint(_public(_load(directory))) if os.path.exists(os.path.join(directory, KEY)) else ""
+    has_key = os.path.exists(os.path.join(directory, KEY))
+    return _fingerprint(_load(directory).public_key().public_bytes_raw()) if has_key else ""
 
 
 def ensure_key(directory: str) -> list[str]:
@@ -43,9 +44,9 @@ def ensure_key(directory: str) -> list[str]:
 
 
 def sign(directory: str, data: bytes) -> dict[str, str]:
-    key = _load(directory)
-    signature = key.sign(LABEL + hashlib.sha256(data).digest())
-    return {"sha256": hashlib.sha256(data).hexdigest(), "public": _public(key).hex(), "signature": signature.hex()}
+    key, digest = _load(directory), hashlib.sha256(data).digest()
+    public, signature = key.public_key().public_bytes_raw(), key.sign(LABEL + digest)
+    return {"sha256": digest.hex(), "public": public.hex(), "signature": signature.hex()}
 
 
 def signer(data: bytes, document: bytes, label: str) -> str:
@@ -76,10 +77,6 @@ def _load(directory: str) -> Ed25519PrivateKey:
     if not isinstance(key, Ed25519PrivateKey):
         raise error
     return key
-
-
-def _public(key: Ed25519PrivateKey) -> bytes:
-    return key.public_key().public_bytes(serialization.Encoding.Raw, serialization.PublicFormat.Raw)
 
 
 def _fingerprint(public: bytes) -> str:

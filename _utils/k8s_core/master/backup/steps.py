@@ -33,23 +33,15 @@ class WriteBackup(Step):
         if run.test:
             message = f"A backup would be written to {run.config['backups']['sets']}."
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
-        new_backup = making.make(run, resume=True)
-        size = backup.size(os.path.getsize(new_backup.path))
-        message = f"Wrote {new_backup.path} ({size}, snapshot from {new_backup.controller}).{_caution(new_backup.path)}"
+        path, controller, warnings, pruned = making.make(run, resume=True)
+        message = f"Wrote {path} ({backup.size(os.path.getsize(path))}, snapshot from {controller}).{_caution(path)}"
         try:
-            upload = making.upload(run, new_backup.path) if run.config["backups"]["destination"] else None
+            upload = making.upload(run, path) if run.config["backups"]["destination"] else None
         except FormulaError as exc:
-            lines = [message, *new_backup.pruned, f"It was NOT uploaded: {exc}"]
-            return Result("\n".join(lines), Outcome.FAILED, warnings=new_backup.warnings)
+            return Result("\n".join([message, *pruned, f"It was NOT uploaded: {exc}"]), Outcome.FAILED, warnings=warnings)
         message += f"\nA verified copy is at {upload.path}." if upload else ""
-        message = "\n".join([message, *new_backup.pruned, *(upload.pruned if upload else ())])
-        return Result(
-            message,
-            changes={new_backup.path: "made"},
-            warnings=new_backup.warnings,
-            summary=message,
-            fields={"backup": new_backup.path},
-        )
+        message = "\n".join([message, *pruned, *(upload.pruned if upload else ())])
+        return Result(message, changes={path: "made"}, warnings=warnings, summary=message, fields={"backup": path})
 
     def explain(self, error: Exception, run: Run) -> str:
         return f"No backup was taken: {super().explain(error, run)}"
@@ -85,23 +77,16 @@ class BackUpFirst(Step):
             making.sources(run.config, run.cluster)
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
-        new_backup = making.make(run, resume=False, prune=self.required)
-        copy, pruned = "", new_backup.pruned
+        path, _, warnings, pruned = making.make(run, resume=False, prune=self.required)
+        copy = ""
         try:
             if run.config["backups"]["destination"]:
-                upload = making.upload(run, new_backup.path, urgent=not self.required)
+                upload = making.upload(run, path, urgent=not self.required)
                 copy, pruned = f", and at {upload.path}", [*pruned, *upload.pruned]
         except FormulaError as exc:
-            new_backup.warnings.append(f"{new_backup.path} was not uploaded: {exc}")
-        message = " ".join(
-            [f"The backup from before this change is {new_backup.path}{copy}.{_caution(new_backup.path)}", *pruned]
-        )
-        return Result(
-            message,
-            changes={new_backup.path: "made"},
-            warnings=[*new_backup.warnings, message],
-            fields={"backup": new_backup.path},
-        )
+            warnings.append(f"{path} was not uploaded: {exc}")
+        message = " ".join([f"The backup from before this change is {path}{copy}.{_caution(path)}", *pruned])
+        return Result(message, changes={path: "made"}, warnings=[*warnings, message], fields={"backup": path})
 
 
 def controllers_keep_keys(config: Config) -> bool:
@@ -133,9 +118,8 @@ class RefreshBackupKeys(Step):
         if run.test and not material.begun(config["pki"]):
             return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
         run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
-        master_part = part.collect(
-            run, plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster)
-        )
+        releases = plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster)
+        master_part = part.collect(run, releases)
         digest, compared = master_part.digest(config), 1 if self.keys_only else 2
         digests = {
             minion: status.get("backup_keys", "") for minion, status in statuses.items() if status["live"] or not self.keys_only
@@ -177,9 +161,8 @@ def _live_encryption(run: Run) -> list[configuration.Entry]:
     """Return the encryption providers that any controller reads with. Ignore reports with keys that the master does not know."""
     names, entries = material.key_names(run.config), list[configuration.Entry]()
     for controller, live in run.transport.call(run.cluster.controllers, "k8s_encryption.live").items():
-        if not configuration.judged({controller: live}, names) and live["providers"] != configuration.flat(
-            run.config["encryption"]
-        ):
+        is_plausible = not configuration.judged({controller: live}, names)
+        if is_plausible and live["providers"] != configuration.flat(run.config["encryption"]):
             entries = configuration.reading_also(entries, live["providers"])
     return entries or run.config["encryption"]
 
@@ -191,10 +174,7 @@ class ListBackups(Step):
 
     def execute(self, run: Run) -> Result:
         copies, errors = catalog.copies(run)
-        lines = [
-            listing.table(copies, time.time(), catalog.cluster_id(run)),
-            *(f"NOT LISTED: {error}" for error in errors),
-        ]
+        lines = [listing.table(copies, time.time(), catalog.cluster_id(run)), *(f"NOT LISTED: {error}" for error in errors)]
         if signer := signing.own_signer(run.config["pki"]["directory"]):
             lines.append(f"The signer's line for your identity file is `{signing.LINE.format(signer)}`.")
         fields = {"backups": copies, "signer": signer, "problems": errors}

@@ -127,9 +127,8 @@ def _pushed(run: Run, minion: str, windows: Sequence[tuple[Order, bytes]]) -> It
     backups.require_room(cache, sum(order["end"] - order["offset"] for order, _ in windows), "the transfer")
     uploads = {secrets.token_hex(8): window for window in windows}
     try:
-        orders.ask_at_once(
-            run.transport, minion, "give", [{**order, "upload": f"/{DIRECTORY}/{name}"} for name, (order, _) in uploads.items()]
-        )
+        requests: list[Order] = [{**order, "upload": f"/{DIRECTORY}/{name}"} for name, (order, _) in uploads.items()]
+        orders.ask_at_once(run.transport, minion, "give", requests)
         for name, (order, key) in uploads.items():
             path = os.path.join(directory, name)
             if not os.path.exists(path) or os.path.getsize(path) < order["end"] - order["offset"]:
@@ -241,5 +240,4 @@ def _served_directory(run: Run) -> Iterator[tuple[str, str] | None]:
 
 def _remove(directory: str) -> None:
     shutil.rmtree(directory, ignore_errors=True)
-    with suppress(OSError):  # the run of another cluster may use it
-        os.rmdir(os.path.dirname(directory))
+    files.remove_empty(os.path.dirname(directory))  # the run of another cluster may still use it

@@ -67,13 +67,8 @@ def run_as_state(name: str, request: Request, declaration: Declaration, jid: str
             changes[title] = result.affected_minions or result.message
     passed = None if request.test and any(step["result"] is None for step in steps) else True
     comment = terminal.layout("\n".join(filter(None, [text, reporter.location])))
-    return {
-        "name": name,
-        "result": record["result"] == "ok" and passed,
-        "changes": changes,
-        "comment": comment,
-        "sub_state_run": steps,
-    }
+    verdict = record["result"] == "ok" and passed
+    return {"name": name, "result": verdict, "changes": changes, "comment": comment, "sub_state_run": steps}
 
 
 def _execute(

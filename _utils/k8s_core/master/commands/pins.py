@@ -46,9 +46,8 @@ def collect(job: Job, cfg: Config, architectures: Iterable[str], cosign: str | N
             section: Literal["binaries", "etcd"] = "etcd" if row["name"] == "etcd" else "binaries"
             is_declared = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_declared and not row["source"].startswith(mirror.MASTER):
-                yield Pin(
-                    section, row["checksum_key"].rpartition(":")[2], arch, *_learned({**row, "checksum": ""}, cosign, trust_http)
-                )
+                digest, proof = _learned({**row, "checksum": ""}, cosign, trust_http)
+                yield Pin(section, row["checksum_key"].rpartition(":")[2], arch, digest, proof)
 
 
 def text(pins: Iterable[Pin], title: str) -> str:

@@ -191,9 +191,8 @@ def _parameters(function: Command) -> list[inspect.Parameter]:
     for keywords in [name for name, parameter in parameters.items() if parameter.kind is parameter.VAR_KEYWORD]:
         del parameters[keywords]
         for name, kind in SHARED_ARGUMENTS.get(keywords, {}).items():
-            parameters.setdefault(
-                name, inspect.Parameter(name, inspect.Parameter.POSITIONAL_OR_KEYWORD, default=None, annotation=kind)
-            )
+            shared = inspect.Parameter(name, inspect.Parameter.POSITIONAL_OR_KEYWORD, default=None, annotation=kind)
+            parameters.setdefault(name, shared)
     return [*parameters.values()]
 
 

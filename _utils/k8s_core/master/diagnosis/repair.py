@@ -1,7 +1,7 @@
 """This module decides which repairs of the control plane are safe, and has their steps."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.engine import operations
@@ -54,11 +54,8 @@ class MoveDataAside(Repair):
         return text
 
     def execute(self, run: Run) -> Result:
-        if run.test:
-            return Result(
-                f"Would be done on {self.controller}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"]
-            )
-        return super().execute(run)
+        result = super().execute(run)
+        return replace(result, warnings=[f"It would {self.preview(run.config)}"]) if run.test else result
 
     def describe(self, run: Run, response: list[str]) -> Result:
         rollout = run.config["rollout"]
@@ -89,14 +86,10 @@ def repairs(
     """
 
     def controllers_with(*wanted: Cause) -> list[str]:
-        return [
-            *dict.fromkeys(controller for problem in problems if problem["cause"] in wanted for controller in problem["nodes"])
-        ]
+        return [*dict.fromkeys(minion for problem in problems if problem["cause"] in wanted for minion in problem["nodes"])]
 
-    members, unfit = (
-        controllers_with(*causes.BROKEN_MEMBER),
-        controllers_with(Cause.HOST_SETTING, Cause.DAMAGED_FILES, Cause.DISK_FULL),
-    )
+    members = controllers_with(*causes.BROKEN_MEMBER)
+    unfit = controllers_with(Cause.HOST_SETTING, Cause.DAMAGED_FILES, Cause.DISK_FULL)
     servers = sorted(controllers_with(Cause.RBAC_DEFAULTS), key=lambda controller: controller in unfit)[:1]
     listing = "\n".join(map(causes.describe, problems))
     diverged = controllers_with(*causes.MAY_HAVE_OWN_WRITES)
@@ -127,6 +120,5 @@ def repairs(
             yield BackUpFirst(required=False)
         yield operations.begin(OperationKind.REPAIR, "repair", command(request, "repair"))
         yield from moves
-        yield from (
-            Repair(f"Restore the RBAC defaults through {controller}", controller, "restart_apiserver") for controller in servers
-        )
+        for controller in servers:
+            yield Repair(f"Restore the RBAC defaults through {controller}", controller, "restart_apiserver")

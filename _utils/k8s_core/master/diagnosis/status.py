@@ -53,9 +53,8 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
     """Diagnose all controllers in one job, and return their reports and the problems."""
     minions, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
     pillar.forget(run.transport.opts, minions)
-    responses = run.transport.call(
-        minions, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up
-    )
+    checks_s = timeout_s and max(timeout_s - RETURN_S, 1)
+    responses = run.transport.call(minions, "k8s_controller.diagnose", checks_s, give_up=give_up)
     reports = {minion: cast(Diagnosis, report) for minion, report in responses.items() if isinstance(report, dict)}
     findings = [(minion, finding) for minion in minions for finding in _findings(run, minion, responses)]
     members = {minion: report["etcd"] for minion, report in reports.items() if "etcd" in report}
@@ -134,9 +133,8 @@ class ShowStatus(Step):
         reports, problems = _diagnose_all(run, timeout_s)
         copies, errors = catalog.copies(run, [catalog.MASTER])
         for controller, report in reports.items():
-            copies += backup.copies(
-                controller, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {})
-            )
+            sizes, texts = report.get("backups", {}), report.get("notes", {})
+            copies += backup.copies(controller, run.config["backups"]["directory"], sizes, texts)
         log, now = task_log.TaskLog(run.declaration, run.request), time.time()
         states, findings = _tasks(log, reports), [causes.unknown("the local backups", error) for error in errors]
         for name in filter(log.schedule, task_log.WORKFLOWS):  # the master judges its own tasks; controllers have only a copy
@@ -176,9 +174,8 @@ class ShowStatus(Step):
             problems = with_operations(problems, unfinished, [minion for minion in notes if restore.is_held(notes[minion])], now)
         problems += leftover_problems  # last, as an unfinished operation may refuse their command
         last = catalog.newest(run, copies, complete=False)
-        overview = status.overview(
-            list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
-        )
+        pending = [*_unfinished(run, unfinished, record)]
+        overview = status.overview(list(run.config["controllers"]), reports, [last] if last else [], pending)
         overview["kubelets"] = kubelets
         remarks = [] if log.schedule(tasks.RENEWAL) else [f"{NO_RENEWAL} {renewal_advice(run.transport.opts)}"]
         overview |= {"tasks": states, "destination": uploaded, "notes": remarks}

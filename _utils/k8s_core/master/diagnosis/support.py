@@ -95,9 +95,8 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     """Collect versions and journals from all controllers and up to MAX_NODES nodes, preferring nodes with a problem."""
     troubled = {name for problem in problems for name in problem["nodes"]}
     kubelets = sorted((node.minion for node in run.nodes if node.machine), key=lambda name: name not in troubled)
-    missing += [
-        f"{line} Its journals are missing." for line in by_reason({node.name: node.error for node in run.nodes if node.error})
-    ]
+    errors = {node.name: node.error for node in run.nodes if node.error}
+    missing += [f"{line} Its journals are missing." for line in by_reason(errors)]
     if kubelets[MAX_NODES:]:
         missing.append(f"journals: {len(kubelets) - MAX_NODES} further nodes were not asked.")
     homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}

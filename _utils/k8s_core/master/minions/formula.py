@@ -4,6 +4,7 @@ import base64
 import io
 import logging
 import os
+import pathlib
 import zipfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -37,10 +38,7 @@ class Formula:
 
         def content(path: str) -> bytes | None:
             location = server.find_file(path, saltenv)["path"]
-            if not location:  # removed since it was listed
-                return None
-            with open(location, "rb") as file:
-                return file.read()
+            return pathlib.Path(location).read_bytes() if location else None  # it may have been removed since it was listed
 
         defaults = content(salt_minion.DEFAULTS.removeprefix("salt://"))
         if not defaults:

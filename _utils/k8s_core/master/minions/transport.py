@@ -170,14 +170,13 @@ class Transport:
             # Time in which this process was suspended does not count against a minion.
             elapsed_s, clock = min(time.monotonic() - clock, 1.0), time.monotonic()
             total_s += elapsed_s
+            is_overdue = total_s > max(self.limit_s, self._client.opts["timeout"])
             for minion, wait in list(waits.items()):
                 wait.idle_s += elapsed_s
                 # The minion missed the job, for example after a restart of the master.
                 if repeatable and wait.denials == 2 and jids[minion] == jid:
                     jids[minion], waits[minion] = self._publish([minion], function, arguments, keywords), _Wait()
-                elif wait.idle_s > self._timeout_s(minion, timeout_s) or total_s > max(
-                    self.limit_s, self._client.opts["timeout"]
-                ):
+                elif wait.idle_s > self._timeout_s(minion, timeout_s) or is_overdue:
                     self.silent.add(minion)
                     del waits[minion]
             probes.update(self._probe(waits, jids, timeout_s))

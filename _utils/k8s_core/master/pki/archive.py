@@ -42,7 +42,7 @@ def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | 
     target = next((place for place in places if not os.path.exists(place)), None)
     if target is None:
         target = min((place for place in places if place != spared), key=os.path.getmtime)
-        _forgo(directory, path, target, stamp)
+        retire(directory, target, path, stamp)
     make_directories(directory, os.path.dirname(target))
     files.move(path, target)
     os.utime(target)
@@ -64,10 +64,16 @@ def undo(directory: str, changes: Sequence[Undo]) -> None:
             change()
 
 
+def retire(directory: str, path: str, original: str = "", stamp: str | None = None) -> None:
+    """Archive a file and remove it. If it is a former version of another file, ``original`` is the path of that file."""
+    keep(directory, path, name=os.path.relpath(original or path, directory), stamp=stamp)
+    os.unlink(path)
+
+
 def forgo(directory: str, path: str, stamp: str | None = None) -> None:
     """Archive the withdrawn versions of a file, so that they are never reused."""
     for former in withdrawn(directory, path):
-        _forgo(directory, path, former, stamp)
+        retire(directory, former, path, stamp)
 
 
 def withdrawn(directory: str, path: str) -> list[str]:
@@ -83,8 +89,7 @@ def candidates(directory: str, name: str) -> list[str]:
     These are the archived versions and the copies in host directories that match the other half of its pair. If that half is
     lost, too, no copy can be verified, and the list is empty.
     """
-    paths = listed(directory, name)
-    paths += _handed_out(directory, name)
+    paths = [*listed(directory, name), *_handed_out(directory, name)]
     return [path for path in paths if _witness(directory, name) and not _misfit(directory, name, read(path))]
 
 
@@ -105,8 +110,7 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
             "Give the path of the file in your backup."
         )
     text = read(source)
-    misfit = _misfit(directory, name, text, live)
-    if misfit:
+    if misfit := _misfit(directory, name, text, live):
         raise FormulaError(f"{source}: {misfit}. {path} is as it was.")
     if not os.path.isdir(directory):
         raise FormulaError(f"{directory}: there is no such directory. Mount it, or restore all of it from the backup.")
@@ -135,11 +139,6 @@ def _take_back(directory: str, path: str, former: str) -> None:
 
 def _withdrawn_to(directory: str, path: str, place: str) -> str:
     return os.path.join(directory, KEPT, place, os.path.relpath(path, directory))
-
-
-def _forgo(directory: str, path: str, former: str, stamp: str | None) -> None:
-    keep(directory, former, name=os.path.relpath(path, directory), stamp=stamp)
-    os.unlink(former)
 
 
 def _handed_out(directory: str, name: str) -> list[str]:

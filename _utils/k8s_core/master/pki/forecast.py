@@ -32,7 +32,7 @@ def coming(pki: Pki, force: bool = False) -> dict[str, dict[str, Coming]]:
         pair = (row["path"], row["key"])
         if row["minion"] and due.keys() & {*pair}:  # a certificate and its key are judged together
             former = material.former(pki, row) if due.get(row["path"]) == "reused" else None
-            fingerprint = pem.public_keys(issue.read_text(former.path))[0] if former else ""
+            fingerprint = pem.public_keys(issue.read_text(former["path"]))[0] if former else ""
             expected: Coming = {"sans": issue.names(row), "key": fingerprint}
             by_minion.setdefault(row["minion"], {}).update({path.rpartition("/")[2]: expected for path in pair})
     for delivery in pki["deliveries"]:

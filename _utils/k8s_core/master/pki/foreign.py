@@ -107,9 +107,8 @@ def tokens(pki: Pki, authorities: Iterable[str] = AUTHORITIES) -> list[str]:
 def write(pki: Pki, node: str, fallback: str = "") -> None:
     """Write a node's script, which has a private key. ``fallback`` is the API's URL for a kubelet whose own server is gone."""
     key, subject = issue.new_key(pki), issue.distinguished_name(f"system:node:{node}", "system:nodes")
-    certificate = issue.leaf(
-        pki, "kubernetes", subject, contents.private_key(key).public_key(), ["clientAuth"], pki["days_valid"], None
-    )
+    public_key = contents.private_key(key).public_key()
+    certificate = issue.leaf(pki, "kubernetes", subject, public_key, ["clientAuth"], pki["days_valid"], None)
     variables = {
         "node": node,
         "fallback": fallback,

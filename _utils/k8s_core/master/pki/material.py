@@ -10,6 +10,7 @@ import datetime
 import fnmatch
 import functools
 import glob
+import itertools
 import os
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -53,13 +54,6 @@ class FileFix(NamedTuple):
     why: str
     act: Callable[[], archive.Undo | None]  # returns an undo function if the only reason is a change of the pillar
     done: Done = "made"
-
-
-class PairPaths(NamedTuple):
-    """Holds the paths of a certificate and its key."""
-
-    path: str
-    key: str
 
 
 def differences(
@@ -178,11 +172,8 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     check_sources(deliveries)  # before anything is written
     worker_directories = {workers.share(pki, worker) for worker in workers.names(pki)}
     yield from _directories(pki, {os.path.dirname(row["target"]) for row in pki["deliveries"]} | worker_directories)
-    for name, authority in pki["authorities"].items():
-        if authority["managed"] and authority.get("enabled", True):
-            yield from _pair(pki, name)
-    if pki["service_account"]["managed"]:
-        yield from _pair(pki, rotation.SERVICE_ACCOUNT)
+    for name in rotation.managed(pki):
+        yield from _pair(pki, name)
     yield from _encryption(pki)
     for row in pki["certificates"]:
         yield from _leaf(pki, row, force)
@@ -267,14 +258,12 @@ def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[FileFix]:
     """
     key_path, path = row["key"], row["path"]
     redeclared = not force and (not os.path.exists(path) or bool(_other_than_declared(issue.read_certificate(path), row)))
-    reusable = former(pki, row) if redeclared else None
-    if reusable:
-        if reusable.key != key_path:
-            yield FileFix(
-                key_path, AGAIN, lambda: _take_back(pki, reusable.key, key_path, issue.read_text(reusable.key)), "reused"
-            )
-        text = issue.pem_of(issue.read_certificate(reusable.path)) + _chain(pki, row)
-        yield FileFix(path, AGAIN, lambda: _take_back(pki, reusable.path, path, text), "reused")
+    if redeclared and (reusable := former(pki, row)):
+        former_key, former_path = reusable["key"], reusable["path"]
+        if former_key != key_path:
+            yield FileFix(key_path, AGAIN, lambda: _take_back(pki, former_key, key_path, issue.read_text(former_key)), "reused")
+        text = issue.pem_of(issue.read_certificate(former_path)) + _chain(pki, row)
+        yield FileFix(path, AGAIN, lambda: _take_back(pki, former_path, path, text), "reused")
         return
     put = _put_in_place if redeclared else _replace
     reason = _leaf_fault(pki, row) or ("renewal requested" if force else None)
@@ -291,16 +280,16 @@ def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[FileFix]:
         yield FileFix(path, "the chain after it differs", lambda: files.write(path, text))
 
 
-def former(pki: Pki, row: Certificate) -> PairPaths | None:
-    """Return a withdrawn certificate and key that are still valid for ``row``, or None."""
+def former(pki: Pki, row: Certificate) -> Certificate | None:
+    """Return ``row`` with the paths of a withdrawn certificate and key that are still valid for it, or None."""
     keys = archive.withdrawn(pki["directory"], row["key"])
     if os.path.exists(row["key"]):  # an interrupted run may have moved only the key back
         keys = [row["key"], *keys]
-    for path in archive.withdrawn(pki["directory"], row["path"]):
-        for key in keys:
-            with suppress(FormulaError, OSError):  # if no withdrawn pair is readable, a new one is issued
-                if not _leaf_fault(pki, {**row, "path": path, "key": key}):
-                    return PairPaths(path, key)
+    for path, key in itertools.product(archive.withdrawn(pki["directory"], row["path"]), keys):
+        candidate: Certificate = {**row, "path": path, "key": key}
+        with suppress(FormulaError, OSError):  # if no withdrawn pair is readable, a new one is issued
+            if not _leaf_fault(pki, candidate):
+                return candidate
     return None
 
 

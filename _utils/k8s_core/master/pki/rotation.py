@@ -125,8 +125,7 @@ def cancel(pki: Pki, name: str) -> None:
     paths = paths_of(pki["directory"], name)
     with archive.locked(pki["directory"]):
         for path in filter(os.path.exists, (paths["cross"], paths["next_public"], paths["next_key"])):
-            archive.keep(pki["directory"], path)
-            os.unlink(path)
+            archive.retire(pki["directory"], path)
         os.unlink(paths["mark"])
 
 
@@ -343,7 +342,7 @@ def _moves(pki: Pki, name: str) -> Moves:
         if os.path.exists(paths["cross"]):
             yield paths["cross"], "no longer sent", lambda: os.unlink(paths["cross"])
         if os.path.exists(paths["former"]):
-            yield paths["former"], "no longer trusted", lambda: _drop(pki, paths)
+            yield paths["former"], "no longer trusted", lambda: archive.retire(pki["directory"], paths["former"], paths["public"])
 
 
 def _guessed(paths: Paths) -> RotationStage:
@@ -354,21 +353,18 @@ def _guessed(paths: Paths) -> RotationStage:
 
 
 def _make_next(pki: Pki, name: str, paths: Paths, overlap: bool) -> Moves:
-    if not os.path.exists(paths["next_key"]):
-        if os.path.exists(paths["next_public"]):
-            raise _lost(paths["next_key"])
-        yield paths["next_key"], "a rotation begins", lambda: issue.make_key(pki, paths["next_key"])
-    if not os.path.exists(paths["next_public"]):
+    key, public = paths["next_key"], paths["next_public"]
+    if not os.path.exists(key):
+        if os.path.exists(public):
+            raise _lost(key)
+        yield key, "a rotation begins", lambda: issue.make_key(pki, key)
+    if not os.path.exists(public):
         present = paths["public"] if overlap else None
-        yield (
-            paths["next_public"],
-            "a rotation begins",
-            lambda: files.write(paths["next_public"], issue.public_half(pki, name, paths["next_key"], present)),
-        )
+        yield public, "a rotation begins", lambda: files.write(public, issue.public_half(pki, name, key, present))
     if name == SERVICE_ACCOUNT or not overlap:
         return
     crossed = _keys(paths["cross"])
-    stale = crossed is None or crossed != _keys(paths["next_public"])
+    stale = crossed is None or crossed != _keys(public)
     if stale and not issue.has_expired(paths["public"]):
         yield paths["cross"], "a rotation begins", lambda: _write_cross(pki, name, paths)
 
@@ -399,12 +395,6 @@ def _replace(pki: Pki, source: str, target: str) -> None:
     if os.path.exists(target):
         archive.keep(pki["directory"], target)
     files.move(source, target)
-
-
-def _drop(pki: Pki, paths: Paths) -> None:
-    name = os.path.relpath(paths["public"], pki["directory"])
-    archive.keep(pki["directory"], paths["former"], name=name)
-    os.unlink(paths["former"])
 
 
 def _way_on(name: str) -> str:

@@ -205,10 +205,8 @@ def make_manual(pki: Pki, worker: str, contents: Mapping[str, str]) -> None:
     with archive.locked(pki["directory"]):
         for name in contents.keys() - {*node_schema.CREDENTIALS}:
             files.write(f"{directory}/{name}", contents[name])
-        for name in [
-            *({*os.listdir(directory)} - {*contents, *node_schema.CREDENTIALS, node_schema.MANIFEST}),
-            node_schema.MANIFEST,
-        ]:
+        obsolete = {*os.listdir(directory)} - {*contents, *node_schema.CREDENTIALS, node_schema.MANIFEST}
+        for name in (*obsolete, node_schema.MANIFEST):
             files.remove(f"{directory}/{name}")
 
 
@@ -218,8 +216,7 @@ def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
     if paths and not dry_run:
         with archive.locked(pki["directory"]):
             for path in paths:
-                archive.keep(pki["directory"], path)
-                os.unlink(path)
+                archive.retire(pki["directory"], path)
     return paths
 
 
@@ -247,15 +244,10 @@ def authorities(pki: Pki, worker: str) -> list[Delivery]:
         )
     signer = rotation.paths_of(pki["directory"], "signer")
     clients = [signer[half] for half in ("public", "next_public", "former")] if pki["authorities"]["signer"]["enabled"] else []
+    bundles = {"ca.crt": [*admin_ca["beside"]], "client-ca.crt": [*admin_ca["beside"], *clients]}
     return [
-        {
-            **admin_ca,
-            "minion": worker,
-            "name": name,
-            "target": f"{share(pki, worker)}/{name}",
-            "beside": [*admin_ca["beside"], *more],
-        }
-        for name, more in (("ca.crt", []), ("client-ca.crt", clients))
+        {**admin_ca, "minion": worker, "name": name, "target": f"{share(pki, worker)}/{name}", "beside": beside}
+        for name, beside in bundles.items()
     ]
 
 

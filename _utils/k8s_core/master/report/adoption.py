@@ -34,9 +34,8 @@ def findings(
     lines: dict[str, dict[str, list[str]]] = {}
     for controller, inspection in inspections.items():
         address = proposed.pillar["controllers"][controller]
-        actual, generated = (
-            proposal.configuration(defaults, pillar, controller, address) for pillar in (declared, proposed.pillar)
-        )
+        actual = proposal.configuration(defaults, declared, controller, address)
+        generated = proposal.configuration(defaults, proposed.pillar, controller, address)
         for name, component in actual["components"].items():
             differing = [path[-1] for path in proposed.differences if path[:2] == (component["key"], "settings")]
             flags = inspection["components"][name]["flags"]

@@ -6,7 +6,7 @@ from k8s_core.errors import suppress
 from k8s_core.master.report import terminal
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import Copy
-from k8s_core.model.util import clock
+from k8s_core.model.util import clock, grouping
 
 HEADINGS = ("NAME", "AGE", "SIZE", "REVISION", "RELEASE", "KEYS", "PROVEN", "WHERE")
 
@@ -15,9 +15,8 @@ def table(copies: Sequence[Copy], now: float, cluster: str | None = None) -> str
     """Return a table of the backups, the newest last, and the path of each location. ``cluster`` is this cluster's ID."""
     if not copies:
         return "There is no backup. Next: `salt-run k8s_rollout.backup`"
-    by_name: dict[tuple[str, bool], list[Copy]] = {}
-    for copy in sorted(copies, key=lambda copy: copy["made"]):
-        by_name.setdefault((copy["name"], backup.is_foreign(copy, cluster)), []).append(copy)
+    oldest_first = sorted(copies, key=lambda copy: copy["made"])
+    by_name = grouping.by_key(((copy["name"], backup.is_foreign(copy, cluster)), copy) for copy in oldest_first)
     rows = [_row(name, group, now, is_foreign) for (name, is_foreign), group in by_name.items()]
     places = {copy["location"]: copy["path"].rpartition(copy["name"])[0] for copy in copies}
     return "\n".join([terminal.table([HEADINGS, *rows]), "", *(f"{name}: {path}" for name, path in places.items())])

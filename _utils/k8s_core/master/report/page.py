@@ -14,6 +14,7 @@ from k8s_core.master.report import changes, summary
 from k8s_core.master.report.record import as_number, describe
 from k8s_core.model.formats.html import Html, element
 from k8s_core.model.runs.record import ProgressEvent, Record, TableRow
+from k8s_core.model.util import grouping
 from k8s_core.system import files
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
@@ -112,13 +113,11 @@ def _failures(data: Record) -> Iterable[Html]:
 
 def _time_line(data: Record) -> Iterable[Html]:
     """Yield the timeline, with a lane for each machine and component that reported progress, sorted by ``_interrupted``."""
-    lanes: dict[tuple[str, str], list[ProgressEvent]] = {}
-    for event in data.get("progress", []):
-        for component in event["component"].split(", "):
-            lanes.setdefault((event["node"], component), []).append(event)
+    events = data.get("progress", [])
+    lanes = grouping.by_key(((event["node"], name), event) for event in events for name in event["component"].split(", "))
     if not lanes:
         return
-    end = max([as_number(data.get("seconds")), *(event["after_s"] for event in data["progress"]), 1.0])
+    end = max([as_number(data.get("seconds")), *(event["after_s"] for event in events), 1.0])
     yield element("h2", "Timeline")
     yield element("p", *[element("span", element("i", kind=kind), name) for kind, name in KINDS.items()], kind="legend faint")
     yield element("div", *_marks(end), kind="axis faint")
@@ -194,9 +193,7 @@ def _what_changed(data: Record) -> Iterable[Html]:
             yield element("pre", *[element("b", f"{line}\n", kind=signs.get(line[:1], "")) for line in change.diff[:MOST]])
     if others:
         yield element("h3", "Other changes")
-    by_machines: dict[str, list[str]] = {}
-    for state, comment, machines in others:
-        by_machines.setdefault(", ".join(machines), []).append(f"{comment or state}\n")
+    by_machines = grouping.by_key((", ".join(machines), f"{comment or state}\n") for state, comment, machines in others)
     for names, lines in by_machines.items():
         yield element("p", names, kind="faint")
         yield element("pre", *lines[:MOST])

@@ -33,12 +33,10 @@ def text(record: Record, took: dict[str, float], deploy: str = DEPLOY) -> str:
     for change in changes.grouped(record["rows"]):
         heading = f"{change.component}: {change.process}  [{', '.join(change.machines)}]"
         blocks.append("\n".join([heading, *(f"  {line}" for line in change.diff)]))
-    others = summary.grouped(record["others"])
-    if others:
+    if others := summary.grouped(record["others"]):
         blocks.append("\n".join(f"{comment or state}  [{', '.join(machines)}]" for state, comment, machines in others))
     blocks += map(summary.section, [*summary.headed(record, "unknown"), *summary.headed(record, "failures")])
-    order = list(_order(record["rows"], took))
-    if order:
+    if order := [*_order(record["rows"], took)]:
         blocks.append("\n".join(["In this order:", *order]))
     return "\n\n".join([*blocks, *record.get("warnings", []), _verdict(record, deploy)])
 

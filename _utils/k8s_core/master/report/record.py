@@ -113,25 +113,21 @@ class Recorder:
             tag = Tag.parse(key)
             is_component = tag.module == "k8s_component" and tag.name in ORDER
             part = tag.name if is_component else part_of(state.get("__sls__")) or word(tag.id)
-            message: Message = {
-                "node": machine,
-                "state": word(tag.id),
-                "part": part,
-                "said": str(state.get("comment") or "").strip(),
-            }
+            comment = str(state.get("comment") or "").strip()
+            message: Message = {"node": machine, "state": word(tag.id), "part": part, "said": comment}
             if state.get("result") is False and state.get("__state_ran__") is False:  # a requisite failed
                 continue
             for warning in state.get("warnings") or () if tag.module == "k8s_rehearsal" else ():
                 _add(self.record["warnings"], str(warning))
             if state.get("edited"):
-                _add(self.record["warnings"], f"{machine}: {message['said']}")
+                _add(self.record["warnings"], f"{machine}: {comment}")
             if "workloads" in state:
                 with suppress(KeyError, TypeError):
                     self.record["workloads"] = impact.merge(self.record.get("workloads", state["workloads"]), state["workloads"])
             if is_component and affected:
                 self._component(machine, tag, state)
             if state.get("result") is False:
-                failures.append({**message, "said": _without_traceback(message["said"])})
+                failures.append({**message, "said": _without_traceback(comment)})
             elif state.get("changes") and not is_component:
                 # The dry-run comments of Salt's own states are too long to show.
                 is_salts = state.get("result") is None and not tag.module.startswith("k8s_")
@@ -151,9 +147,8 @@ class Recorder:
             row["changes"] = row["changes"] or changes
             if not row["result"]:
                 row["process"] = row["process"] or changes.get("process") and word(changes["process"])
-                done, would = (
-                    ("removed", "be removed") if tag.function == "removed" else ("new serving", row["process"] or "change")
-                )
+                action = row["process"] or "change"
+                done, would = ("removed", "be removed") if tag.function == "removed" else ("new serving", action)
                 row["result"] = {True: done, None: f"would {would}"}.get(state.get("result"), "failed")
 
     def _row(self, machine: str, component: str, next_change: bool = False) -> TableRow:

@@ -10,17 +10,15 @@ from k8s_core.model.config.schema import API
 from k8s_core.model.controllers import causes, tasks
 from k8s_core.model.controllers.causes import Problem
 from k8s_core.model.controllers.status import Diagnosis, Overview
-from k8s_core.model.util import clock, messages
+from k8s_core.model.util import clock, grouping, messages
 
 COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTROLLER MANAGER", "kube-scheduler": "SCHEDULER"}
 
 
 def overview(controllers: list[str], reports: Mapping[str, Diagnosis], copies: Sequence[Copy], unfinished: list[str]) -> Overview:
     """Combine the controllers' reports into an overview. The caller fills in kubelets, tasks, destination and notes."""
-    releases: dict[str, set[str]] = {}
-    for report in reports.values():
-        for name, release in report.get("releases", {}).items():
-            releases.setdefault("etcd" if name == "etcd" else "Kubernetes", set()).add(release)
+    live = [entry for report in reports.values() for entry in report.get("releases", {}).items()]
+    releases = grouping.by_key(("etcd" if name == "etcd" else "Kubernetes", release) for name, release in live)
     certificates = [
         {"node": controller, "component": name, "file": file, "days": facts["days"], "until": facts["until"]}
         for controller, report in reports.items()
@@ -32,7 +30,7 @@ def overview(controllers: list[str], reports: Mapping[str, Diagnosis], copies: S
     largest = max(members, key=lambda member: member["size"], default=None)
     return {
         "nodes": {controller: reports.get(controller, {}).get("components") for controller in controllers},
-        "releases": {name: sorted(values) for name, values in sorted(releases.items())},
+        "releases": {name: sorted({*values}) for name, values in sorted(releases.items())},
         "kubelets": None,
         "etcd": {"size": largest["size"], "quota": largest["quota"]} if largest else None,
         "certificate": min(certificates, key=lambda entry: entry["until"], default=None),
@@ -82,15 +80,10 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
         state = status["tasks"].get(name) or tasks.task()
         schedule = f"schedule: {state['schedule']}" if state["schedule"] else "not scheduled"
         yield f"Last {name}:", f"{_ago(state['succeeded'], now) if state['succeeded'] else 'none'} ({schedule})"
-    drift: dict[str, list[str]] = {}
-    for controller, components in status["drift"].items():
-        for name in components:
-            drift.setdefault(name, []).append(controller)
+    drift = grouping.by_key((name, controller) for controller, components in status["drift"].items() for name in components)
     changes = "; ".join(f"{name} on {', '.join(controllers)}" for name, controllers in drift.items())
     silent = ", ".join(controller for controller, states in status["nodes"].items() if states is None)
-    sentences = []
-    if silent:
-        sentences.append(f"unknown on {silent}")
+    sentences = [f"unknown on {silent}"] if silent else []
     if drift:
         sentences.append(f"{changes}. See `salt-run k8s_rollout.plan`.")
     yield "Drift:", "; ".join(sentences) or "none"

@@ -8,7 +8,7 @@ from typing import Any, Literal
 from k8s_core.errors import suppress
 from k8s_core.master.report import terminal
 from k8s_core.model.runs.record import UNKNOWN, Message, Record, TableRow, label
-from k8s_core.model.util import clock, messages
+from k8s_core.model.util import clock, grouping, messages
 from k8s_core.system.pki import expiry
 
 HEADINGS = ("node", "component", "from", "to", "took", "downtime", "result")
@@ -24,13 +24,10 @@ def summary(record: Record) -> str:
     """Return the summary of a run: the table of changes, then the failures, and last the result."""
     rows = _rows(record)
     blocks = _expiring(record.get("certificates") or {}) + ([_table(rows, record)] if rows else [])
-    listed = {row["node"] for row in rows} | {
-        failure["node"] for failure in record["failures"] if failure.get("kind") == "silence"
-    }
+    silent = [failure for failure in record["failures"] if failure.get("kind") == "silence"]
+    listed = {row["node"] for row in rows} | {failure["node"] for failure in silent}
     unlisted = [machine for machine in record["nodes"] if machine not in listed]
-    parts: dict[str, set[str]] = {}
-    for message in record.get("others", []):
-        parts.setdefault(message["node"], set()).add(message.get("part", message["state"]))
+    parts = grouping.by_key((message["node"], message.get("part", message["state"])) for message in record.get("others", []))
     if changed := [machine for machine in unlisted if machine in parts]:
         subjects = sorted({part for machine in changed for part in parts[machine]})
         blocks.append(f"other changes: {', '.join(changed)} ({', '.join(subjects)})")
@@ -89,10 +86,8 @@ def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[s
 
 def grouped(entries: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
     """Merge identical messages, and return the state, the text and the machines of each."""
-    machines: dict[tuple[str, str], set[str]] = {}
-    for message in entries:
-        machines.setdefault((message["state"], message["said"]), set()).add(message["node"])
-    return [(state, text, sorted(names)) for (state, text), names in machines.items()]
+    machines = grouping.by_key(((message["state"], message["said"]), message["node"]) for message in entries)
+    return [(state, text, sorted({*names})) for (state, text), names in machines.items()]
 
 
 def _rows(record: Record) -> list[TableRow]:
@@ -217,9 +212,7 @@ def _success(record: Record) -> str:
 
 def changes(record: Record, rows: Sized, verb: str) -> str:
     """Return how many components a run changes. If it changes none, return what else it changes."""
-    subjects: dict[str, list[str]] = {}
-    for message in record.get("others", []):
-        subjects.setdefault(message.get("part", message["state"]), []).append(message["node"])
+    subjects = grouping.by_key((message.get("part", message["state"]), message["node"]) for message in record.get("others", []))
     if len(rows) or not subjects:
         return f"{count(rows, 'component')} {verb}"
     places = {part: [name for name in dict.fromkeys(machines) if name != "master"] for part, machines in subjects.items()}

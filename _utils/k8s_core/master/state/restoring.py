@@ -74,9 +74,8 @@ def remove(directory: str) -> None:
 def clear(directory: str) -> None:
     """Remove all staged files, except those of a restore that has begun or can still be confirmed."""
     restore = plan(directory)
-    is_needed = restore.get("state") == BEGUN or (
-        restore.get("state") == ASKED and operation.is_fresh(restore["at"], time.time())
-    )
+    is_confirmable = restore.get("state") == ASKED and operation.is_fresh(restore["at"], time.time())
+    is_needed = is_confirmable or restore.get("state") == BEGUN
     needed = {snapshot_path(directory, restore["name"]), keys_path(directory, restore["name"])} if is_needed else set()
     for path in {*glob.glob(os.path.join(glob.escape(directory), "restore-????????T??????Z.*"))} - needed:
         (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
@@ -184,9 +183,8 @@ def ended(restore: RestorePlan, wanted: Request, earlier: bool = False) -> str:
     """Return the final message of a restore, once all members have the data. With ``earlier``, a previous run restored it."""
     undo = f"The previous data are kept.\n  To undo the restore: {command(wanted, {'former': restore['name']})}"
     if earlier:
-        return (
-            f"An earlier run restored the snapshot at {clock.timestamp(restore['ended'])}, so this one did not repeat it. {undo}"
-        )
+        moment = clock.timestamp(restore["ended"])
+        return f"An earlier run restored the snapshot at {moment}, so this one did not repeat it. {undo}"
     downtime = f" No API server served for {restore['away_s']} s." if restore.get("away_s") else ""
     return f"All members of etcd have the data of the snapshot.{downtime} {undo}"
 

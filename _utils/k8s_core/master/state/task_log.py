@@ -103,9 +103,8 @@ class TaskLog:
         transport, errors = Transport(self._declaration.opts, self._request.saltenv, self._request.pillarenv), []
         try:
             for controller in controllers:
-                results, failures = orders.ask_any(
-                    transport, [controller], "publish", {"tasks": states}, Deadline(PUBLISH_S).is_over
-                )
+                deadline = Deadline(PUBLISH_S)
+                results, failures = orders.ask_any(transport, [controller], "publish", {"tasks": states}, deadline.is_over)
                 if results:
                     self._write(PUBLISHED, {"tasks": states, "nodes": controllers})
                     return

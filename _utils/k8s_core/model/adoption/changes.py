@@ -10,15 +10,9 @@ from k8s_core.model.config.types import Component, Settings
 
 MOVED = "The formula keeps the file with each generation, and issues certificates anew where it has their CA."
 DECLARED, MAJORITY, DEFAULT = "The pillar says so.", "Other controllers have it that way.", "It is the formula's default."
+KUBECONFIGS = ("authentication-kubeconfig", "authorization-kubeconfig", "kubeconfig")
 # For the controller manager and the scheduler, the files that these flags name get new content, not only a new path.
-OF_CLIENTS = (
-    "cluster-signing-",
-    "client-ca-file",
-    "requestheader-",
-    "authentication-kubeconfig",
-    "authorization-kubeconfig",
-    "kubeconfig",
-)
+OF_CLIENTS = ("cluster-signing-", "client-ca-file", "requestheader-", *KUBECONFIGS)
 MAX_VALUE = 60  # a longer value is left out of the list of changes
 # The reason for each change, by prefixes of flag names. The first match counts.
 REASONS = {
@@ -36,12 +30,7 @@ REASONS = {
     ("client-cert-auth", "peer-client-cert-auth"): "Only clients and members with a certificate may connect.",
     ("proxy-client-", "requestheader-"): "The formula and aggregated APIs authenticate through the front proxy.",
     ("tls-", "cert-dir", "client-ca-file"): "The formula provides the serving certificate and the CAs of clients.",
-    (
-        "authentication-kubeconfig",
-        "authorization-kubeconfig",
-        "kubeconfig",
-        "master",
-    ): "It uses the API server of its own controller.",
+    (*KUBECONFIGS, "master"): "It uses the API server of its own controller.",
     ("advertise-address", "secure-port", "service-cluster-ip-range", "cluster-", "terminated-pod-gc-threshold"): (
         "The formula sets this explicitly."
     ),

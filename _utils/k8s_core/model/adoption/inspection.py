@@ -16,9 +16,7 @@ from k8s_core.model.util.paths import holds
 
 PATH = re.compile(r'(?<![\w.-])/(?!/)[^\s,:="]*')
 # Keys of kubeconfigs and of the API server's configurations whose values are files.
-FILE_KEY = re.compile(
-    r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)|udsName",
-)
+FILE_KEY = re.compile(r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)|udsName")
 ETCD_FLAG = re.compile(r"ETCD_(?!(.*_)?(SERVICE_HOST|PORT(_|$)))\w+")  # not what a kubelet sets for a Service named etcd-…
 # The variables that systemd, a shell, the container runtime or the kubelet sets by itself.
 IMPLICIT_VARIABLE = re.compile(

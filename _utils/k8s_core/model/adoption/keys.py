@@ -17,6 +17,7 @@ from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
 from k8s_core.model.keys import configuration
 from k8s_core.model.pki import contents, pem
 from k8s_core.model.pki.uses import PUBLIC_KEY
+from k8s_core.model.util import grouping
 
 AUTHORITIES = ("kubernetes", "front-proxy", "etcd")
 ENCRYPTION = "encryption-provider-config"
@@ -158,9 +159,7 @@ def encryption(files: Files) -> tuple[list[dict[str, Any]], Material]:
 def disagreements(materials: Mapping[str, Material], secrets: Iterable[str]) -> Iterator[str]:
     """Yield an error for each CA or key that the controllers do not share. A CA's key may be on some of them only."""
     for name in (*(f"{name}-ca.crt" for name in AUTHORITIES), "service-account.key", "service-account.pub", *secrets):
-        groups: dict[object, list[str]] = {}
-        for controller, texts in materials.items():
-            groups.setdefault(identity(texts.get(name, "")), []).append(controller)
+        groups = grouping.by_key((identity(texts.get(name, "")), controller) for controller, texts in materials.items())
         if len(groups) > 1:
             yield (
                 f"The controllers do not agree on {name}: {' / '.join(map(', '.join, groups.values()))} each have their own. "

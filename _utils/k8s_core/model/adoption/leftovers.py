@@ -18,6 +18,7 @@ from k8s_core.model.adoption import keys
 from k8s_core.model.adoption.inspection import Leftover
 from k8s_core.model.config.sections import Usage
 from k8s_core.model.pki import contents, pem
+from k8s_core.model.util import grouping
 
 Authorities = Mapping[str, Sequence[str]]  # by name: the certificate of the CA that signs, then those that it has replaced
 USAGES: tuple[Usage, ...] = ("clientAuth", "serverAuth")
@@ -118,9 +119,7 @@ def token(verdicts: Iterable[LeftoverVerdict]) -> str:
 
 def listing(verdicts: Iterable[LeftoverVerdict]) -> list[str]:
     """Return a line for each path and identity of a certificate, with the controllers that have it."""
-    groups: dict[tuple[str, str], list[LeftoverVerdict]] = {}
-    for verdict in (verdict for verdict in verdicts if verdict.certificate):
-        groups.setdefault((verdict.path, verdict.identity), []).append(verdict)
+    groups = grouping.by_key(((verdict.path, verdict.identity), verdict) for verdict in verdicts if verdict.certificate)
     return [
         f"  * {path} on {', '.join(own.controller for own in group)}, until {min(own.until for own in group)}: {identity}"
         for (path, identity), group in sorted(groups.items())

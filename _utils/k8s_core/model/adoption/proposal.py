@@ -87,13 +87,11 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
     proposal.external = _why_external(files, addresses)
     common = {("controllers",): addresses, **_etcd(files, proposal), **_authorities(proposal), **_key_type(files)}
     way = kubelets.way_to_api(files, [*addresses, *addresses.values()])
-    common |= way.entries
+    common |= way.entries | (places or {})
     declarations, ledgers = {}, {controller: Ledger() for controller in files}
     for controller in files:
         try:
-            declarations[controller] = _declare(
-                controller, files, proposal, defaults, {**common, **(places or {})}, ledgers[controller]
-            )
+            declarations[controller] = _declare(controller, files, proposal, defaults, common, ledgers[controller])
         except FormulaError as exc:
             errors[controller] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
     proposal.errors += grouped(errors)
@@ -161,9 +159,8 @@ def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], controlle
     """Resolve a pillar into a controller's configuration, without contacting the controller. Raises ConfigError."""
     pins = pillar.get("binaries", {}).get("checksums", {}).values()
     arch = next((arch for pin in pins if isinstance(pin, dict) for arch in pin), "amd64")
-    return resolve.resolve(
-        defaults, pillar, {"id": controller, "arch": arch, "interfaces": {pillar.get("interface", ""): [own_address]}}
-    )
+    interfaces = {pillar.get("interface", ""): [own_address]}
+    return resolve.resolve(defaults, pillar, {"id": controller, "arch": arch, "interfaces": interfaces})
 
 
 def _unfit(files: Files) -> Iterator[str]:
@@ -261,19 +258,13 @@ def _key_type(files: Mapping[str, Files]) -> Entries:
 
 
 def _declare(
-    controller: str,
-    cluster_files: Mapping[str, Files],
-    proposal: Proposal,
-    defaults: dict[str, Any],
-    common: Entries,
-    ledger: Ledger,
+    controller: str, all_files: Mapping[str, Files], proposal: Proposal, defaults: dict[str, Any], common: Entries, ledger: Ledger
 ) -> Entries:
     """Return the pillar that one controller alone would have. Raises FormulaError."""
-    files, own_address, material = cluster_files[controller], common["controllers",][controller], proposal.material[controller]
-    constant, notes = _constant(cluster_files), ledger.notes
-    cluster = {
-        path: value for path, value in _cluster(files, material, not proposal.external) if value != value_at(defaults, *path)
-    }
+    files, own_address, material = all_files[controller], common["controllers",][controller], proposal.material[controller]
+    constant, notes = _constant(all_files), ledger.notes
+    settings = _cluster(files, material, not proposal.external)
+    cluster = {path: value for path, value in settings if value != value_at(defaults, *path)}
     entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
     if not proposal.external:
         entries["etcd", "release"] = files.inspection["components"]["etcd"]["release"]
@@ -282,7 +273,7 @@ def _declare(
     replaced = directives.unit_names({name: files.inspection["components"][name] for name in config["components"]})
     for name, default in config["components"].items():
         predecessor = files.inspection["components"][name]
-        texts, large, shared = files.inspection["files"], files.inspection["large"], _shared(cluster_files)
+        texts, large, shared = files.inspection["files"], files.inspection["large"], _shared(all_files)
         section = SectionBuilder(predecessor, default, defaults[default["key"]], texts, large, constant[name], shared)
         section.carry()
         own = (
@@ -427,12 +418,10 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal, defaults: Ma
             default = value_at(defaults, *path)
             limits = {minion: retention(path[-1], default if value is UNSET else value) for minion, value in values.items()}
             majority = max(groups.values(), key=lambda controllers: limits[controllers[0]])
-        if values[majority[0]] is not UNSET:
-            entries[path] = values[majority[0]]
+        if (winner := values[majority[0]]) is not UNSET:
+            entries[path] = winner
         if len(groups) > 1:
-            listing = "; ".join(
-                f"{_shown(values[group[0]], values[majority[0]])} on {', '.join(group)}" for group in groups.values()
-            )
+            listing = "; ".join(f"{_shown(values[group[0]], winner)} on {', '.join(group)}" for group in groups.values())
             if path in MUST_AGREE:
                 proposal.errors.append(f"The controllers must agree on {':'.join(path)}: {listing}. Fix it with their installer.")
             else:
@@ -449,6 +438,5 @@ def _shown(value: object, majority: object) -> str:
         other = majority if isinstance(majority, dict) else {}
         differing = [key for key in {**other, **value} if value.get(key) != other.get(key)]
         return f"other {', '.join(differing)}" if differing else "as in the pillar"
-    return (
-        json.dumps(value) if isinstance(value, list) and any(isinstance(part, dict) for part in value) else flags.as_text(value)
-    )
+    has_documents = isinstance(value, list) and any(isinstance(part, dict) for part in value)
+    return json.dumps(value) if has_documents else flags.as_text(value)

@@ -108,9 +108,7 @@ class SectionBuilder:
         name, default = self.default["name"], str(self.default["settings"].get(flag))
         is_made = default.startswith(f"{self.default['home']}/live/") and flag not in DOCUMENTS
         is_obsolete = name == "etcd" and flag in OBSOLETE
-        return (
-            is_made or is_obsolete or flag in REPLACED[name] or flag in ("cluster-signing-cert-file", "cluster-signing-key-file")
-        )
+        return is_made or is_obsolete or flag in (*REPLACED[name], "cluster-signing-cert-file", "cluster-signing-key-file")
 
     def _remove(self, flag: str) -> None:
         self.entries["settings", flag] = None
@@ -208,11 +206,8 @@ class SectionBuilder:
         if not content:
             raise FormulaError(f"cannot read {old['config']}, which --config of {SCHEDULER} names.")
         content["clientConnection"] = {**(content.get("clientConnection") or {}), "kubeconfig": ""}
-        content = {
-            "enableProfiling": False,
-            "leaderElection": {"leaderElect": True},
-            **self._with_files(content, old["config"], 0),
-        }
+        defaults = {"enableProfiling": False, "leaderElection": {"leaderElect": True}}
+        content = defaults | self._with_files(content, old["config"], 0)
         content["clientConnection"]["kubeconfig"] = "{live}/kubeconfig"
         if SECRET_KEY.search(text := go_yaml.dump(content)):
             self._bring("scheduler.yaml", text.replace("{live}", f"{self.default['home']}/live"))

@@ -44,9 +44,8 @@ def discovered(api_version: str, entry: Mapping[str, Any]) -> Resource:
     """Return the resource of an entry in an APIResourceList."""
     group, _, version = api_version.rpartition("/")
     aliases = (entry.get("singularName") or entry["kind"].lower(), *entry.get("shortNames", ()))
-    return Resource(
-        group, (version,), entry["name"], entry["kind"], entry["namespaced"], aliases, (*entry.get("categories", ()),)
-    )
+    categories = tuple(entry.get("categories", ()))
+    return Resource(group, (version,), entry["name"], entry["kind"], entry["namespaced"], aliases, categories)
 
 
 def defined(definition: Mapping[str, Any]) -> Resource:

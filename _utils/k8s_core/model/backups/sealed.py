@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import IO
 
 from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -29,8 +29,7 @@ def new_key() -> bytes:
 
 def public(private: bytes) -> str:
     """Return the X25519 public key of a private key, in hex."""
-    raw = X25519PrivateKey.from_private_bytes(private).public_key()
-    return raw.public_bytes(serialization.Encoding.Raw, serialization.PublicFormat.Raw).hex()
+    return X25519PrivateKey.from_private_bytes(private).public_key().public_bytes_raw().hex()
 
 
 def wrap(key: bytes, recipient: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypedDict
 
-from k8s_core.model.util import messages
+from k8s_core.model.util import grouping, messages
 
 OVERRIDE = "workloads"  # in ``rollout:ignore``
 NAMED, REASON_CHARS = 10, 500
@@ -155,17 +155,13 @@ def _entries(reasons: Mapping[Question, str]) -> list[AffectedObject]:
     entries: dict[tuple[Subject, Check], AffectedObject] = {}
     for question in sorted(reasons, key=lambda question: (question.subject.kind in NO_WORKLOADS, question)):
         (kind, namespace, name), check, reason = question.subject, question.check, reasons[question][:REASON_CHARS]
-        entries.setdefault(
-            (question.subject, check), AffectedObject(kind=kind, namespace=namespace, name=name, check=check, reason=reason)
-        )
+        entry = AffectedObject(kind=kind, namespace=namespace, name=name, check=check, reason=reason)
+        entries.setdefault((question.subject, check), entry)
     return [*entries.values()]
 
 
 def _by_reason(entries: Iterable[AffectedObject]) -> dict[tuple[Check, str], list[str]]:
-    groups: dict[tuple[Check, str], list[str]] = {}
-    for entry in entries:
-        groups.setdefault((entry["check"], entry["reason"]), []).append(str(_subject(entry)))
-    return groups
+    return grouping.by_key(((entry["check"], entry["reason"]), str(_subject(entry))) for entry in entries)
 
 
 def _subject(entry: AffectedObject) -> Subject:

@@ -64,8 +64,7 @@ def refusals(credentials: dict[str, Credential], records: dict[str, dict[str, li
     grouped: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
     for credential in credentials.values():
         known = {minion: record for minion, record in records.items() if credential.kind in record}
-        minions = tuple(minion for minion, record in known.items() if not _accepted(credential, record))
-        if minions:
+        if minions := tuple(minion for minion, record in known.items() if not _accepted(credential, record)):
             grouped.setdefault((credential.kind, credential.fingerprint, minions), []).append(credential.message)
     errors = []
     for (kind, _, minions), names in grouped.items():

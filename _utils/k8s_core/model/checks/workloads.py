@@ -86,11 +86,8 @@ def collect(items: Callable[[str], Iterable[Object]]) -> dict[Subject, Workload]
         for item in items(path):
             metadata = item["metadata"]
             if "deletionTimestamp" not in metadata and metadata["namespace"] not in leaving:
-                yield (
-                    item,
-                    metadata,
-                    next((owner for owner in metadata.get("ownerReferences", ()) if owner.get("controller")), {}),
-                )
+                owners = (owner for owner in metadata.get("ownerReferences", ()) if owner.get("controller"))
+                yield item, metadata, next(owners, {})
 
     for kind, api in KINDS.items():
         for item, metadata, owner in staying(api.path()):
@@ -107,9 +104,8 @@ def collect(items: Callable[[str], Iterable[Object]]) -> dict[Subject, Workload]
         if uid not in by_uid and is_active and not _is_built_in(owner):
             # With its group, a custom kind cannot be mistaken for a built-in one of the same name.
             kind = f"{owner['kind']}.{owner['apiVersion'].partition('/')[0]}" if owner else "Pod"
-            by_uid[uid] = Workload(
-                Subject(kind, metadata["namespace"], (owner or metadata)["name"]), has_owner="ownerReferences" in metadata
-            )
+            subject = Subject(kind, metadata["namespace"], (owner or metadata)["name"])
+            by_uid[uid] = Workload(subject, has_owner="ownerReferences" in metadata)
         if (workload := by_uid.get(uid)) and is_active:
             workload.pods[metadata["uid"]] = metadata["name"], pod["spec"].get("nodeName", "")
         if workload and owner and (rank := (is_active, metadata["creationTimestamp"])) > workload.rank:
@@ -127,9 +123,8 @@ def _is_history(kind: str, item: Object, owner: Object) -> bool:
     conditions = {condition["type"] for condition in item["status"].get("conditions", ()) if condition["status"] == "True"}
     if kind == "Job":
         return bool(conditions & {"Complete", "Failed"}) or _is_built_in(owner)
-    return (
-        kind in ("ReplicaSet", "ReplicationController") and bool(owner) and (_is_built_in(owner) or not item["spec"]["replicas"])
-    )
+    is_revision = kind in ("ReplicaSet", "ReplicationController") and bool(owner)
+    return is_revision and (_is_built_in(owner) or not item["spec"]["replicas"])
 
 
 def _workload(kind: str, item: Object) -> Workload:
@@ -137,10 +132,7 @@ def _workload(kind: str, item: Object) -> Workload:
     template = _as_new((spec["jobTemplate"]["spec"] if kind == "CronJob" else spec)["template"])
     if claims := [claim["metadata"].get("name") for claim in spec.get("volumeClaimTemplates", ())]:
         others = [volume for volume in template["spec"].get("volumes", ()) if volume["name"] not in claims]
-        template["spec"]["volumes"] = [
-            *({"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims),
-            *others,
-        ]
+        template["spec"]["volumes"] = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims] + others
     strategy = spec.get("updateStrategy", {})
     partition = strategy.get("rollingUpdate", {}).get("partition", 0)
     is_held = partition > 0 and partition >= spec.get("replicas", 0)

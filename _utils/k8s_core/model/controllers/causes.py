@@ -151,11 +151,7 @@ TABLE = {
         "etcd cannot use its data. The other members have a quorum.", RUN + "repair", BROKEN, True, (ETCD, SAME_DATA)
     ),
     Cause.MEMBER_REMOVED: Advice(
-        "etcd has the data of a removed member. The other members have a quorum.",
-        RUN + "repair",
-        BROKEN,
-        True,
-        (ETCD, SAME_DATA),
+        "etcd has the data of a removed member. The other members have a quorum.", RUN + "repair", BROKEN, True, (ETCD, SAME_DATA)
     ),
     Cause.MEMBER_DIVERGED: Advice("etcd's data differs from the majority's.", RUN + "repair", BROKEN, True, (*OUTAGE, SAME_DATA)),
     Cause.MEMBER_CUT_OFF: Advice(

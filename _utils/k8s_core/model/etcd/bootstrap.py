@@ -22,7 +22,7 @@ from typing import Any
 
 from k8s_core.errors import suppress
 from k8s_core.model.config.derive import certificates
-from k8s_core.model.util import clock
+from k8s_core.model.util import clock, grouping
 
 Mark = dict[str, Any]
 FILE = certificates.MARK
@@ -32,11 +32,7 @@ PLACES = ("nodes", "coming")  # only the master knows when these are complete
 
 def traces(mark: Mark) -> dict[str, list[str]]:
     """Return the addresses and member IDs of each controller that the cluster has, had, or was about to get, by minion."""
-    by_minion: dict[str, list[str]] = {}
-    for key in (*PLACES, "members"):
-        for minion, trace in (mark.get(key) or {}).items():
-            by_minion.setdefault(minion, []).append(trace)
-    return by_minion
+    return grouping.by_key(entry for key in (*PLACES, "members") for entry in (mark.get(key) or {}).items())
 
 
 def is_new_place(mark: Mark, address: str) -> bool:

@@ -11,7 +11,7 @@ from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.transition import addresses
 from k8s_core.model.etcd.types import Answers, Look, Me, Member, MemberResponse, MemberSurvey
-from k8s_core.model.util import net
+from k8s_core.model.util import grouping, net
 
 PAGE = "docs/controllers.md"
 REPAIR = "`salt-run k8s_rollout.repair` does that."
@@ -83,14 +83,9 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
 
 def data_faults(survey: MemberSurvey) -> list[str]:
     """Return an error if the members form several clusters or hold different data, or if one has the address of another."""
-    clusters: dict[str, list[str]] = {}
-    hashes: dict[str, list[str]] = {}
-    looks = survey.get("looks", [])
-    for url, response in survey["asked"].items():
-        if response.get("cluster"):
-            clusters.setdefault(response["cluster"], []).append(url)
-        if digest := response.get("hash"):
-            hashes.setdefault(digest, []).append(url)
+    responses, looks = survey["asked"], survey.get("looks", [])
+    clusters = grouping.by_key((response["cluster"], url) for url, response in responses.items() if response.get("cluster"))
+    hashes = grouping.by_key((response["hash"], url) for url, response in responses.items() if response.get("hash"))
     if len(clusters) > 1:
         listed = "; ".join(f"{', '.join(urls)}: cluster {cluster}" for cluster, urls in clusters.items())
         return [f"etcd: the controllers run different clusters ({listed}): API servers return different data. {DIFFER}"]
@@ -175,11 +170,8 @@ def _not_compared(responses: Answers) -> list[str]:
 
 def _strangers(cluster: MemberSurvey) -> list[str]:
     """Return an error for each host where the member that responds is not the one that etcd lists."""
-    listed: dict[str | None, list[str]] = {}
+    listed = grouping.by_key((host, member["id"]) for member in cluster.get("members") or [] for host in addresses(member))
     errors = []
-    for member in cluster.get("members") or []:
-        for host in addresses(member):
-            listed.setdefault(host, []).append(member["id"])
     for url, response in cluster["asked"].items():
         here = listed.get(net.host(url), [])
         if response.get("member") and here and response["member"] not in here:

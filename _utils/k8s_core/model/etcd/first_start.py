@@ -164,8 +164,7 @@ def _join(me: Me, cluster: MemberSurvey) -> FirstStart:
         ]
         return FirstStart(state="existing", initial_cluster=",".join(pairs))
     before = [*filter(None, map(_cleared, steps)), own]  # etcd accepts one learner at a time
-    reason = transition.hindrance(before[0], cluster)
-    if reason:
+    if reason := transition.hindrance(before[0], cluster):
         error = f"{no_data}, but this cluster exists, and another change of its members must wait ({before[0]}): {reason}. {HEAL}"
         return FirstStart(error, transient=True)
     return FirstStart(state="existing", before=before)

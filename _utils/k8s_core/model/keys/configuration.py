@@ -45,21 +45,18 @@ def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str
         }
     if all(config == target for config in present):
         return {"steps": [], "fault": ""}
-    wildcards = [resource for resource in resources if "*" in resource]
-    if wildcards:
+    if wildcards := [resource for resource in resources if "*" in resource]:
         changed = [resource for resource in resources if any(config[resource] != target[resource] for config in present)]
         return {"steps": [], "fault": _unprovable(wildcards, changed)}
-    apart = [resource for resource in resources if is_among(elsewhere, resource)]
-    if apart:
+    if apart := [resource for resource in resources if is_among(elsewhere, resource)]:
         return {"steps": [], "fault": not_asked(apart)}
     known = {resource: _union(_plain_last([config[resource] for config in present])) for resource in resources}
     promoted = {resource: _union([target[resource], known[resource]]) for resource in resources}
     if any(pair not in config[resource] for config in present for resource in resources for pair in target[resource]):
         added = {resource: _union([known[resource], target[resource]]) for resource in resources}
         steps.append({"step": "add", "encryption": _nested(added)})
-    if steps or any(
-        config[resource][: len(target[resource])] != target[resource] for config in present for resource in resources
-    ):
+    is_promoted = all(config[resource][: len(pairs)] == pairs for config in present for resource, pairs in target.items())
+    if steps or not is_promoted:
         steps.append({"step": "promote", "encryption": _nested(promoted)})
     steps.append({"step": "rewrite", "encryption": None})
     steps.append({"step": "drop", "encryption": declared})

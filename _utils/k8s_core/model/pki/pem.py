@@ -105,10 +105,8 @@ def problems(
         errors += _authority_problems(chain, authority, now)
     if usage:
         errors += _usage_problems(leaf, usage)
-    for san in sans or []:
-        if san and not _covers(names, san):
-            errors.append(f"it is not valid for {san} (it has {_listed(names) or 'no names'})")
-    return errors
+    listed = ", ".join(name.partition(":")[2] for name in names) or "no names"
+    return errors + [f"it is not valid for {san} (it has {listed})" for san in sans or [] if san and not _covers(names, san)]
 
 
 def lost_names(old: list[str], new: list[str]) -> list[str]:
@@ -232,8 +230,7 @@ def signed_by(certificate: str, texts: list[str]) -> str | None:
     """
     known, chain = [ca for text in texts for ca in _parse_or_empty(text)], _parse_or_empty(certificate)
     for link in chain:
-        signer = next((ca for ca in known if ca not in chain and signed(link, ca)), None)
-        if signer:
+        if signer := next((ca for ca in known if ca not in chain and signed(link, ca)), None):
             return _authority(signer)
     return None
 
@@ -286,8 +283,7 @@ def public_bytes(key: PublicKeyTypes) -> bytes:
 
 
 def _key_problems(leaf: x509.Certificate, key: str) -> list[str]:
-    problem = key_problem(key)
-    if problem:
+    if problem := key_problem(key):
         return [f"its key is {problem}"]
     private = serialization.load_pem_private_key(key.encode(), password=None)
     if public_bytes(private.public_key()) != public_bytes(leaf.public_key()):
@@ -340,7 +336,3 @@ def _covers(names: list[str], san: str) -> bool:
         return f"IP:{address}" in names
     wildcard = "*." + san.partition(".")[2]
     return any(name.lower() in (f"dns:{san}".lower(), f"dns:{wildcard}".lower()) for name in names)
-
-
-def _listed(names: list[str]) -> str:
-    return ", ".join(name.partition(":")[2] for name in names)

@@ -129,9 +129,8 @@ def past_time(value: object) -> str:
         match = DATE.fullmatch(str(value))
         if not match:
             raise ValueError(value)
-        year, month, day, hour, minute, second = (
-            int(part or default) for part, default in zip(match.groups(), "011000", strict=False)
-        )
+        parts = zip(match.groups(), "011000", strict=False)
+        year, month, day, hour, minute, second = (int(part or default) for part, default in parts)
         zone = datetime.datetime.strptime(f"{match[7] or '+00'}{match[8] or '00'}", "%z").tzinfo
         moment = datetime.datetime(year, month, day, hour, minute, second, tzinfo=zone).astimezone(datetime.timezone.utc)
     except (ValueError, OverflowError):
@@ -255,11 +254,8 @@ def bind(
         The same arguments as texts, if they come from a command line. Names and paths are taken from there. ``None`` leaves
         out an optional argument, and so does ``null`` before another positional one.
     """
-    parameters = {
-        name: parameter
-        for name, parameter in inspect.signature(function).parameters.items()
-        if parameter.kind is not parameter.VAR_KEYWORD
-    }
+    declared = inspect.signature(function).parameters
+    parameters = {name: parameter for name, parameter in declared.items() if parameter.kind is not parameter.VAR_KEYWORD}
     annotations = {name: parameter.annotation for name, parameter in parameters.items()} | dict(extra or {})
     parsers = {name: annotation.__metadata__[0] for name, annotation in annotations.items()}
     if typed:
