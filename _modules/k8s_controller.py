@@ -9,7 +9,7 @@ k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import workloads
 from k8s_core.machine.generation import disk
-from k8s_core.machine.preflight import early
+from k8s_core.machine.preflight import suite
 from k8s_core.machine.preflight import trust as trusted
 from k8s_core.machine.report import inspection
 from k8s_core.machine.report import status as diagnosis
@@ -111,7 +111,7 @@ def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[s
     """Internal. Return the preflight errors that this controller can predict alone, for the pillar with these ``overrides``."""
     config = pillar.valid(JOB, pillar={**salt_minion.refresh(JOB), **overrides})
     changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
-    return early.refusals(config["components"], changing, has_final_files)
+    return suite.early_refusals(config["components"], changing, has_final_files)
 
 
 def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> ControllerStatus:

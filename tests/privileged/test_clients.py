@@ -16,7 +16,7 @@ from k8s_core.machine.generation import build, cluster_mark, store
 from k8s_core.machine.preflight import address as preflight_address
 from k8s_core.machine.preflight import capacity, etcd_safety, published, suite, trust, units
 from k8s_core.machine.preflight import clients as preflight_clients
-from k8s_core.machine.probe import clocks, foreign, host, ports, vip
+from k8s_core.machine.probe import foreign, host, ports, vip
 from k8s_core.machine.rollout import balancer
 from k8s_core.model.checks import skew
 from k8s_core.model.pki import pem
@@ -500,7 +500,7 @@ def records(clients, node):
         *of_others,
     ):
         node.fake(function, return_value=[])
-    node.fake(clocks.skewed, return_value=[])
+    node.fake(host.skewed_clocks, return_value=[])
     node.fake(skew.version_refusals, return_value=[])
 
     def publish(*layers, minions=OTHERS):

@@ -13,7 +13,7 @@ from k8s_core.machine.etcd import exchange, snapshot
 from k8s_core.machine.generation import adoption, binaries, owners, service, store
 from k8s_core.machine.kubelet import layout, lifecycle
 from k8s_core.machine.operations import departure, takeover
-from k8s_core.machine.preflight import directories, early, suite, way_back
+from k8s_core.machine.preflight import directories, suite, way_back
 from k8s_core.machine.probe import host, installer, triage
 from k8s_core.machine.rehearsal import sandbox
 from k8s_core.machine.rollout import predecessor, promotion
@@ -75,7 +75,7 @@ def test_directory_that_others_use_is_refused_before_a_restore(node, components)
     path = write(Path(*resolved[API]["directories"], "web.log"), "games")
     node.fake(host.unfit, return_value=[])
     node.fake(triage.find_outages, return_value={})
-    assert str(path) in "".join(node.run(early.refusals, resolved, resolved, False))
+    assert str(path) in "".join(node.run(suite.early_refusals, resolved, resolved, False))
 
 
 def test_open_parent_of_a_home_is_refused_without_a_change(node, components, tmp_path):

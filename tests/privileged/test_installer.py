@@ -9,7 +9,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.etcd import datadir
 from k8s_core.machine.operations import leftovers
 from k8s_core.machine.preflight import way_back
-from k8s_core.machine.probe import installer, rivals
+from k8s_core.machine.probe import foreign, installer
 
 URL = "https://127.0.0.1:2379"
 VARIABLES = {"PATH": "/usr/bin:/bin", "GOGC": "50", "KUBERNETES_SERVICE_HOST": "10.32.0.1", "KUBERNETES_PORT_443_TCP": "tcp"}
@@ -121,8 +121,8 @@ def test_further_scheduler_is_neither_adopted_nor_drift(pod, monkeypatch):
         (pod.root / "manifests" / file).write_text(yaml.safe_dump({"metadata": {"name": file}, "spec": spec}))
     monkeypatch.setattr(installer, "running", lambda program: [*flags] if program == name else [])
     monkeypatch.setattr(installer, "_flags", lambda program, pid: flags[pid])
-    monkeypatch.setattr(rivals.disk, "is_installed", lambda component: True)
+    monkeypatch.setattr(foreign.disk, "is_installed", lambda component: True)
     components = {name: {"name": name, "port": 10259, "home": str(pod.root)}}
-    assert [*installer.discover(name, None)["sources"]] == [*rivals.manifests(components)] == [f"{pod.root}/manifests/{name}"]
+    assert [*installer.discover(name, None)["sources"]] == [*foreign.manifests(components)] == [f"{pod.root}/manifests/{name}"]
     del flags[pod.pid]
     assert installer.discover(name, None) is None

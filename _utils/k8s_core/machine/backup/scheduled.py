@@ -21,6 +21,7 @@ from k8s_core.system import calendar, files
 
 HOUR_S = 3600
 BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
+NO_KEYS = "The last backup has no keys, and cannot rebuild the cluster. `salt-run k8s_rollout.deploy` fixes later ones."
 
 
 def read(cfg: ControllerConfig) -> dict[str, Entry]:
@@ -87,10 +88,7 @@ def _checks(
         entry = entries[records.TAKEN if name == tasks.BACKUP else records.UPLOADED] if name in BACKUPS else {}
         finding = tasks.overdue_finding(name, state, now)
         if name == tasks.BACKUP and _lacks_keys(cfg, entry):
-            detail = (
-                "The last backup has no keys, and cannot rebuild the cluster. `salt-run k8s_rollout.deploy` fixes later ones."
-            )
-            finding = finding or Finding(Cause.BACKUP_FAILED, detail, str(entry.get("node")))
+            finding = finding or Finding(Cause.BACKUP_FAILED, NO_KEYS, str(entry.get("node")))
         yield f"last {name}", Check(_describe(name, state, entry, now), finding)
         controller = str(entries[records.FAILED].get("node")) if name == tasks.BACKUP else ""
         if finding := tasks.failure_finding(name, state, now, controller):

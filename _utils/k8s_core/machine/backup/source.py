@@ -47,12 +47,11 @@ def save(component: Component, path: str, sources: list[SnapshotSource]) -> dict
     for member in sources:
         try:
             snapshot.save(component, path, server=member.url)
+            break
         except snapshot.Unanswered as exc:
             if member is sources[-1]:
                 raise
             log_ignored(exc)
-        else:
-            break
     facts = snapshot.facts(component, path)
     if not facts.get("totalKey"):
         raise FormulaError("the snapshot is empty")
@@ -76,9 +75,8 @@ def save_compared(component: Component, path: str, neighbours: Sequence[str], ne
 
     tasks: list[Callable[[], Any]] = [save_early, lambda: members(component, neighbours, scan=True)]
     facts, candidates = observations.parallel(lambda task: task(), tasks).values()
-    best = [
-        member.url for member in candidates if member.quorum and not member.diverged and member.digest == candidates[0].digest
-    ]
+    sound = [member for member in candidates if member.quorum and not member.diverged]
+    best = [member.url for member in sound if member.digest == candidates[0].digest]
     if not facts.get("quorum") or facts["member"] not in best:
         files.remove(path)
         if not (sources := [member for member in candidates if member.quorum or not needs_quorum]):
@@ -91,9 +89,8 @@ def _out_of_step(component: Component, access: etcdctl.Access, revisions: Mappin
     """Read again if the members' revisions differ, to tell a write between the reads from other data."""
     urls = [*revisions] if len({*revisions.values()}) > 1 else []
     responses = observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), urls).values()
-    return backup.out_of_step(
-        revisions, {member.url: member.revision for member in responses if isinstance(member, SnapshotSource) and member.quorum}
-    )
+    later = {member.url: member.revision for member in responses if isinstance(member, SnapshotSource) and member.quorum}
+    return backup.out_of_step(revisions, later)
 
 
 def _probe(component: Component, access: etcdctl.Access) -> SnapshotSource | str:

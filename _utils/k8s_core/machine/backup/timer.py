@@ -82,9 +82,8 @@ def main(conf_dir: str, masterless: bool = False) -> int:
 def record_kill(conf_dir: str, result: str) -> None:
     """Record that the backup was killed. ``result`` is systemd's word for how the service ended."""
     with suppress(CommandExecutionError):
-        ScheduledBackup(conf_dir, _settings(conf_dir), masterless=False).record(
-            records.FAILED, error=f"It was killed ({result})."
-        )
+        job = ScheduledBackup(conf_dir, _settings(conf_dir), masterless=False)
+        job.record(records.FAILED, error=f"It was killed ({result}).")
 
 
 def delay(settings: Settings, now: float) -> float:
@@ -155,10 +154,8 @@ class ScheduledBackup:
                 members = {**members, backup.FACTS: archives.text(json.dumps(document, indent=1) + "\n")}
             note = backup.note(facts, disk.release(self._component["home"]), complete=bool(members) and not lack)
             with suppress(FormulaError, IndexError):  # a schedule may end
-                note |= {
-                    "node": self._settings["node"],
-                    "period": int(calendar.occurrences(self._declared["schedule"], began)[0]),
-                }
+                period = int(calendar.occurrences(self._declared["schedule"], began)[0])
+                note |= {"node": self._settings["node"], "period": period}
             path = backups.store(directory, stamp, f"{scratch}/snapshot.db.gz", members, recipients, note)
         flaws = [] if facts["quorum"] else [f"{path} {backup.NO_QUORUM}"]
         if lack and not self._masterless:
@@ -191,11 +188,8 @@ def _was_taken(settings: Settings, since: float) -> bool:
 @contextlib.contextmanager
 def _scratch(directory: str) -> Iterator[str]:
     """Yield a private directory, after removing what a run that was killed has left."""
-    for pattern in (
-        SCRATCH + "[a-z0-9_]" * 8,
-        f"kubernetes-{backup.ANY_STAMP}.tar*.part",
-        f"etcd-{backup.ANY_STAMP}.db.gz*.part",
-    ):
+    unfinished = f"kubernetes-{backup.ANY_STAMP}.tar*.part", f"etcd-{backup.ANY_STAMP}.db.gz*.part"
+    for pattern in (SCRATCH + "[a-z0-9_]" * 8, *unfinished):
         for path in glob.glob(f"{glob.escape(directory)}/{pattern}"):
             files.remove_tree(path)
     with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=directory) as scratch:

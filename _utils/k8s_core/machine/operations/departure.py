@@ -1,7 +1,6 @@
 """Remove a controller: its member of etcd, and what the formula made on its machine."""
 
 import os
-import shutil
 import time
 from typing import NamedTuple
 
@@ -86,16 +85,14 @@ def own_member(etcd: Component) -> MembershipChange | None:
     change = MembershipChange("release", etcd["minion"], data, "its controller is being uninstalled")
     if transition.is_gone(own, cluster["asked"]):
         change = change._replace(how="remove")
-    reason = transition.hindrance(change, cluster)
-    if reason:
+    if reason := transition.hindrance(change, cluster):
         raise FormulaError(f"etcd: {change}, but that would put the quorum at risk: {reason}. {override}")
     return change
 
 
 def leave(component: Component) -> MembershipChange | None:
     """Let this controller's member leave etcd, under the restart lock. Returns and raises what ``own_member`` does."""
-    change = own_member(component)
-    if change:
+    if change := own_member(component):
         _make(component, change)
     return change
 
@@ -133,10 +130,8 @@ def remove(component: Component) -> list[str]:
             path = os.path.join(place.directory, entry)
             if target:  # under another name, a member's data are not taken for those of a cluster that is yet to be adopted
                 os.rename(path, os.path.join(target, f"etcd-{entry}" if entry == MEMBER else entry))
-            elif os.path.isdir(path) and not os.path.islink(path):
-                shutil.rmtree(path)
             else:
-                os.unlink(path)
+                files.remove_tree(path)
         moved += [target] if target else []
         files.remove_empty(place.directory)
     return moved

@@ -123,12 +123,10 @@ class _Cluster:
 
     def get(self, resource: Resource, name: str) -> Object | None:
         namespace, _, name = name.rpartition("/")
+        if not self._responds:
+            return None
         try:
-            return (
-                self._client.call(f"{resource.path(resource.versions[0], namespace)}/{name}", probe=True)
-                if self._responds
-                else None
-            )
+            return self._client.call(f"{resource.path(resource.versions[0], namespace)}/{name}", probe=True)
         except CommandExecutionError as exc:
             log_ignored(exc)
             self._responds = isinstance(exc, ApiError) and exc.status == 404

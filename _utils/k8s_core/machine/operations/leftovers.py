@@ -61,12 +61,8 @@ def find(directories: Iterable[str] = ()) -> list[Leftover]:
     paths = [path for path in paths if path.endswith(SUFFIXES) and not os.path.basename(path).startswith(OF_KUBELETS)]
     leftovers = [*filter(None, map(_read, paths))]
     purposes = {pem.purpose(leftover["certificate"]) for leftover in leftovers} - {""}
-    if (
-        purposes
-        and os.path.realpath(COPY) not in paths
-        and (copy := _read(COPY))
-        and pem.purpose(copy["certificate"]) in purposes
-    ):
+    copy = _read(COPY) if purposes and os.path.realpath(COPY) not in paths else None
+    if copy and pem.purpose(copy["certificate"]) in purposes:
         leftovers.append(copy)
     mounts = _replaced_mounts() if leftovers else []
     etcds = [*installer.etcds_with_former_authorities()] if leftovers else []

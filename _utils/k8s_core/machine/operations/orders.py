@@ -9,7 +9,7 @@ import fcntl
 import os
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 from salt.exceptions import CommandExecutionError
 
@@ -31,6 +31,8 @@ NAME = re.compile(r"\d{8}T\d{6}Z")
 LOCK = "/run/kubernetes-backup.lock"
 RESTORE = ("check", "known", "rehearse", "prepare", "stop", "replace", "start", "rollback", "finish")
 READ_ONLY = ("known", "offer")
+T = TypeVar("T")
+Handler = Callable[[T, Order], dict[str, Any]]
 
 
 def step(job: Job, what: str, order: Order) -> dict[str, Any]:
@@ -81,11 +83,8 @@ def save(components: Components, order: Order) -> dict[str, Any]:
     binaries = {name: disk.binary(component["home"]) for name, component in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = encrypted.configured(components[API])
-    return {
-        **facts,
-        **transfer.compress(path),
-        "binaries": {name: binary._asdict() for name, binary in binaries.items() if binary},
-    }
+    installed = {name: binary._asdict() for name, binary in binaries.items() if binary}
+    return {**facts, **transfer.compress(path), "binaries": installed}
 
 
 def clear(components: Components, order: Order) -> dict[str, Any]:
@@ -130,17 +129,12 @@ def publish(cfg: ControllerConfig, order: Order) -> dict[str, Any]:
     return {}
 
 
-STEPS: dict[str, Callable[[Components, Order], dict[str, Any]]] = {
+STEPS: dict[str, Handler[Components]] = {
     **{step: getattr(restoration, step) for step in RESTORE},
     **{"save": save, "clear": clear, "discard": discard, "drill": drill.run, "extract": extraction.offer},
 }
-WITH_CONFIG: dict[str, Callable[[ControllerConfig, Order], dict[str, Any]]] = {
-    "expect": expect,
-    "offer": offer,
-    "proven": proven,
-    "publish": publish,
-}
-WINDOWS: dict[str, Callable[[Job, Order], dict[str, Any]]] = {"give": transfer.give, "take": transfer.take}
+WITH_CONFIG: dict[str, Handler[ControllerConfig]] = {"expect": expect, "offer": offer, "proven": proven, "publish": publish}
+WINDOWS: dict[str, Handler[Job]] = {"give": transfer.give, "take": transfer.take}
 
 
 def _save_own(component: Component, path: str) -> None:

@@ -58,9 +58,7 @@ def put_back(components: Components, path: str, test: bool, replace: bool) -> st
         raise FormulaError(f"etcd has a newer {key}. To save that one and overwrite it, add replace=True. {UNTOUCHED}")
     newer = _path(api, present.value) if present else ""
     if test:
-        if present:
-            return f"{key} would be restored. The newer object would be saved to {newer}."
-        return f"{key} would be restored."
+        return f"{key} would be restored." + (f" The newer object would be saved to {newer}." if present else "")
     if present:
         _save(api, newer, key, present.value)
     _change(api, key, present.revision if present else 0, f"put {_literal(key.encode())} {_literal(value)}")

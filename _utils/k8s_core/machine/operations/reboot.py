@@ -11,7 +11,7 @@ from k8s_core.machine.etcd import hold, leader, restart_lock
 from k8s_core.machine.operations import boot
 from k8s_core.machine.probe import redundancy, vip
 from k8s_core.model.config.schema import API
-from k8s_core.model.config.types import Component, Components, ControllerConfig
+from k8s_core.model.config.types import Component, ControllerConfig
 from k8s_core.model.util.job import Job
 from k8s_core.system import files, https, pillar, processes, salt_minion, waiting
 
@@ -57,11 +57,7 @@ def _drain(config: ControllerConfig) -> None:
         leader.hand_over(components["etcd"])
     if config["endpoint"]["managed"]:
         _release_address(config["endpoint"], components[API])
-    _stop(components)
-
-
-def _stop(components: Components) -> None:
-    """Stop each component while what it needs still serves. The API server's shutdown delay lets load balancers turn away."""
+    # Each stops while what it needs still serves. The API server's shutdown delay lets load balancers turn away.
     for name in ("kube-scheduler", "kube-controller-manager", API, "etcd"):
         if name in components:
             processes.systemctl("stop", f"{name}.service")

@@ -107,22 +107,16 @@ def record(components: Components, places: Collection[str] = ()) -> list[str]:
         shared |= earlier.get("places", {})
     for name in names:
         predecessor, component = inspection["components"][name], components[name]
-        adoption.save(
-            name,
-            {
-                **predecessor,
-                "paths": sorted(path for path in installer.read(predecessor) if _is_named(predecessor, path)),
-                "owners": owners.permissions(component["directories"]),
-                "entries": owners.inventory(component),
-                "places": shared,
-                "finishing": False,
-            },
-        )
+        before: adoption.AdoptionRecord = {
+            **predecessor,
+            "paths": sorted(path for path in installer.read(predecessor) if path in json.dumps(predecessor["flags"])),
+            "owners": owners.permissions(component["directories"]),
+            "entries": owners.inventory(component),
+            "places": shared,
+            "finishing": False,
+        }
+        adoption.save(name, before)
     return names
-
-
-def _is_named(predecessor: Predecessor, path: str) -> bool:
-    return path in json.dumps(predecessor["flags"])
 
 
 def obstacles(components: Components) -> list[str]:

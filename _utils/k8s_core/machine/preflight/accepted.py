@@ -61,8 +61,7 @@ def problems(component: Component, directory: str) -> list[Finding]:
         return []
     try:
         known = options(component["binary"])
-        mismatch = _release_mismatch(component)
-        if mismatch:
+        if mismatch := _release_mismatch(component):
             return [Finding(Cause.REFUSED, mismatch)]
         errors, settings = _by_help(component, known)
         rejected, warnings = dry_run.problems(component, directory, settings, known)

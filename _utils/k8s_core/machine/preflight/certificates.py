@@ -42,14 +42,8 @@ def unfit_pairs(component: Component, directory: str) -> list[str]:
         except CommandExecutionError as exc:
             errors.append(f"{_label(component, name)}: {exc}.")
             continue
-        authority = pair.get("authority")
-        for problem in pem.problems(
-            certificate,
-            key=key,
-            authority=files.text(f"{directory}/{authority}") if authority in component["files"] else None,
-            usage=pair.get("usage"),
-            sans=names,
-        ):
+        authority = files.text(f"{directory}/{pair['authority']}") if pair.get("authority") in component["files"] else None
+        for problem in pem.problems(certificate, key=key, authority=authority, usage=pair.get("usage"), sans=names):
             errors.append(f"{_label(component, name)}: {problem}.")
     return errors
 
@@ -81,16 +75,12 @@ def _pair(directory: str, name: str, pair: DeclaredPair) -> tuple[str, str | Non
 
 
 def _label(component: Component, name: str) -> str:
-    return f"{_origin(component, name)} ({component['name']}, {name})"
-
-
-def _origin(component: Component, name: str) -> str:
-    """Return the pillar key that the content of a file comes from."""
-    file = component["files"][name]
+    """Return the pillar key that the content of a file comes from, and the file's own name."""
+    file, place = component["files"][name], f"({component['name']}, {name})"
     if "pki" in file:
         names = [component["pki"]["files"].get(reference, reference) for reference in file["pki"]]
     elif "kubeconfig" in file:
         names = [component["pki"]["files"].get(file["kubeconfig"]["certificate"], file["kubeconfig"]["certificate"])]
     else:
-        return f"kubernetes_controller:{component['key']}:files:{name}"
-    return f"{component['pki']['pillar']}:{'+'.join(names)}"
+        return f"kubernetes_controller:{component['key']}:files:{name} {place}"
+    return f"{component['pki']['pillar']}:{'+'.join(names)} {place}"

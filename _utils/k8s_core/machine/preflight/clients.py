@@ -88,8 +88,7 @@ def bind_address_warnings(component: Component, directory: str) -> list[str]:
 
 def before(component: Component) -> Settings:
     """Return the flags that clients rely on: those of the good generation, or of the process to be adopted; {} for none."""
-    good = disk.flags(component["home"], link="good")
-    if good:
+    if good := disk.flags(component["home"], link="good"):
         return disk.staged_flags({"home": component["home"], "settings": good}, os.path.join(component["home"], "good"))
     return adoption.adopted(component)
 
@@ -100,13 +99,11 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
 
     ``drafts`` has the directory of each declared generation, and ``records`` the ``trust.accepts`` of each serving controller.
     """
-    flags = {name: disk.staged_flags(component, drafts[name]) for name, component in components.items()}
+    declared = guarantees.held({name: disk.staged_flags(component, drafts[name]) for name, component in components.items()})
     errors: dict[str, str] = {}
     ignore: Collection[str] = next((component["ignore"] for component in components.values()), [])
     for minion, record in records.items():
-        anonymous, named = (
-            guarantees.refusals(record, guarantees.held(flags), ignore, where) for where in ("", f"is live on {minion}")
-        )
+        anonymous, named = (guarantees.refusals(record, declared, ignore, where) for where in ("", f"is live on {minion}"))
         for refusal, message in zip(anonymous, named, strict=True):
             errors.setdefault(refusal, message)  # one controller with that refusal is enough
     return list(errors.values())
@@ -151,10 +148,9 @@ def _taken_pods(component: Component, old: dict[str, list[str]], new: dict[str, 
 
 def _lost_key(component: Component, before: Settings, after: Settings) -> list[str]:
     """Return an error if the key that signs tokens now would no longer be accepted."""
-    public_keys = pem.public_keys
-    signs = public_keys(files.text(before.get("service-account-signing-key-file", "")))[:1]
+    signs = pem.public_keys(files.text(before.get("service-account-signing-key-file", "")))[:1]
     paths = schema.listed(after.get("service-account-key-file") or after.get("tls-private-key-file", ""))
-    accepted = [key for path in paths for key in public_keys(files.text(path))]
+    accepted = [key for path in paths for key in pem.public_keys(files.text(path))]
     if "service-account-key" in component["ignore"] or not signs or signs[0] in accepted:
         return []
     return [

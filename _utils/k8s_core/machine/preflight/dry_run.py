@@ -7,7 +7,7 @@ import stat
 import subprocess
 from typing import Any, TypedDict
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.machine.generation import build, disk, script
 from k8s_core.model.config import schema
 from k8s_core.model.config.advice import control_files
@@ -78,10 +78,8 @@ def problems(component: Component, directory: str, settings: Settings, known: Kn
     for _ in range(TRIES):
         output = _start(component, directory, settings)
         if output is None:
-            warning = (
-                "this controller cannot create namespaces, so values and feature gates are not checked before the rehearsal."
-            )
-            return errors, [f"{title(component)}: {warning}"]
+            unchecked = "values and feature gates are not checked before the rehearsal"
+            return errors, [f"{title(component)}: this controller cannot create namespaces, so {unchecked}."]
         warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", output, re.M)
         complaint = _complaint(output)
         if not complaint or complaint in seen:
@@ -143,10 +141,8 @@ def _error_for(component: Component, settings: Settings, known: Known, complaint
     flag = _blamed(complaint, settings)
     is_syntax_error = "invalid argument" in complaint or "invalid value" in complaint
     others = {name: value for name, value in settings.items() if name != flag}
-    return (
-        f"{pillar_key(component, flag)}: {title(component)} refuses it: {complaint}.",
-        others if flag and is_syntax_error else None,
-    )
+    error = f"{pillar_key(component, flag)}: {title(component)} refuses it: {complaint}."
+    return error, others if flag and is_syntax_error else None
 
 
 def _gate(pair: str) -> str:
@@ -231,14 +227,11 @@ def _logged(output: str) -> list[str]:
     """Return the errors of a log in JSON."""
     errors = []
     for line in output.splitlines():
-        try:
+        with suppress(ValueError):
             entry = json.loads(line) if line.startswith("{") else {}
-        except ValueError as exc:
-            log_ignored(exc)
-            continue
-        error = entry.get("error") or entry.get("err")
-        if error and (entry.get("level") in ("warn", "error", "fatal", "panic") or entry.get("msg") == "command failed"):
-            errors.append(str(error))
+            error = entry.get("error") or entry.get("err")
+            if error and (entry.get("level") in ("warn", "error", "fatal", "panic") or entry.get("msg") == "command failed"):
+                errors.append(str(error))
     return errors
 
 

@@ -1,7 +1,9 @@
 """Find why etcd must not be changed on this controller now."""
 
+import ipaddress
 import os
 import re
+import socket
 import urllib.parse
 
 from salt.exceptions import CommandExecutionError
@@ -11,11 +13,14 @@ from k8s_core.machine.clients import etcdctl, readiness
 from k8s_core.machine.cluster import revision
 from k8s_core.machine.etcd import datadir, members, snapshot, survey
 from k8s_core.machine.generation import cluster_mark, disk
-from k8s_core.model.config.types import Component, Components, Settings
+from k8s_core.machine.probe import ports
+from k8s_core.model.config.grammar.flags import is_on
+from k8s_core.model.config.types import Component, Components
 from k8s_core.model.etcd import bootstrap, faults
 from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.pki import pem
 from k8s_core.model.util import messages, net
-from k8s_core.system import namespaces, processes
+from k8s_core.system import files, link, namespaces, processes, run
 
 MOVE = 'docs/controllers.md, "Move a controller to another address"'
 CERTIFICATE_TROUBLE = re.compile(r"TLS|tls: |x509: |certificate|authentication|permission denied|user name")
@@ -129,8 +134,8 @@ def moved_ports(component: Component) -> list[str]:
     if cluster_mark.former_address(component, component["minion"]) not in (None, component["address"]):
         return []  # it moves: its clients have the other members meanwhile, and those learn its address
     errors, override = [], messages.override("etcd-ports")
-    old, new = (_urls(flags, "listen-client-urls") for flags in (present, declared))
-    targets = _urls(disk.flags(component["api"]["home"]), "etcd-servers") if component["api"] else []
+    old, new = (ports.urls(flags, "listen-client-urls") for flags in (present, declared))
+    targets = ports.urls(disk.flags(component["api"]["home"]), "etcd-servers") if component["api"] else []
     used = [url for url in targets if _is_among(url, old)] or old
     if not any(_is_among(url, new) for url in used):
         errors.append(
@@ -140,8 +145,8 @@ def moved_ports(component: Component) -> list[str]:
             "kubernetes_controller:etcd:client_port (and kubernetes_controller:etcd:servers where it is set); then remove "
             f"listen-client-urls. {override}"
         )
-    listened, listening = (_urls(flags, "listen-peer-urls") for flags in (present, declared))
-    old, new = members.own_peers(component) or listened, _urls(component["first_start"], "initial-advertise-peer-urls")
+    listened, listening = (ports.urls(flags, "listen-peer-urls") for flags in (present, declared))
+    old, new = members.own_peers(component) or listened, ports.urls(component["first_start"], "initial-advertise-peer-urls")
     if component["neighbours"] and (set(old) != set(new) or not any(_is_among(url, listening) for url in old)):
         errors.append(
             f"kubernetes_controller:etcd:peer_port: the other members know this one at {', '.join(old)} and keep that, whatever "
@@ -152,24 +157,63 @@ def moved_ports(component: Component) -> list[str]:
     return errors
 
 
-def _urls(flags: Settings, name: str) -> list[str]:
-    return [url for url in flags.get(name, "").split(",") if url]
-
-
 def _is_among(url: str, urls: list[str]) -> bool:
     """Tell whether a request to ``url`` reaches a server that listens at ``urls``."""
     return any(
         place[:2] == target[:2] and (place[2] == target[2] or {place[2], target[2]} & {*net.WILDCARDS})
-        for target in _places([url])
-        for place in _places(urls)
+        for target in ports.places([url])
+        for place in ports.places(urls)
     )
 
 
-def _places(urls: list[str]) -> list[tuple[str, int | None, str | None]]:
-    """Return (scheme, port, host) of each URL that is one."""
-    places = []
-    for url in urls:
-        with suppress(ValueError):
-            parts = urllib.parse.urlsplit(url)
-            places.append((parts.scheme, parts.port, parts.hostname))
-    return places
+def rejected_sources(etcd: Component, directory: str) -> list[str]:
+    """
+    Return an error for each source address that the peer certificate drafted in ``directory`` does not cover.
+
+    etcd checks a peer's certificate against the address that the connection comes from (``checkCertSAN``). The kernel picks
+    that address by route, so on an interface with several it need not be the declared one.
+    """
+    flags = disk.staged_flags(etcd, directory)
+    if "source-address" in etcd["ignore"] or is_on(flags.get("peer-skip-client-san-verification")):
+        return []
+    certificate = files.text(flags.get("peer-client-cert-file") or flags.get("peer-cert-file", ""))
+    sans = pem.valid_for(certificate)
+    neighbours = _by_source(etcd)
+    # A machine resolves its own name to all its addresses. Only a member that serves shows that the others do so, too.
+    own_name = f"DNS:{socket.gethostname()}" if neighbours and not readiness.serves(etcd) else None
+    return [
+        f"kubernetes_controller:controllers: this controller is declared as {etcd['address']}, but connects to "
+        f"{', '.join(minions)} from {source}. Its etcd peer certificate does not cover that address, so they would reject it. "
+        f"Make {etcd['address']} the source address of the route (`ip route get {etcd['neighbours'][minions[0]]}`), declare "
+        f"{source} instead, or add it to kubernetes_controller:pki:certificates:etcd-peer:sans. "
+        f"{messages.override('source-address')}"
+        for source, minions in neighbours.items()
+        if sans and not _covers([san for san in sans if san != own_name], source)
+    ]
+
+
+def _by_source(etcd: Component) -> dict[str, list[str]]:
+    """Group the other controllers by the source address of the route to them, where that is not the declared address."""
+    neighbours: dict[str, list[str]] = {}
+    for minion, address in etcd["neighbours"].items():
+        with suppress(run.Failed):  # other checks report a missing route or address
+            source = link.route(address).get("prefsrc", etcd["address"])
+            if source != etcd["address"] and link.interface_of(etcd["address"]):
+                neighbours.setdefault(source, []).append(minion)
+    return neighbours
+
+
+def _covers(sans: list[str], source: str) -> bool:
+    """Tell whether SANs match an address: literally, or by a forward or reverse lookup, as in etcd."""
+    if f"IP:{ipaddress.ip_address(source)}" in sans:
+        return True
+    names = [san.removeprefix("DNS:") for san in sans if san.startswith("DNS:")]
+    with suppress(OSError):
+        host = socket.gethostbyaddr(source)[0] if names else ""
+        if any(host == name or name.startswith("*.") and host.endswith(name[1:]) for name in names):
+            return True
+    for name in names:
+        with suppress(OSError, UnicodeError):
+            if source in {entry[4][0] for entry in socket.getaddrinfo(name, None)}:
+                return True
+    return False

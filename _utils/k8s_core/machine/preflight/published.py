@@ -15,8 +15,7 @@ from k8s_core.model.checks import overlap
 from k8s_core.model.checks.overlap import Credential
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.util import messages
-from k8s_core.system import files
-from k8s_core.system.waiting import Deadline
+from k8s_core.system import files, waiting
 
 PUBLISHED = "published.json"
 EDITION = 2  # of the format of what is published: when it grows, each controller publishes again at once
@@ -72,9 +71,8 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     serving = [minion for minion, neighbour in others.items() if neighbour.serves]
     if not live and not serving:
         return []  # nothing to protect
-    return _refused(
-        component, credentials, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S
-    )
+    directory = None if live else drafts.get("kube-apiserver")
+    return _refused(component, credentials, serving, directory, 0 if live or test else TIMEOUT_S)
 
 
 def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Credential]:
@@ -92,22 +90,18 @@ def _not_accepted_here(component: Component, credentials: dict[str, Credential],
     if component["name"] != "kube-apiserver":
         return []
     own = {name: credential for name, credential in credentials.items() if credential.kind in OWN}
-    return overlap.refusals(
-        own, {f"this controller ({component['minion']})": trust.accepts({component["name"]: component}, drafts)}
-    )
+    accepted = trust.accepts({component["name"]: component}, drafts)
+    return overlap.refusals(own, {f"this controller ({component['minion']})": accepted})
 
 
 def read_records(component: Component, directory: str | None) -> dict[str, dict[str, list[str]]]:
     """Return what the other controllers published: {minion: what ``trust.accepts`` returned there}."""
     values = etcdctl.get(component, _record(component, ""), directory)
-    records = {
-        minion: json.loads(values[_record(component, minion)])
-        for minion in component["neighbours"]
-        if _record(component, minion) in values
-    }
+    keys = {minion: _record(component, minion) for minion in component["neighbours"]}
+    records = {minion: json.loads(values[key]) for minion, key in keys.items() if key in values}
     for minion, record in records.items():
         if not isinstance(record, dict) or not all(map(_is_list_of_texts, record.values())):
-            raise ValueError(f"{_record(component, minion)} is not a record")
+            raise ValueError(f"{keys[minion]} is not a record")
     return records
 
 
@@ -119,10 +113,9 @@ def _refused(
     component: Component, credentials: dict[str, Credential], serving: list[str], directory: str | None, timeout_s: float
 ) -> list[str]:
     """Return the refusals for ``credentials`` by what the others published; etcd is asked for it."""
-    deadline = Deadline(timeout_s)
     kinds = {credential.kind for credential in credentials.values()}
     alike = trust.before_adoption(component) if component["name"] == "kube-apiserver" else {}
-    for _ in deadline.attempts(1):  # a controller that was just installed publishes after its gate
+    for _ in waiting.attempts(timeout_s, 1):  # a controller that was just installed publishes after its gate
         try:
             records = read_records(component, directory)
         except (CommandExecutionError, ValueError) as exc:

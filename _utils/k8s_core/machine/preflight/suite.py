@@ -6,7 +6,7 @@ from typing import ParamSpec
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import NotYetAvailable, describe
+from k8s_core.errors import NotYetAvailable, describe, suppress
 from k8s_core.machine.clients import neighbours, readiness
 from k8s_core.machine.cluster import usage
 from k8s_core.machine.etcd import quota
@@ -19,20 +19,19 @@ from k8s_core.machine.preflight import (
     continuity,
     directories,
     etcd_safety,
-    peers,
     published,
     trust,
     units,
     versions,
     way_back,
 )
-from k8s_core.machine.probe import clocks, foreign, host, ports
+from k8s_core.machine.probe import foreign, host, ports, triage
 from k8s_core.machine.rehearsal import outside, stamps
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.util import messages
-from k8s_core.system import observations
+from k8s_core.system import observations, outages
 
 P = ParamSpec("P")
 
@@ -66,7 +65,7 @@ def check(changing: Components, components: Components, test: bool = False) -> l
     """
     if findings := _run(host.unfit, changing):  # all other checks would fail for it, with misleading errors
         return findings
-    for probe in machine_checks(changing):
+    for probe in _machine_checks(changing):
         findings += _run(probe)
     findings += _run(lambda: capacity.memory(components, stamps.due(components)))
     try:
@@ -79,7 +78,32 @@ def check(changing: Components, components: Components, test: bool = False) -> l
     return findings
 
 
-def machine_checks(changing: Components) -> Iterator[Callable[[], Iterable[Finding | str]]]:
+@observations.once()
+def early_refusals(components: Components, changing: Components, has_final_files: bool) -> list[str]:
+    """
+    Return what ``check`` will refuse, as far as that needs no healthy cluster: for commands that repair one before their rollout.
+
+    Keys and certificates are checked only with ``has_final_files``: the master may be about to issue others.
+    """
+    if not changing:
+        return []
+    errors: list[str] = []
+    # A missing mount comes first, because it explains the other errors.
+    checks: list[Callable[[], Iterable[Finding | str]]] = [functools.partial(host.unfit, changing), *_machine_checks(changing)]
+    checks.append(functools.partial(versions.refusals, components, {}))
+    for component in changing.values():
+        checks += [functools.partial(probe, component) for probe in (clients.flag_refusals, accepted.unknown_flags)]
+    with suppress(CommandExecutionError, OSError), outages.known(triage.find_outages(components)):
+        for probe in checks:
+            with suppress(CommandExecutionError, OSError):
+                errors += _details(probe())
+        if has_final_files and not errors:
+            with build.drafted(changing) as drafts:
+                errors += _details(finding for name, path in drafts.items() for finding in problems(changing[name], path))
+    return errors
+
+
+def _machine_checks(changing: Components) -> Iterator[Callable[[], Iterable[Finding | str]]]:
     """Yield the checks that need only this machine: units, ports, directories and disk space."""
     yield functools.partial(host.masked, changing)
     yield functools.partial(units.refusals, changing)
@@ -92,14 +116,8 @@ def machine_checks(changing: Components) -> Iterator[Callable[[], Iterable[Findi
 def problems(component: Component, directory: str) -> list[Finding]:
     """Return what does not fit in a generation that is drafted in ``directory``: certificates, keys, unit and flags."""
     findings = _run(etcd_safety.moved_ports, component) + _run(units.unwritable, component)
-    for refusals in (
-        certificates.unfit_pairs,
-        trust.lost_keys,
-        clients.refusals,
-        units.misread,
-        outside.unreached,
-        way_back.refusals,
-    ):
+    checks = certificates.unfit_pairs, trust.lost_keys, clients.refusals, units.misread, outside.unreached, way_back.refusals
+    for refusals in checks:
         findings += _run(refusals, component, directory)
     for warnings in (certificates.unrooted, certificates.passes_as_apiserver, clients.bind_address_warnings):
         findings += [Finding(Cause.RISKY, warning) for warning in warnings(component, directory)]
@@ -119,7 +137,7 @@ def _against_cluster(changing: Components, components: Components, drafts: dict[
     elif remedy != "none":
         yield Finding(Cause.ETCD_FULL, message, uncertain=True)
     if member and "etcd" in drafts:
-        yield from _run(quota.too_small, member) + _run(peers.refusals, member, drafts["etcd"])
+        yield from _run(quota.too_small, member) + _run(etcd_safety.rejected_sources, member, drafts["etcd"])
     if member and ("etcd" in drafts or disk.is_installed(member)):
         yield from _run(etcd_safety.refusals, member, drafts.get("etcd"))
     yield from _run(continuity.refusals, changing, drafts) + _run(published.not_accepted, changing, others, drafts, test)
@@ -131,7 +149,7 @@ def _against_cluster(changing: Components, components: Components, drafts: dict[
 
 
 def clock_refusals(others: dict[str, neighbours.Neighbour], limit_s: float, here: str) -> Iterator[Finding]:
-    for finding in clocks.skewed(others, limit_s, here):
+    for finding in host.skewed_clocks(others, limit_s, here):
         enough_s = int(abs(others[finding.subject].behind_s)) + 2
         yield finding.with_advice(messages.override({"preflight": {"max_clock_skew_s": enough_s}}))
 
@@ -142,6 +160,14 @@ def _run(probe: Callable[P, Iterable[Finding | str]], *args: P.args, **kwargs: P
     others still run. What is not there yet in a test run is for ``compare`` to report.
     """
     try:
-        return [Finding(Cause.REFUSED, result) if isinstance(result, str) else result for result in probe(*args, **kwargs)]
+        return _findings(probe(*args, **kwargs))
     except (CommandExecutionError, OSError) as exc:
         return [] if isinstance(exc, NotYetAvailable) else [Finding(Cause.REFUSED, describe(exc))]
+
+
+def _details(results: Iterable[Finding | str]) -> list[str]:
+    return [finding.detail for finding in _findings(results) if finding.cause is not Cause.RISKY and not finding.uncertain]
+
+
+def _findings(results: Iterable[Finding | str]) -> list[Finding]:
+    return [Finding(Cause.REFUSED, result) if isinstance(result, str) else result for result in results]

@@ -64,11 +64,10 @@ def writes(component: Component, directory: str | None = None) -> dict[str, over
         for issuer in guarantees.held({component["name"]: flags}).get("issuers", [])[:1]:
             credentials["issuer"] = overlap.Credential("issuers", issuer, f"the issuer of service account tokens ({issuer})")
     key = files.text(flags.get(SIGNS.get(component["name"], ""), ""))
-    for fingerprint in pem.public_keys(key)[:1] if key else []:
+    for public_key in pem.public_keys(key)[:1] if key else []:
         message = f"the key with which {component['name']} signs service account tokens"
-        credentials[f"service-account {component['name']}"] = overlap.Credential(
-            "service-account", trust_fingerprint("service-account", fingerprint), message
-        )
+        fingerprint = trust_fingerprint("service-account", public_key)
+        credentials[f"service-account {component['name']}"] = overlap.Credential("service-account", fingerprint, message)
     return credentials | _presented(component, flags, directory or os.path.join(component["home"], "live"))
 
 
@@ -120,10 +119,8 @@ def of_predecessor(component: Component) -> dict[str, list[str]]:
 
 
 def _shared(component: Component, directory: str | None) -> dict[str, list[str]]:
-    known, flags = (
-        accepts({component["name"]: component}, {component["name"]: directory} if directory else {}),
-        _flags(component, directory),
-    )
+    known = accepts({component["name"]: component}, {component["name"]: directory} if directory else {})
+    flags = _flags(component, directory)
     return {kind: known[kind] for kind in SHARED if known[kind] or kind == "encryption" and encrypted.FLAG not in flags}
 
 

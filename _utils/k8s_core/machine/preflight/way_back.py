@@ -100,9 +100,7 @@ def obstacles(component: Component, record: AdoptionRecord) -> Iterator[str]:
         yield f"{subject}: no kubelet runs here. Start it."
     if missing := [path for path in record["paths"] if not os.path.exists(path)]:
         yield f"{subject}: {', '.join(missing)} is gone. Put it back."
-    flags = record["flags"]
-    for path in guarantees.split(
-        [flags.get(flag, "") for flag in ("tls-cert-file", "etcd-certfile", "cert-file", "peer-cert-file")]
-    ):
+    paths = [record["flags"].get(flag, "") for flag in ("tls-cert-file", "etcd-certfile", "cert-file", "peer-cert-file")]
+    for path in guarantees.split(paths):
         if pem.is_file(text := files.text(path)) and (problems := pem.problems(text)):
             yield f"{subject}: {path}: {problems[0]}. Renew it with its installer."

@@ -27,9 +27,8 @@ def reader(flags: Settings) -> Reader:
     def read(path: str) -> Mapping[str, Any] | None:
         pair = live.proxy_pair(flags) or live.client_pair(flags)
         with suppress(FormulaError, OSError, ValueError):
-            return apiserver.get(
-                *installer.api_place(flags), path, None, pair, headers=apiserver.FORMULA_USER, whole_s=TIMEOUT_S, most_mib=16
-            )
+            host, port = installer.api_place(flags)
+            return apiserver.get(host, port, path, None, pair, headers=apiserver.FORMULA_USER, whole_s=TIMEOUT_S, most_mib=16)
         return None
 
     return read

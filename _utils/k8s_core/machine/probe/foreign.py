@@ -1,8 +1,12 @@
-"""Find a process in a component's place that this formula did not start."""
+"""Find what is in a component's place, and not from this formula: a process, or a manifest that would start a static pod."""
+
+import shlex
 
 from k8s_core.machine.etcd import datadir
 from k8s_core.machine.generation import adoption, disk
-from k8s_core.model.config.types import Component
+from k8s_core.machine.probe import installer
+from k8s_core.model.config.types import Component, Components
+from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.util import messages
 from k8s_core.system import processes
 
@@ -32,3 +36,29 @@ def process(component: Component) -> str | None:
         f"running cluster (docs/adopt.md). To hand over this process alone, stop it yourself, or, if it is the unit {name}, let "
         f"the formula replace it once with {messages.once({'adopt': True})}."
     )
+
+
+def manifests(components: Components) -> dict[str, str]:
+    """Return the names of the components by the paths of rival manifests. A further scheduler or etcd has another port."""
+    documents = installer.static_pods()
+    return {
+        path: name
+        for name, component in components.items()
+        for path, container in installer.containers(name, documents).items()
+        if documents[path]["spec"].get("hostNetwork")
+        and (component["port"] in installer.ports(name, container) or installer.pod_name(documents[path]) == name)
+        and disk.is_installed(component)
+        and not adoption.pending(component)
+    }
+
+
+def manifest_findings(components: Components) -> list[Finding]:
+    return [
+        Finding(
+            Cause.HOST_SETTING,
+            f"{path} starts a second {name}, which can take the place of the formula's process at a restart. Move it away, and "
+            "stop the installer that has written it.",
+            shlex.join(["mv", "--backup=numbered", path, "/root/"]),
+        )
+        for path, name in manifests(components).items()
+    ]

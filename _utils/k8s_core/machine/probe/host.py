@@ -1,13 +1,20 @@
-"""Check whether the machine can run the components: disks that are mounted and reachable, and units that are not masked."""
+"""Check whether the machine can run the components: disks, units, and a clock that agrees with the other controllers."""
 
 import grp
 import os
+from collections.abc import Iterator, Mapping
 
-from k8s_core.machine.probe import space
+from k8s_core.machine.clients.neighbours import Neighbour
+from k8s_core.machine.probe import foreign, inherited, space
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.util.paths import holds
 from k8s_core.system import files, observations, processes
+
+
+def findings(installed: Components) -> list[Finding]:
+    """Return what is wrong with the machine for components that it has installed."""
+    return unfit(installed) + masked(installed) + inherited.findings(installed) + foreign.manifest_findings(installed)
 
 
 def unfit(components: Components) -> list[Finding]:
@@ -119,3 +126,16 @@ def masked(components: Components) -> list[Finding]:
         if processes.of_unit(name).masked
     ]
     return [Finding(Cause.HOST_SETTING, error, "systemctl list-unit-files --state=masked") for error in errors]
+
+
+def skewed_clocks(others: Mapping[str, Neighbour], limit_s: float, here: str) -> Iterator[Finding]:
+    """Yield a finding for each neighbour whose clock differs by more than the limit."""
+    for minion, neighbour in others.items():
+        if abs(neighbour.behind_s) > limit_s + 0.5:
+            direction = "ahead of" if neighbour.behind_s > 0 else "behind"
+            detail = (
+                f"the clock of {here} is {abs(neighbour.behind_s):.0f} s {direction} that of {minion} (at most {limit_s} s, "
+                "kubernetes_controller:rollout:preflight:max_clock_skew_s): the two machines would disagree on when "
+                "certificates, tokens and leases expire. Correct the wrong clock, and let both run NTP."
+            )
+            yield Finding(Cause.CLOCK, detail, minion)

@@ -13,6 +13,8 @@ from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.util import net
 from k8s_core.system import processes
 
+LISTENERS = ("listen-client-urls", "listen-peer-urls", "listen-metrics-urls")  # flags of etcd
+
 
 def conflicts(component: Component) -> Iterator[Finding]:
     """Yield each address and port that the declared generation could not bind."""
@@ -39,17 +41,23 @@ def conflicts(component: Component) -> Iterator[Finding]:
 def _bound(component: Component, flags: Settings) -> list[tuple[str, int, str]]:
     """Return [(address, port, flag)] that a component binds with ``flags``; an address "" is all of them."""
     if component["name"] == "etcd":
-        places = []
-        for flag in ("listen-client-urls", "listen-peer-urls", "listen-metrics-urls"):
-            for url in filter(None, flags.get(flag, "").split(",")):
-                with suppress(ValueError):  # nobody is asked at such a URL, and none is declared
-                    parts = urllib.parse.urlsplit(url)
-                    places.append((parts.hostname or "", parts.port or 0, flag))
-        return places
+        return [(host or "", port or 0, flag) for flag in LISTENERS for _, port, host in places(urls(flags, flag))]
     port = flags.get("secure-port", str(component["port"]))
     address = flags.get("bind-address", "")
     is_bound = flags and port.isdigit() and int(port)
     return [("" if address in net.WILDCARDS else address, int(port), "secure-port")] if is_bound else []
+
+
+def urls(flags: Settings, name: str) -> list[str]:
+    return [url for url in flags.get(name, "").split(",") if url]
+
+
+def places(urls: list[str]) -> Iterator[tuple[str, int | None, str | None]]:
+    """Yield scheme, port and host of each URL that is valid. Nobody is asked at another, and none is declared."""
+    for url in urls:
+        with suppress(ValueError):
+            parts = urllib.parse.urlsplit(url)
+            yield parts.scheme, parts.port, parts.hostname
 
 
 def _cannot_bind(address: str, port: int) -> int | None:

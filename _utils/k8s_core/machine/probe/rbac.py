@@ -58,12 +58,8 @@ def missing_rbac(api: Instance, pattern: str = "") -> Finding | None:
     with Client(api) as client:
         listings = {kind: _metadata(client, kind) for kind in DEFAULTS}
         edited = list(_edited_defaults(client))
-    controllers = {
-        name
-        for kind in ("clusterroles", "clusterrolebindings")
-        for name, metadata in listings[kind].items()
-        if name.startswith(CONTROLLER) and _is_default(metadata)
-    }
+    of_cluster = [*listings["clusterroles"].items(), *listings["clusterrolebindings"].items()]
+    controllers = {name for name, metadata in of_cluster if name.startswith(CONTROLLER) and _is_default(metadata)}
     missing = [
         f"{kind.removesuffix('s')}/{name}"
         for kind, present in listings.items()

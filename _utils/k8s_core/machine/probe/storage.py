@@ -99,17 +99,16 @@ def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> 
             return _conversion([resource], error)
         if not _blames_bytes(response):
             is_fetched = bool(FETCHED.search(error)) and not _is_plugin_down(api, value)
-            return Finding(Cause.READ_FAILS, f"{key}: {_innermost(error)}", schema.API, uncertain=is_fetched)
+            innermost = error.rpartition("AdditionalErrorMsg: ")[2][:300]
+            return Finding(Cause.READ_FAILS, f"{key}: {innermost}", schema.API, uncertain=is_fetched)
     others = neighbours.read(api, path)
     if readers := [minion for minion, response in others.items() if response and response["status"] == 200]:
         detail = f"The API server of {', '.join(readers)} can read {key}. Compare their keys and releases."
         return Finding(Cause.MISSING_KEY, detail) if is_encrypted else Finding(Cause.READ_FAILS, detail, schema.API)
     silent = [minion for minion, response in others.items() if not response or not _blames_bytes(response)]
     if silent and is_encrypted:
-        detail = (
-            f"It cannot decrypt {key}. The API server of {', '.join(silent)} may have the key, but that could not be checked."
-        )
-        return Finding(Cause.MISSING_KEY, detail, uncertain=True)
+        doubt = f"The API server of {', '.join(silent)} may have the key, but that could not be checked."
+        return Finding(Cause.MISSING_KEY, f"It cannot decrypt {key}. {doubt}", uncertain=True)
     reason = "is encrypted with a key that no API server has" if lacks_key and is_encrypted else "cannot be decrypted or decoded"
     return Finding(Cause.UNREADABLE_OBJECT, f"{key} {reason}.", key)
 
@@ -134,15 +133,9 @@ def _is_plugin_down(api: Component, value: bytes) -> bool:
     return value.startswith(encrypted.MARK + b"kms:") and not apiserver.is_ready(api, "/kms-providers")
 
 
-def _innermost(error: str) -> str:
-    return error.rpartition("AdditionalErrorMsg: ")[2][:300]
-
-
 def _without_key(api: Component, deadline: Deadline) -> Finding | None:
-    for key, value in encrypted.without_key(api, deadline):
-        if finding := judge(api, key, value):
-            return finding
-    return None
+    findings = (judge(api, key, value) for key, value in encrypted.without_key(api, deadline))
+    return next(filter(None, findings), None)
 
 
 def _unlistable(api: Component, errors: dict[str, str], deadline: Deadline) -> Iterator[Finding]:

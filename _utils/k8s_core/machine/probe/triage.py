@@ -24,9 +24,8 @@ def find_outages(components: Components) -> dict[Place, Outage]:
     results = observations.parallel(lambda url: _probe(url, by_url[url]), by_url)
     outages: dict[Place, Outage] = {net.place(url): outage for url, outage in results.items() if outage}
     if API in accesses and all(results[url] for url in etcdctl.servers(accesses[API])):
-        outages[live.address(components[API], live.flags(components[API]))] = Outage(
-            OutageKind.DOWN, "it reaches no healthy etcd"
-        )
+        api = components[API]
+        outages[live.address(api, live.flags(api))] = Outage(OutageKind.DOWN, "it reaches no healthy etcd")
     return outages
 
 
@@ -40,11 +39,8 @@ def _probe(url: str, access: Access) -> Outage | None:
         try:
             session.request(*address, "/version", *identity, whole_s=etcdctl.TIMEOUT_S)
         except https.NoAnswer as exc:
-            return (
-                Outage(OutageKind.HANGING, "it listens, but does not respond")
-                if isinstance(exc.__cause__, TimeoutError)
-                else None
-            )
+            has_timed_out = isinstance(exc.__cause__, TimeoutError)
+            return Outage(OutageKind.HANGING, "it listens, but does not respond") if has_timed_out else None
         with suppress(https.NoAnswer):
             if "NO LEADER" in session.request(*address, "/health", *identity, whole_s=LEADER_S)["body"]:
                 return Outage(OutageKind.LEADERLESS, "etcdserver: no leader")

@@ -153,12 +153,8 @@ class Canaries:
     def _backlog(self) -> list[str]:
         """Return the lengths of the controller manager's long queues. After an upgrade, it may have to rewrite every status."""
         if manager := self._staged.get(MANAGER):
-            target = (
-                *live.address(manager, live.flags(manager)),
-                "/metrics",
-                None,
-                live.proxy_pair(live.flags(self._client.api)),
-            )
+            pair = live.proxy_pair(live.flags(self._client.api))
+            target = (*live.address(manager, live.flags(manager)), "/metrics", None, pair)
             with suppress(OSError):
                 response = sandbox.inside(https.request, *target, headers=FORMULA_USER, whole_s=REQUEST_S, most_mib=PAGE_MIB)
                 return re.findall(rf'^workqueue_depth{{name="(?:{QUEUES})"}} \d\d+', response["body"], re.M)

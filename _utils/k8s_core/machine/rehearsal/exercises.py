@@ -136,10 +136,8 @@ def tokens(api: Component, component: Component) -> None:
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
     status = _request(api, "POST", REVIEWS, body, "a TokenReview cannot be created")["status"]
     if not status.get("authenticated") and _account_uid(api) == _account_uid(component):
-        reason = status.get("error", "no reason given")
-        raise ExerciseFailed(
-            api["name"], f"it refuses a service account token that the live API server signed just now: {reason}"
-        )
+        refusal = "it refuses a service account token that the live API server signed just now"
+        raise ExerciseFailed(api["name"], f"{refusal}: {status.get('error', 'no reason given')}")
 
 
 def _account_uid(api: Component) -> str:

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import suppress
 from k8s_core.machine.generation import disk, live
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Settings
@@ -103,12 +103,10 @@ def _unreachable(kubeconfig: str) -> Iterator[tuple[str, str]]:
 
 def _document(path: str) -> dict[str, Any]:
     """Return the content of a file; {} if none can be read, as the API server says itself."""
-    try:
+    with suppress(yaml.YAMLError):
         document = yaml.safe_load(files.text(path))
-    except yaml.YAMLError as exc:
-        log_ignored(exc)
-        return {}
-    return document if isinstance(document, dict) else {}
+        return document if isinstance(document, dict) else {}
+    return {}
 
 
 def _webhooks(authorization: dict[str, Any], before: str = "") -> list[dict[str, Any]]:

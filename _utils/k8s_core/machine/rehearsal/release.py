@@ -70,12 +70,11 @@ def unserved(api: Component, running: Instance, component: Component) -> list[st
         try:
             old.send("/readyz", probe=True)
             lost = [resource for resource in inventory.of(old).resources if not resource.custom and resource.name not in served]
-            dropped = [
-                f"{resource.name} ({messages.some(names, NAMED)})" for resource in lost if (names := _objects(old, resource))
-            ]
+            stored = [(resource.name, _objects(old, resource)) for resource in lost]
         except FormulaError as exc:
             log_ignored(exc)
             return [f"Not checked, as {NO_LIVE}: whether all stored kinds are still served."]
+    dropped = [f"{kind} ({messages.some(names, NAMED)})" for kind, names in stored if names]
     if not dropped:
         return []
     subject = f"Kubernetes {release}" if changes(api, component) else "With these settings, the API server"

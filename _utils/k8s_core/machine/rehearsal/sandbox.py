@@ -7,7 +7,6 @@ Everything in it runs in one slice with bounded memory and a low weight, so what
 memory, the kernel kills the rehearsal. ``clear`` removes whatever an earlier rehearsal left.
 """
 
-import copy
 import fcntl
 import glob
 import json
@@ -134,8 +133,7 @@ def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> st
 def bound(memory_max_mib: int) -> None:
     """Limit memory, CPU and I/O of everything in the sandbox. What needs more memory is killed; nothing is swapped out."""
     limits = {"CPUWeight": run.LITTLE, "IOWeight": run.LITTLE, "MemoryMax": f"{memory_max_mib}M", "MemorySwapMax": 0}
-    text = script.unit_text({"Unit": {"Description": "Rehearsal"}, "Slice": limits})
-    _install(SLICE, text)
+    _install(SLICE, script.unit_text({"Unit": {"Description": "Rehearsal"}, "Slice": limits}))
 
 
 def out_of_memory() -> list[str]:
@@ -168,8 +166,12 @@ def restore(component: Component, snapshot: str | None, member: str, peer_url: s
     os.chown(snapshot, *account)
     command = [etcd_snapshot.etcdutl(component), "snapshot", "restore", snapshot]
     command += ["--data-dir=data", f"--name={member}", f"--initial-cluster={member}={peer_url}"]
+    command.append(f"--initial-advertise-peer-urls={peer_url}")
     with scratch.moved(snapshot, f"{place}/data/member/snap/db"):
-        _bounded([*command, f"--initial-advertise-peer-urls={peer_url}"], account=account, directory=place)
+        process = run.program(command, within=SLICE, account=account, directory=place)
+    if process.returncode == -signal.SIGKILL:  # within the bounds of the sandbox, it had no memory left
+        _STATE.killed.append(os.path.basename(command[0]))
+    run.output(process)
     os.unlink(snapshot)
     return f"{place}/data"
 
@@ -219,8 +221,11 @@ def start(component: Component, data: str | None = None, environment: dict[str, 
 
     For etcd, ``data`` comes from ``restore``, and ``environment`` has flags that replace those in its unit's environment.
     """
-    unit = copy.deepcopy(dict(component["unit"]))
-    service = dict(unit["Service"])
+    service = dict(component["unit"]["Service"])
+
+    def values(option: str) -> list[str]:
+        return schema.listed(service.get(option, []))
+
     binds, replaced = [systemd.bind(component["home"], component["stands_for"])], list(component["directories"])
     # systemd would give the live directories to the rehearsed account, and delete a runtime directory when the rehearsal ends.
     for path, option in predictions.systemd_directories(service).items():
@@ -229,22 +234,18 @@ def start(component: Component, data: str | None = None, environment: dict[str, 
             replaced.append(path)
     if data:
         data_dir = disk.flags(component["home"])["data-dir"]
-        service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), systemd.bind(data, data_dir)]
+        service["BindPaths"] = [*values("BindPaths"), systemd.bind(data, data_dir)]
         replaced = [path for path in replaced if path != data_dir]
     if environment:
         variables = [systemd.literal(f"ETCD_{flag.upper().replace('-', '_')}={value}") for flag, value in environment.items()]
-        service["Environment"] = [*schema.listed(service.get("Environment", [])), *variables]  # the last of a name counts
-        service["EnvironmentFile"] = schema.listed(service.get("EnvironmentFile", []))[:-1]  # without that of a first start
+        service["Environment"] = [*values("Environment"), *variables]  # the last of a name counts
+        service["EnvironmentFile"] = values("EnvironmentFile")[:-1]  # without that of a first start
+    temporary = [systemd.temporary_file_system(path, "mode=1777") for path in replaced]
     service |= {
-        "BindReadOnlyPaths": [*schema.listed(service.get("BindReadOnlyPaths", [])), *binds],
-        "TemporaryFileSystem": [
-            *schema.listed(service.get("TemporaryFileSystem", [])),
-            *(systemd.temporary_file_system(path, "mode=1777") for path in replaced),
-        ],
+        "BindReadOnlyPaths": [*values("BindReadOnlyPaths"), *binds],
+        "TemporaryFileSystem": [*values("TemporaryFileSystem"), *temporary],
         # To systemd a path that is writable is not one that is replaced, too: what is live would be written to.
-        "ReadWritePaths": [
-            path for path in schema.listed(service.get("ReadWritePaths", [])) if path.lstrip("-+") not in replaced
-        ],
+        "ReadWritePaths": [path for path in values("ReadWritePaths") if path.lstrip("-+") not in replaced],
         "NetworkNamespacePath": NETWORK,
         "Restart": "no",
         **_low_priority(component),
@@ -372,18 +373,10 @@ def _delete(program: str, access: etcdctl.Access, keys: list[str]) -> dict[str, 
 
 
 def _etcdctl(program: str, arguments: list[str], access: etcdctl.Access, **options: Any) -> str:
-    """Run etcdctl in the network and within the bounds of the sandbox; see ``_bounded``."""
+    """Run etcdctl in the network and within the bounds of the sandbox. If it is killed there, it had no memory left."""
     try:
         return inside(etcdctl.execute, program, arguments, access, within=SLICE, **options)
     except etcdctl.EtcdError as exc:
         if exc.killed:
             _STATE.killed.append("etcdctl")
         raise
-
-
-def _bounded(command: list[str], **options: Any) -> None:
-    """Run a command within the bounds of the sandbox. One that is killed there had no memory left."""
-    process = run.program(command, within=SLICE, **options)
-    if process.returncode == -signal.SIGKILL:
-        _STATE.killed.append(os.path.basename(command[0]))
-    run.output(process)

@@ -200,7 +200,11 @@ def _sandbox(components: Components, name: str, copy: Callable[[str], str | None
         raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
     except CommandExecutionError as exc:
         if killed := sandbox.out_of_memory():
-            raise NoSandbox(_out_of_memory(killed, memory_max_mib)) from exc
+            raise NoSandbox(
+                f"{', '.join(killed)} ran out of memory and was killed: the rehearsal may use {memory_max_mib} MiB "
+                "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this controller has "
+                "that much. Free memory here, or raise the limit. The generation itself was not tested"
+            ) from exc
         if isinstance(exc, ExerciseFailed) and sandbox.lost_lease(exc.component, started):
             raise LostLease(exc.component) from exc
         raise
@@ -323,14 +327,6 @@ def _default_memory_mib(data: str | None) -> int:
     return BASE_MIB + FOR_DATA * math.ceil(os.path.getsize(data) / MIB if data else 0)
 
 
-def _out_of_memory(units: list[str], memory_max_mib: int) -> str:
-    return (
-        f"{', '.join(units)} ran out of memory and was killed: the rehearsal may use {memory_max_mib} MiB "
-        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this controller has that "
-        "much. Free memory here, or raise the limit. The generation itself was not tested"
-    )
-
-
 def _run(
     components: Components,
     generations: dict[str, str],
@@ -431,12 +427,8 @@ def _start_apiserver(
 ) -> tuple[Component, int]:
     """Start the API server and wait until it is ready. Also returns the revision at which etcd still has all objects."""
     declared = disk.flags(component["home"], link=f"generations/{generation}")
-    changed = {
-        "etcd-servers": ",".join(etcdctl.servers(environment)),
-        "etcd-servers-overrides": None,
-        **outside.changed(declared),
-        **(extra or {}),
-    }
+    changed: Settings = {"etcd-servers": ",".join(etcdctl.servers(environment)), "etcd-servers-overrides": None}
+    changed |= outside.changed(declared) | (extra or {})
     staged = outside.shut(sandbox.adapt(component, generation, changed))
     flags = disk.flags(staged["home"])
     revision = sandbox.leave_out(environment, component["etcdctl"], schema.prefix(flags), leases)
@@ -476,10 +468,8 @@ def _leases(components: Components, generations: dict[str, str]) -> list[str]:
 
 def _encrypted(component: Component, wildcards: bool = False) -> list[str]:
     """Return the resources of the declared and of the live encryption configuration, whose objects must all be readable."""
-    listed = [
-        name for file in component["files"].values() for entry in file.get("encryption") or [] for name in entry["resources"]
-    ]
-    listed += encrypted.resources(component)
+    entries = [entry for file in component["files"].values() for entry in file.get("encryption") or []]
+    listed = [*(name for entry in entries for name in entry["resources"]), *encrypted.resources(component)]
     return [name for name in dict.fromkeys(["secrets", *listed]) if ("*" in name) == wildcards]
 
 

@@ -47,12 +47,11 @@ def judge(api: Component, names: list[str], result: Passed, report: impact.Impac
     """Add the report on the workloads to a result. Raises Harmful for a loss that the operator has not accepted."""
     tell = functools.partial(progress.tell, api["job"], ", ".join(names), "rehearsal")
     warnings = [*result["warnings"], *impact.describe_unchecked(report)]
-    if report["affected"] and impact.OVERRIDE not in api["ignore"]:
-        tell(f"failed: {impact.summary(report)}", result="failed")
-        raise Harmful(report, api["ignore"])
     late = [entry for entry in report["not_checked"] if entry["reason"] == impact.TIMEOUT]
-    if late and impact.OVERRIDE not in api["ignore"]:
+    if (report["affected"] or late) and impact.OVERRIDE not in api["ignore"]:
         tell(f"failed: {impact.summary(report)}", result="failed")
+        if report["affected"]:
+            raise Harmful(report, api["ignore"])
         raise Refused(f"{impact.TIMEOUT} before {impact.names(late)} could be checked.", "Raise that limit.", api["ignore"])
     if report["affected"]:
         warnings.append(f"Accepted with rollout:ignore. {impact.describe_losses(report)}")

@@ -12,22 +12,7 @@ from k8s_core.machine.backup import scheduled
 from k8s_core.machine.clients import neighbours, readiness
 from k8s_core.machine.etcd import datadir, quota, survey
 from k8s_core.machine.generation import disk, live
-from k8s_core.machine.probe import (
-    checks,
-    clocks,
-    consensus,
-    damage,
-    diagnosis,
-    extensions,
-    gate,
-    host,
-    inherited,
-    rbac,
-    rivals,
-    space,
-    storage,
-    vip,
-)
+from k8s_core.machine.probe import checks, consensus, damage, diagnosis, extensions, gate, host, rbac, space, storage, vip
 from k8s_core.model.config import schema
 from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.schema import API
@@ -73,7 +58,7 @@ def run(
         "the machine": (lambda: _machine(cfg), ()),
         "etcd's members": (lambda: _members(cfg, bool(scan_s)), (ETCD, READS)),
         "etcd's disk": (lambda: _etcd_disk(cfg), (ETCD,)),
-        "the cluster's objects": (lambda: _objects(cfg, scan_s, on_request), checks.OF_API),
+        "the cluster's objects": (lambda: _numbered("cluster", _of_cluster(cfg, scan_s, on_request)), checks.OF_API),
         "the shared address": (lambda: _endpoint(cfg), checks.OF_API),
         "backups": (lambda: scheduled.checks(cfg).items() if tasks else (), (ETCD, READS)),
         "clocks": (lambda: _clock(cfg, on_request), ()),
@@ -171,13 +156,7 @@ def _machine(cfg: ControllerConfig) -> Results:
 
 def _host(cfg: ControllerConfig) -> list[Finding]:
     installed = {name: component for name, component in cfg["components"].items() if disk.is_installed(component)}
-    if not installed:
-        return []
-    return host.unfit(installed) + host.masked(installed) + inherited.findings(installed) + rivals.findings(installed)
-
-
-def _objects(cfg: ControllerConfig, scan_s: float, on_request: bool) -> Results:
-    yield from _numbered("cluster", _of_cluster(cfg, scan_s, on_request))
+    return host.findings(installed) if installed else []
 
 
 def _of_cluster(cfg: ControllerConfig, scan_s: float, on_request: bool) -> list[Finding]:
@@ -228,7 +207,7 @@ def _clock(cfg: ControllerConfig, on_request: bool = False) -> Results:
     """Compare the clocks. On a schedule, it is no fault of this controller that the other API servers are down."""
     if api := cfg["components"].get(API):
         others = neighbours.neighbours(api)
-        if findings := [*clocks.skewed(others, api["preflight"]["max_clock_skew_s"], here=api["minion"])]:
+        if findings := [*host.skewed_clocks(others, api["preflight"]["max_clock_skew_s"], here=api["minion"])]:
             yield "clock", _merged(findings)
         elif on_request and others and all(other.clock is None for other in others.values()):
             needs = [causes.at(API, peer) for peer in others]
@@ -254,10 +233,8 @@ def of_members(job: Job, name: str = "etcd") -> dict[str, Any]:
         raise FormulaError("kubernetes_controller:etcd:managed is false, so the formula does not manage the members of etcd.")
     etcd = cfg["components"][name]
     cluster = survey.survey(etcd, hashes=True)
-    return {
-        "members": cluster["members"],
-        "faults": [finding.detail for finding in consensus.known(consensus.judge(etcd, cluster))],
-    }
+    findings = consensus.known(consensus.judge(etcd, cluster))
+    return {"members": cluster["members"], "faults": [finding.detail for finding in findings]}
 
 
 def before_reboot(config: ControllerConfig) -> list[str]:

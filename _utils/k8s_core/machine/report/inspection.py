@@ -8,7 +8,7 @@ from typing import Any
 from cryptography import x509
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.backup import part
 from k8s_core.machine.clients import readiness
 from k8s_core.machine.cluster import identity
@@ -89,9 +89,8 @@ def _observe(
     status["member"] = standing(job, known, lost) if known is not None else {"down": _is_member_down(config["components"])}
     if compare is not None and not status["due"] and not base["errors"]:
         is_overridden = compare.get(OVERRIDES, {}) not in ({}, {"rollout": config["rollout"]})
-        status["converged"] = drift.is_converged(
-            job, pillar.valid(job, pillar={**job.pillar, **compare}) if is_overridden else config
-        )
+        compared = pillar.valid(job, pillar={**job.pillar, **compare}) if is_overridden else config
+        status["converged"] = drift.is_converged(job, compared)
     if pending:
         status["untrusted"] = [*directories.untrusted_homes(config["components"])]
     if pending and status["live"] and not base["errors"]:
@@ -182,12 +181,10 @@ def kubelets(places: Mapping[str, tuple[str, int]]) -> dict[str, dict[str, str]]
 
 
 def _served(place: tuple[str, int]) -> dict[str, str]:
-    try:
+    with suppress(https.NoAnswer, ValueError):
         response = https.request(*place, "/healthz", None, whole_s=KUBELET_S)  # not verified: it may have expired
         return certificate_identity(x509.load_der_x509_certificate(response["certificate"] or b""))
-    except (https.NoAnswer, ValueError) as exc:
-        log_ignored(exc)
-        return {}
+    return {}
 
 
 def standing(job: Job, known: transition.Known, lost: Collection[str]) -> MemberStatus:

@@ -16,7 +16,7 @@ from k8s_core.machine.cluster import nodes, probes
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.generation import adoption, disk, edits
 from k8s_core.machine.operations import leftovers
-from k8s_core.machine.probe import checks, rivals, triage, vip
+from k8s_core.machine.probe import checks, foreign, triage, vip
 from k8s_core.machine.report import health
 from k8s_core.machine.rollout import decision
 from k8s_core.model.config.derive import workers
@@ -55,14 +55,12 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
     components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(4)
-    deadline = None if timeout_s is None else Deadline(timeout_s)
+    api, deadline = components.get(API), None if timeout_s is None else Deadline(timeout_s)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
-    listing = (
-        pool.submit(contextvars.copy_context().run, nodes.listed, components[API], probe=True) if API in components else None
-    )
+    listing = pool.submit(contextvars.copy_context().run, nodes.listed, api, probe=True) if api else None
     probing = pool.submit(contextvars.copy_context().run, _probe, cfg, listing, timeout_s) if listing else None
     dns_ip = placeholders.values(cfg, None)["dns_ip"]
-    dns = pool.submit(contextvars.copy_context().run, probes.dns, components[API], dns_ip) if listing else None
+    dns = pool.submit(contextvars.copy_context().run, probes.dns, api, dns_ip) if api else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
         "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
@@ -71,7 +69,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         "restore": hold.last_note(components),
         "leftovers": leftovers.find(),
     }
-    for path, name in rivals.manifests(components).items():
+    for path, name in foreign.manifests(components).items():
         report["drift"][name] = ", ".join(filter(None, [report["drift"].get(name), f"manifest {path}"]))
     findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
     findings += checks.attempt("the edited files", lambda: _name_edits(report, components))
@@ -119,8 +117,7 @@ def _list_backups(report: Diagnosis, directory: str) -> None:
 
 def _name_edits(report: Diagnosis, components: Components) -> None:
     paths = [path for component in components.values() for path in edits.of_component(component)]
-    paths += edits.of_endpoint(vip.home(components[API]), vip.UNITS) if API in components else []
-    report["edited"] = paths
+    report["edited"] = paths + (edits.of_endpoint(vip.home(components[API]), vip.UNITS) if API in components else [])
 
 
 def _state(name: str, check: Check, member: EtcdStatus | None) -> str:

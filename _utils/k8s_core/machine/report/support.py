@@ -37,9 +37,8 @@ def of_kubelet() -> dict[str, Any]:
     """Collect the journals of a node."""
     secrets = layout.secrets()
     releases = {**versions.of_machine(), node_schema.KUBELET: layout.manifest(layout.read("live")).get("release")}
-    return _with_journals(
-        {"versions": releases, "journals": {}, "missing": []}, (node_schema.KUBELET, node_schema.PROXY, "containerd"), secrets
-    )
+    units = node_schema.KUBELET, node_schema.PROXY, "containerd"
+    return _with_journals({"versions": releases, "journals": {}, "missing": []}, units, secrets)
 
 
 def _with_journals(report: dict[str, Any], units: Sequence[str], secrets: Sequence[str]) -> dict[str, Any]:

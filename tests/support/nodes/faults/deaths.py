@@ -14,7 +14,8 @@ from .inject import AT, HAPPENED, here, ready
 from .judge import etcdctl
 
 HOOKED = tuple(
-    f"node/{name}" for name in ("clients/progress", "rehearsal/sandbox", "rehearsal/exercises", "etcd/snapshot", "etcd/members")
+    f"machine/{name}"
+    for name in ("clients/progress", "rehearsal/sandbox", "rehearsal/exercises", "etcd/snapshot", "etcd/members")
 )
 REHEARSAL = (  # what a rehearsal calls, in its order
     "sandbox.build", "snapshot.size_mib", "snapshot.save", "sandbox.bound", "sandbox.restore", "sandbox.adapt", "sandbox.start",

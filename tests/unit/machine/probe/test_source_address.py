@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from k8s_core.machine.clients import readiness
-from k8s_core.machine.preflight import peers
+from k8s_core.machine.preflight import etcd_safety
 from k8s_core.system import link
 
 DECLARED, SOURCE = "10.8.0.101", "10.8.0.7"
@@ -30,7 +30,7 @@ def refusals(node, components, authorities, tmp_path, monkeypatch):
         node.fake(link.route, side_effect=lambda address: {"prefsrc": source if address == "10.8.0.103" else DECLARED})
         node.fake(readiness.serves, return_value=serves)
         (tmp_path / "peer.crt").write_text(authorities["etcd"].issue("peer", sans=sans).crt)
-        return peers.refusals(components(layer or {}, binaries=False)["etcd"], str(tmp_path))
+        return etcd_safety.rejected_sources(components(layer or {}, binaries=False)["etcd"], str(tmp_path))
 
     return run
 
