@@ -4,8 +4,10 @@ import collections
 
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.reporter import Observer
+from k8s_core.model.runs.result import Result
 
 
 def steps_of(phases, run):
-    """Return the steps that these phases yield if no step changes the run."""
+    """Return the steps that these phases yield if each step passes, and changes nothing in the run."""
+    run.results.append(Result())
     return [*loop._pull(collections.deque(phases), run, Observer())]

@@ -107,13 +107,13 @@ def import_keys(run: Run) -> Iterator[Step]:
     if any("finishing" in components.values() for components in stages.values()):
         yield refusal(TITLE, f"The adoption is being finished.\n  Next: {command(request, 'adopt', finish=True)}")
     if (operation := operations.find(run, OperationKind.ADOPTION)) and operation.paused and not operations.is_partial(run):
-        yield steps.AwaitFinish("Keep the way back")
         run.skips_rest = True
+        yield steps.AwaitFinish("Keep the way back")
         return
     inspections, defaults = predecessors.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
     if all(API in inspection["installed"] for inspection in inspections.values()):
-        yield answer(TITLE, "The formula runs this control plane, so there is nothing to adopt.")
         run.skips_rest = True
+        yield answer(TITLE, "The formula runs this control plane, so there is nothing to adopt.")
         return
     places: Entries = {
         ("conf_dir",) if key == "apiserver" else (key, "conf_dir"): home for key, home in sections.homes(config).items()
@@ -151,8 +151,12 @@ def take_over(run: Run) -> Iterator[Step]:
     Only the closing rollout creates the links in ``bin_dir``, because the former installer's units may start the programs at
     these paths.
     """
-    config, request, stages = run.config, run.request, _stages(run.cluster)
     run.overrides["adopt"] = True
+    yield from run.announce(_takeover(run))
+
+
+def _takeover(run: Run) -> Iterator[Step]:
+    config, request, stages = run.config, run.request, _stages(run.cluster)
     common, controllers = options(config, mode="automatic", **run.overrides), list(config["controllers"])
     updates = {
         controller: [
@@ -172,8 +176,8 @@ def take_over(run: Run) -> Iterator[Step]:
         yield from updates.get(stop, ())
         if stop == request.until and stop != controllers[-1]:
             milestone = f"the {stop}" if stop == REHEARSAL else stop
-            yield Report("Pause the adoption", Result("As requested.", pending=f"has paused after {milestone}"))
             run.skips_rest = True
+            yield Report("Pause the adoption", Result("As requested.", pending=f"has paused after {milestone}"))
             return
 
 
@@ -181,8 +185,8 @@ def take_over(run: Run) -> Iterator[Step]:
 def require_adopted(run: Run) -> Iterator[Step]:
     request, stages = run.request, _stages(run.cluster)
     if not stages and not operations.find(run, OperationKind.ADOPTION):
-        yield answer(TITLE, "No adoption is unfinished.")
         run.skips_rest = True
+        yield answer(TITLE, "No adoption is unfinished.")
     elif left := [
         controller
         for controller, status in run.cluster.controllers.items()

@@ -17,7 +17,7 @@ def have_keys_on_controllers(run: Run) -> bool:
 
 
 @phase("Take a backup")
-def back_up(run: Run) -> Iterator[Step]:
+def back_up(run: Run) -> list[Step]:
     """
     Take a backup before a change of release or of etcd's members.
 
@@ -26,11 +26,11 @@ def back_up(run: Run) -> Iterator[Step]:
     config, cluster, plan = run.config, run.cluster, controllers.plan_of(run)
     changed = eviction.changed_controllers(cluster.state, config["controllers"])
     for_members = plan.membership.changes and (controllers.is_own_command(run) or changed and not run.backed_up)
-    if plan.serving and plan.mode == "automatic" and (for_members or planning.changes_release(config, cluster)):
-        lost = plan.membership.remove_first or {*plan.membership.replace} & {
-            *(cluster.state.get("members") or config["controllers"])
-        }
-        yield BackUpFirst(required=planning.is_healthy(cluster) and not lost)
+    if not (plan.serving and plan.mode == "automatic" and (for_members or planning.changes_release(config, cluster))):
+        return []
+    members = cluster.state.get("members") or config["controllers"]
+    lost = plan.membership.remove_first or {*plan.membership.replace} & {*members}
+    return [BackUpFirst(required=planning.is_healthy(cluster) and not lost)]
 
 
 @phase(KEYS, when=lambda run: have_keys_on_controllers(run) and controllers.plan_of(run).installed)

@@ -48,11 +48,11 @@ def preview(run: Run) -> list[Step]:
 
 
 @phase(RESTORED)
-def restore_data(run: Run) -> list[Step]:
+def restore_data(run: Run) -> Iterator[Step]:
     request, token = run.request, run.request.token or ""
     begin = operations.begin(OperationKind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
     keys = steps.AdoptKeys("Import the backup's keys if the master has none", token)
-    return [*exchange(run, token, [begin, keys, IssueCertificates(), AwaitCertificates()])]
+    yield from exchange(run, token, [begin, keys, IssueCertificates(), AwaitCertificates()])
 
 
 def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[Step]:
@@ -71,8 +71,11 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     states = orders.ask(run.transport, controllers, "known", {"name": name})
     if plan["state"] == restoring.BEGUN and (error := _expired(run, plan, states)):
         yield refusal(CONFIRMED, error)
-        return
-    ends_way_back = refusals.changes_adopted_controllers(run)
+    yield from run.announce(_exchange(run, name, states, preparation))
+
+
+def _exchange(run: Run, name: str, states: steps.States, preparation: Iterable[Step]) -> Iterator[Step]:
+    controllers = list(run.config["controllers"])
     yield steps.BeginRestore("Begin the restore", name, max(state["revision"] for state in states.values()))
     yield from preparation
     if unprepared := [controller for controller, state in states.items() if not state.get("step")]:
@@ -85,7 +88,7 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     back = steps.StartAsBefore("Start the remaining controllers", name, whole)
     is_exchanging = any(state.get("touched") or notes.has_exchanged(state) for state in states.values())
     yield steps.StopControlPlane("Stop the control plane", name, controllers, forward if is_exchanging else back)
-    if ends_way_back:
+    if refusals.changes_adopted_controllers(run):
         yield steps.EndWayBack("Record that the adoption cannot be abandoned", name)
     yield steps.ExchangeData("Replace the etcd data", name, controllers, forward)
     if len(able) >= quorum(len(controllers)):
@@ -113,6 +116,7 @@ def _expired(run: Run, plan: restoring.RestorePlan, states: steps.States) -> str
 def abandon(run: Run) -> Iterator[Step]:
     """Abandon an unfinished restore. Keep the restored data if a majority has it, and the former data otherwise."""
     name, controllers = run.kept(Operation).subject, list(run.config["controllers"])
+    run.skips_rest = True
     states, errors = orders.ask_any(run.transport, controllers, "known", {"name": name})
     forward = notes.is_committed(states.values(), len(controllers))
     if len(states) < quorum(len(controllers)):
@@ -123,7 +127,6 @@ def abandon(run: Run) -> Iterator[Step]:
     else:
         yield steps.AdoptKeys("Import the backup's keys if the master has none", name)  # all of them, or none
         yield steps.AbandonRestore(f"Abandon the restore {name}", name, states, forward)
-    run.skips_rest = True
 
 
 def _question(name: str, states: Mapping[str, Mapping[str, object]], forward: bool, errors: list[str]) -> str:

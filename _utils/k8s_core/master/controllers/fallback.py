@@ -1,7 +1,5 @@
 """This module renews certificates after a rollout has failed, so that no refused change or broken controller lets one expire."""
 
-from collections.abc import Iterator
-
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, WriteKubeconfig
 from k8s_core.master.controllers.steps import Apply, options
@@ -30,18 +28,19 @@ def is_due(run: Run) -> bool:
 
 
 @phase(TITLE)
-def renew_controllers(run: Run) -> Iterator[Step]:
-    """Renew the certificates of the controllers, and change nothing else."""
+def renew_controllers(run: Run) -> list[Step]:
+    """Renew the certificates of the controllers, and change nothing else. As they are a list, each step is tried."""
+    steps: list[Step] = []
     if expiring := _expiring(run):
         text = f"Certificates of {', '.join(expiring)} expire soon. Their renewal does not wait for the failed change."
-        yield warning(TITLE, text)
+        steps.append(warning(TITLE, text))
     if absent := [controller for controller in run.config["controllers"] if controller not in run.cluster.controllers]:
-        yield warning(TITLE, f"The certificates that are due are renewed all the same, except on {', '.join(absent)}.")
-    yield from (IssueCertificates(provisional=True), AwaitCertificates(excluded=absent))
+        steps.append(warning(TITLE, f"The certificates that are due are renewed all the same, except on {', '.join(absent)}."))
+    steps += [IssueCertificates(provisional=True), AwaitCertificates(excluded=absent)]
     if run.config["admin"]["kubeconfig"]:
-        yield WriteKubeconfig(keep_server=True)
-    for controller in expiring:
-        yield Apply(f"{TITLE} on {controller}", [controller], ["renewal"], options(run.config, mode="renewals"))
+        steps.append(WriteKubeconfig(keep_server=True))
+    renewals = options(run.config, mode="renewals")
+    return [*steps, *(Apply(f"{TITLE} on {controller}", [controller], ["renewal"], renewals) for controller in expiring)]
 
 
 def _may_renew(run: Run) -> bool:

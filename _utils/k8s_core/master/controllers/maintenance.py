@@ -1,4 +1,4 @@
-"""This module has the phases of the short commands on controllers: a rehearsal, a migration and a defragmentation."""
+"""This module has the phases of short commands: a rehearsal, a migration, a defragmentation, and a user's kubeconfig."""
 
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""This module has the phases that bring the controllers to the declared configuration, and those of their maintenance."""
+"""This module has the phases that bring the controllers to the declared configuration."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -110,7 +110,7 @@ def rehearse(run: Run) -> Iterator[Step]:
     yield Apply("Run preflight" if run.test else "Run preflight and rehearsal", _taking_part(run), ["rehearsal"], _options(run))
 
 
-@phase("Begin the change")
+@phase("")
 def begin_change(run: Run) -> Iterator[Step]:
     """Keep the new certificates from now on, and record a change of members. Another command records its own operation."""
     yield KeepCertificates()

@@ -34,7 +34,7 @@ class Membership:
 
 @dataclass(frozen=True)
 class SlsGroup:
-    """Holds the SLS that are applied to one controller after another before the next phase begins."""
+    """Holds the SLS that are applied to one controller after another before the next group begins."""
 
     sls: list[str]  # below kubernetes_controller
     controllers: list[str]  # in their order

@@ -45,8 +45,8 @@ def choose(run: Run) -> Iterator[Step]:
     request, unfinished, kind = run.request, operations.unfinished(run), run.request.operation
     matching = [operation for operation in unfinished if kind in ("", operation.kind)]
     if not matching:
-        yield answer(TITLE, " ".join([f"No {kind or 'operation'} is unfinished.", *map(operations.describe, unfinished)]))
         run.skips_rest = True
+        yield answer(TITLE, " ".join([f"No {kind or 'operation'} is unfinished.", *map(operations.describe, unfinished)]))
         return
     if not kind and len({operation.kind for operation in matching}) > 1:
         lines = [f"{operations.describe(other)}\n  {operations.abandon_command(request, other.kind)}" for other in matching]
@@ -79,6 +79,6 @@ def forget(run: Run) -> Iterator[Step]:
 
 
 @phase("Release the hold on scheduled rollouts")
-def release_hold(run: Run) -> list[Step]:
+def release_hold(run: Run) -> Iterator[Step]:
     hold.release(run, Workflow.ROTATE_CA)
-    return []
+    yield from ()

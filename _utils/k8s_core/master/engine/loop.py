@@ -88,7 +88,7 @@ def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
         nonlocal is_refused
         unfinished = [] if run.request.workflow in READ_ONLY else operations.unfinished(run)
         if error := operations.refusal(run, unfinished):
-            is_refused = True
+            is_refused = run.skips_rest = True
             yield refusal("Check for unfinished operations", error)
         if not run.test:
             with suppress(OSError):  # delete the files that an expired restore preview has staged
@@ -116,7 +116,7 @@ def execute(workflow: Phases, run: Run, observer: Observer) -> Outcome:
     queue = collections.deque(workflow)
     try:
         outcome = _execute_queue(queue, run, observer)
-        not_started = [] if outcome is Outcome.OK else [*run.upcoming, *_titles(queue, run)]
+        not_started = [] if outcome is Outcome.OK else _remaining(queue, run)
         for step in _pull(collections.deque(run.fallback if outcome is Outcome.FAILED else ()), run, observer):
             if run.stop_requested():
                 break
@@ -139,30 +139,29 @@ def execute(workflow: Phases, run: Run, observer: Observer) -> Outcome:
 def _execute_queue(queue: Queue, run: Run, observer: Observer) -> Outcome:
     for step in _pull(queue, run, observer):
         if run.stop_requested():
-            if step.listed:
-                run.upcoming.insert(0, step.title)
+            run.upcoming = [*_titles([step], run), *run.upcoming]
             return Outcome.STOPPED
         if not (result := _execute_step(step, run, observer)).passed:
             for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
                 _execute_step(remedy, run, observer)
-                if remedy in queue:
-                    queue.remove(remedy)
             return result.outcome
+        # Only a phase that may be the end of the run is resumed after a request to stop, to find out whether it is.
+        if run.stop_requested() and _remaining(queue, run):
+            return Outcome.STOPPED
     return Outcome.STOPPED if queue and not run.skips_rest else Outcome.OK
 
 
 def _pull(queue: Queue, run: Run, observer: Observer) -> Iterator[Step]:
     """
-    Take phases from the queue, and yield their steps. No phase begins after a request to stop.
+    Take phases from the queue, and yield their steps. After a request to stop, the next phase with a title stays in the queue.
 
     An error in a phase or in its condition becomes a step that fails.
     """
     while queue and not run.skips_rest:
-        entry, run.upcoming = queue[0], []
+        entry, title, run.upcoming = queue[0], queue[0].title or PLANNING, []
         if isinstance(entry, Phase) and entry.title and run.stop_requested():
             return
         queue.popleft()
-        title = _first_title(entry)
         try:
             if isinstance(entry, Step):
                 yield entry
@@ -170,10 +169,11 @@ def _pull(queue: Queue, run: Run, observer: Observer) -> Iterator[Step]:
                 queue.extendleft(reversed(entry.phases) if entry.condition(run) else ())
             else:
                 observer.planning(title)
-                if isinstance(steps := entry.steps(run), list):
-                    run.upcoming = [step.title for step in steps if step.listed]
-                for step in steps:
+                steps = entry.steps(run)
+                for step in run.announce(steps) if isinstance(steps, list) else steps:
                     yield step
+                    if not isinstance(steps, list) and not run.results[-1].passed:  # only the fallback goes on after that
+                        break
                     observer.planning(title)
         except (CommandExecutionError, OSError) as exc:
             yield refusal(title, Step(title).explain(exc, run))
@@ -181,18 +181,22 @@ def _pull(queue: Queue, run: Run, observer: Observer) -> Iterator[Step]:
             yield refusal(title, _internal_error(exc))
 
 
-def _first_title(entry: Phase | When | Step) -> str:
-    return _first_title(entry.phases[0]) if isinstance(entry, When) else entry.title or PLANNING
+def _remaining(queue: Queue, run: Run) -> list[str]:
+    """Return the titles of the steps and phases that have not started, as far as they are known by now."""
+    return [*run.upcoming, *_titles(() if run.skips_rest else queue, run)]
 
 
 def _titles(phases: Iterable[Phase | When | Step], run: Run) -> Iterator[str]:
-    """Yield the titles of the phases that would follow, as far as that is known by now."""
     for entry in phases:
-        if isinstance(entry, When):
-            with suppress(Exception):  # the condition may need what an earlier phase would have found
-                yield from _titles(entry.phases, run) if entry.condition(run) else ()
-        elif entry.title and (isinstance(entry, Phase) or entry.listed):
-            yield entry.title
+        with suppress(Exception):  # a later phase may need what an earlier one would have found
+            if isinstance(entry, Step):
+                yield from [entry.title] if entry.listed else ()
+            elif isinstance(entry, When):
+                if entry.condition(run):
+                    yield from [entry.title] if entry.title else _titles(entry.phases, run)
+            elif entry.title:
+                steps = entry.steps(run)  # a generator runs none of its code for this
+                yield from _titles(steps, run) if isinstance(steps, list) else [entry.title]
 
 
 def _execute_step(step: Step, run: Run, observer: Observer) -> Result:

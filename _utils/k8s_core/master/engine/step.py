@@ -60,13 +60,13 @@ class Run:
     unrenewed: dict[str, str] = field(default_factory=dict)  # why nodes did not get their certificates; they are not tried again
     health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
-    fallback: "Phases" = ()  # if the run fails, each of their steps is tried before ``undo``
+    fallback: "Phases" = ()  # tried before ``undo`` if the run fails
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_machines: bool = False  # a step that may change a machine has begun
     results: list[Result] = field(default_factory=list)  # of the steps so far
     upcoming: list[str] = field(default_factory=list)  # the titles of the steps that the present phase is known to have left
-    skips_rest: bool = False  # the present phase is the last one, and the run succeeds with it
+    skips_rest: bool = False  # the present phase is the last one
     overrides: dict[str, Any] = field(default_factory=dict)  # keys of ``rollout`` for the controllers in the closing rollout
     backed_up: bool = False  # this run has taken a backup before its changes, or has tried to
     planned_paths: set[str] = field(default_factory=set)  # in a dry run: the files that the master would have created by now
@@ -80,6 +80,12 @@ class Run:
 
     def kept(self, kind: type[Kept]) -> Kept:
         return cast(Kept, self._kept[kind])
+
+    def announce(self, steps: Iterable["Step"]) -> list["Step"]:
+        """Return steps that are all known beforehand, and note them for the record in case the run ends among them."""
+        steps = [*steps]
+        self.upcoming = [step.title for step in steps if step.listed]
+        return steps
 
     @property
     def is_complete(self) -> bool:
@@ -216,9 +222,14 @@ Condition = Callable[[Run], object]
 
 @dataclass(frozen=True)
 class Phase:
-    """Is a named part of a workflow. If ``steps`` returns a list, the record names each step of it that was not started."""
+    """
+    Is a named part of a workflow.
 
-    title: str  # for an error or a wait between its steps, and for the record; "" if it tells the operator nothing
+    If its steps follow from the ``Run`` alone, without a job or a change, ``steps`` may return them as a list. The record can
+    then name each of them that was not started.
+    """
+
+    title: str  # for the record, and for an error or a wait between its steps; "" for bookkeeping that takes no time
     steps: Callable[[Run], Iterable[Step]]
 
 
@@ -227,6 +238,7 @@ class When:
     """Holds phases that are left out unless a condition is true when the run reaches them. A condition changes nothing."""
 
     condition: Condition
+    title: str = ""  # stands for all of these phases in the record, if the run ends before them
     phases: "Phases" = ()
 
     def then(self, *phases: "Phase | When | Step") -> "When":
@@ -241,11 +253,11 @@ def phase(title: str, when: Condition = lambda run: True) -> Callable[[Callable[
     return lambda steps: When(when).then(Phase(title, steps))
 
 
-def on_failure(*fallback: Phase | When | Step) -> Phase:
-    """Return a phase after which a failure is followed by ``fallback``, each step of which is tried even if another fails."""
+def set_fallback(*phases: Phase | When | Step) -> Phase:
+    """Return a phase after which a failure is followed by these phases. A failure in one of them holds up no other."""
 
-    def set_fallback(run: Run) -> Iterable[Step]:
-        run.fallback = fallback
+    def steps(run: Run) -> Iterable[Step]:
+        run.fallback = phases
         return ()
 
-    return Phase("", set_fallback)
+    return Phase("", steps)

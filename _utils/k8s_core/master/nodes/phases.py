@@ -122,8 +122,6 @@ def _departure(run: Run, leaving: Collection[str]) -> Roll:
 def renew_certificates(run: Run) -> Iterator[Step]:
     """Survey the nodes, and renew their certificates. No node can fail these steps."""
     yield SurveyNodes()
-    if not run.results[-1].passed:  # after a failed rollout, each step is tried
-        return
     yield from renewal.steps(run)
     if run.cluster.has_workers and not run.cluster.unsynced and any(not node.machine for node in run.nodes.of(NodeKind.MANUAL)):
         yield RenewWorkers()
@@ -231,7 +229,7 @@ def install(run: Run) -> Iterator[Step]:
     return run.kept(NodeWork).installation.steps(run)
 
 
-@phase("Update the nodes")
+@phase("Update the kubelets")
 def update_kubelets(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
     yield from work.updates.steps(run)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
+from k8s_core.master.engine.step import Phase, Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import drain, inventory, patching, roll
 from k8s_core.master.nodes import reboot as steps
 from k8s_core.master.nodes.action import NodeTask
@@ -144,8 +144,11 @@ def _question(run: Run, progress: RebootProgress, again: list[str], members: dic
     return "\n".join(lines)
 
 
-@phase("Release the drained nodes")
-def abandon(run: Run) -> Iterator[Step]:
-    for minion in RebootProgress.of(run.kept(Operation)).interrupted:
-        yield StartComponents(f"Start the components on {minion}", minion)
-    yield from patching.release(run)
+@phase("Start the components")
+def start_interrupted(run: Run) -> list[Step]:
+    """Start the components of the machine at which a reboot is abandoned."""
+    interrupted = RebootProgress.of(run.kept(Operation)).interrupted
+    return [StartComponents(f"Start the components on {minion}", minion) for minion in interrupted]
+
+
+release_nodes = Phase("Release the drained nodes", patching.release)

@@ -85,8 +85,10 @@ class Roll:
             if queue[0].drains and not run.test:
                 yield from self._make_room(run, queue[0].node)
             batch = self._take(run, queue)
-            run.upcoming = [f"Continue the {self.action.name} with {queue[0].name}"] if queue else []
+            later = [f"Continue the {self.action.name} with {queue[0].name}"] if queue else []
+            run.upcoming = [f"Finish the {self.action.name} of {some(task.name for task in batch)}", *later]
             yield from self.action.skip(run, batch) or self._change(run, batch, queue)
+            run.upcoming = later
         if lines := by_reason((name, f"not checked: {text}.") for name, text in self.unchecked):
             yield warning("Name what the gate has not checked", "\n".join(lines))
 

@@ -4,7 +4,7 @@ This module has the phases that rotate the service-account issuer and the encryp
 Both rotations take the API servers through an intermediate configuration between the live one and the declared one.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
@@ -18,7 +18,7 @@ from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.operation import OperationKind
-from k8s_core.model.runs.request import Options, command
+from k8s_core.model.runs.request import Options, Request, command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
 
@@ -34,11 +34,11 @@ def accept_issuer(run: Run) -> Iterator[Step]:
     yield BackUpFirst()
     yield operations.begin(OperationKind.ISSUER, "rotation of the issuer", command(run.request, "rotate_issuer"))
     rollout = options(run.config, mode="automatic")
-    yield from _api_servers("Accept the new issuer", run.config, rollout, apiserver={"settings": {ISSUER: issuers}})
+    yield from run.announce(_api_servers("Accept the new issuer", run.config, rollout, apiserver={"settings": {ISSUER: issuers}}))
     if run.test:
         message = "Not known yet: the rollout by which the new issuer signs. It begins when all API servers accept that one."
-        yield Report("Sign with the new issuer", Result(message, Outcome.UNKNOWN))
         run.skips_rest = True
+        yield Report("Sign with the new issuer", Result(message, Outcome.UNKNOWN))
 
 
 report_issuer = When(lambda run: not run.test).then(answer(FINISH, "The declared issuer signs service-account tokens."))
@@ -66,10 +66,9 @@ def accepted_first(run: Run) -> list[str]:
 @phase("Rotate the encryption keys")
 def rotate_encryption(run: Run) -> Iterator[Step]:
     """Add the new encryption keys everywhere, encrypt with them, rewrite all objects, and drop the old keys."""
-    config, request = run.config, run.request
+    config = run.config
     responses = run.transport.call(config["controllers"], "k8s_encryption.live")
     live: dict[str, Any] = {controller: responses.get(controller) for controller in config["controllers"]}
-    refresh = [RefreshBackupKeys()] if controllers_keep_keys(config) else []
     errors = {
         controller: [
             "its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not respond")
@@ -83,6 +82,11 @@ def rotate_encryption(run: Run) -> Iterator[Step]:
     plan = encryption_plan(config, live)
     if plan["fault"]:
         yield refusal("Check the encryption keys", f"{plan['fault']} Nothing was touched.")
+    yield from run.announce(_encryption_steps(config, run.request, plan))
+
+
+def _encryption_steps(config: Config, request: Request, plan: Mapping[str, Any]) -> Iterator[Step]:
+    refresh = [RefreshBackupKeys()] if controllers_keep_keys(config) else []
     if plan["steps"]:
         yield BackUpFirst()
         yield operations.begin(OperationKind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
@@ -101,7 +105,7 @@ def rotate_encryption(run: Run) -> Iterator[Step]:
     yield from refresh
     if not plan["steps"]:
         yield answer(FINISH, "The encryption is as declared on every controller.")
-    elif not run.test:
+    elif not request.test:
         yield answer(FINISH, "Stored objects are encrypted with the declared keys.")
 
 

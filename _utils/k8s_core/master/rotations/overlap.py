@@ -14,7 +14,7 @@ from k8s_core.master.controllers.phases import HEALTH
 from k8s_core.master.controllers.rotation import USED_BY_PODS, AdvanceRotation, CancelRotation, CheckPods, RewindRotation
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Condition, Phase, Run, Step, answer, phase, refusal
+from k8s_core.master.engine.step import Phase, Run, Step, When, answer, phase, refusal
 from k8s_core.master.nodes import unreached
 from k8s_core.master.nodes.credentials import CheckCredentials
 from k8s_core.master.nodes.inventory import SurveyNodes
@@ -61,9 +61,9 @@ def authority_of(request: Request) -> str | list[str] | None:
     return SERVICE_ACCOUNT if request.workflow is Workflow.ROTATE_SERVICE_ACCOUNT else request.authority
 
 
-def includes(stage: rotation.RotationStage) -> Condition:
+def includes(stage: rotation.RotationStage) -> When:
     """Return the condition that a stage is left to do."""
-    return lambda run: stage in run.kept(Rotation).stages
+    return When(lambda run: stage in run.kept(Rotation).stages, STAGES[stage])
 
 
 def is_real(run: Run) -> bool:
@@ -108,7 +108,7 @@ def renew_leftovers(run: Run) -> Iterator[Step]:
     return upkeep.renew_due(run, run.kept(Rotation).names)
 
 
-@phase("Check who still needs the old keys", when=includes("sign"))
+@phase("Check who still needs the old keys", when=includes("sign").condition)
 def await_dependents(run: Run) -> Iterator[Step]:
     """Go beyond ``sign`` only when no running kubelet, pod or leftover depends on the former keys."""
     todo = run.kept(Rotation)
@@ -116,8 +116,11 @@ def await_dependents(run: Run) -> Iterator[Step]:
     if todo.affects_nodes and not run.test:
         yield SurveyNodes()
         if waiting := unreached.awaited(run, todo.names, todo.waited, drops):
-            yield from (*_check_pods(run, pause=False), waiting) if waiting.pause else (waiting, *_check_pods(run, drops))
             run.skips_rest = True
+            if waiting.pause:
+                yield from (*_check_pods(run, pause=False), waiting)
+            else:
+                yield from (waiting, *_check_pods(run, drops))
             return
         yield from _check_pods(run, pause=drops)
         if drops:

@@ -63,7 +63,7 @@ def confirm_eviction(run: Run) -> Iterator[Step]:
 @phase("Check the rotation without overlap")
 def confirm_rotation(run: Run) -> Iterator[Step]:
     keys = inspect_rotation(run, overlap.authority_of(run.request), run.request.until)
-    return _confirm(run, "Confirm the rotation without overlap", keys)
+    yield from _confirm(run, "Confirm the rotation without overlap", keys)
 
 
 def _confirm(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
@@ -106,13 +106,16 @@ def replace_keys(run: Run) -> Iterator[Step]:
     # An evicted machine may go on holding the shared address. That must not stop the replacement, so it is checked last.
     unblocked = run.overrides["ignore"] = [*dict.fromkeys([*run.config["rollout"]["ignore"], "holders"])]
     together = replace(options(run.config, mode="automatic", ignore=[*dict.fromkeys([*unblocked, *CONFIRMED])]), together=True)
-    yield ReplaceKeys("Replace the keys on the master", keys.names, keys.stolen)
-    yield IssueCertificates()
-    yield AwaitCertificates()
-    yield Apply("Rehearse with the new keys", controllers, ["rehearsal"], together)
-    yield StopAll("Stop all controllers and switch keys", controllers, ["switch"], together)
-    yield StartAll()
-    yield AwaitAll("Wait until all controllers are ready", controllers, [], together)
+    steps = [
+        ReplaceKeys("Replace the keys on the master", keys.names, keys.stolen),
+        IssueCertificates(),
+        AwaitCertificates(),
+        Apply("Rehearse with the new keys", controllers, ["rehearsal"], together),
+        StopAll("Stop all controllers and switch keys", controllers, ["switch"], together),
+        StartAll(),
+        AwaitAll("Wait until all controllers are ready", controllers, [], together),
+    ]
+    yield from run.announce(steps)
     yield from upkeep.renew_due(run, keys.names)
     yield from upkeep.check(run, keys.names)
 

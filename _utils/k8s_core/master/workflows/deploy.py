@@ -4,14 +4,15 @@ from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.controllers import fallback
 from k8s_core.master.controllers import phases as controllers
-from k8s_core.master.engine.step import When, on_failure
+from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import phases as nodes
 from k8s_core.master.nodes import rescue
 from k8s_core.master.preflight import refusals
 
-RENEW_AFTER_FAILURE = on_failure(
-    When(fallback.is_due).then(fallback.renew_controllers, leftovers.renew, nodes.renew_certificates),
+RENEW_AFTER_FAILURE = set_fallback(
+    When(fallback.is_due, fallback.TITLE).then(fallback.renew_controllers, leftovers.renew, nodes.renew_certificates),
 )
+NO_FALLBACK = set_fallback()
 
 DEPLOY = (
     RENEW_AFTER_FAILURE,
@@ -21,7 +22,7 @@ DEPLOY = (
     controllers.issue_certificates,
     nodes.preflight,
     controllers.announce_plan,
-    When(controllers.are_outdated).then(
+    When(controllers.are_outdated, "Update the controllers").then(
         controllers.rehearse,
         backups.back_up,
         controllers.begin_change,
@@ -36,9 +37,9 @@ DEPLOY = (
     controllers.end_change,
     When(leftovers.is_renewal).then(leftovers.renew),
     nodes.renew_certificates,
-    on_failure(),  # every certificate is renewed by now, before the first phase that a node can fail
+    NO_FALLBACK,  # every certificate is renewed by now, before the first phase that a node can fail
     nodes.keep_connected,
-    When(nodes.are_deployed).then(
+    When(nodes.are_deployed, "Update the nodes").then(
         nodes.plan,
         nodes.recover,
         nodes.prepare_machines,

@@ -41,7 +41,7 @@ ABANDON = (
     When(abandonment.of(OperationKind.ADOPTION)).then(adoption.check_way_back),
     abandonment.ask,
     When(abandonment.of(OperationKind.ADOPTION)).then(adoption.give_back),
-    When(abandonment.of(OperationKind.REBOOT)).then(rebooting.abandon),
+    When(abandonment.of(OperationKind.REBOOT)).then(rebooting.start_interrupted, rebooting.release_nodes),
     When(abandonment.of(OperationKind.ROTATION)).then(overlap.cancel),
     abandonment.forget,
     When(abandonment.of(OperationKind.ROTATION)).then(*ROLLOUT, abandonment.release_hold),

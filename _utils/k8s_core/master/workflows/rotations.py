@@ -17,12 +17,12 @@ WITH_OVERLAP = (
     Survey(pending=True),
     pending.check(is_rotation=True),
     overlap.begin,
-    When(overlap.includes("trust")).then(overlap.advance("trust"), When(overlap.is_real).then(*ROLLOUT)),
-    When(overlap.includes("sign")).then(overlap.advance("sign"), When(overlap.is_real).then(*ROLLOUT, overlap.renew_leftovers)),
+    overlap.includes("trust").then(overlap.advance("trust"), When(overlap.is_real).then(*ROLLOUT)),
+    overlap.includes("sign").then(overlap.advance("sign"), When(overlap.is_real).then(*ROLLOUT, overlap.renew_leftovers)),
     overlap.await_dependents,
-    When(overlap.includes("drop")).then(overlap.advance("drop"), When(overlap.is_real).then(*ROLLOUT)),
-    When(overlap.includes("end")).then(
-        When(overlap.is_real).then(overlap.name_missed_nodes, overlap.advance("end"), backups.refresh_keys),
+    overlap.includes("drop").then(overlap.advance("drop"), When(overlap.is_real).then(*ROLLOUT)),
+    overlap.includes("end").then(
+        When(overlap.is_real).then(overlap.name_missed_nodes, overlap.advance("end"), backups.refresh_keys)
     ),
 )
 

@@ -12,7 +12,7 @@ import salt.utils.msgpack
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.reporter import Reporter
-from k8s_core.master.engine.step import Phase, Report, Step, When, on_failure, refusal
+from k8s_core.master.engine.step import Phase, Report, Step, When, refusal, set_fallback
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store, summary
 from k8s_core.master.state.lock import run_lock
@@ -30,6 +30,10 @@ class Do(Step):
 
 def interrupt(_):
     os.kill(os.getpid(), signal.SIGINT)
+
+
+def never(run):
+    yield pytest.fail("it was planned")
 
 
 def fail(error):
@@ -76,7 +80,7 @@ def test_phase_is_not_resumed_after_a_failure(execute):
         yield refusal("a", "why")
         pytest.fail("it went on")
 
-    assert course(execute(Phase("change", change), Phase("later", pytest.fail))) == ("failed", ["a"], ["later"])
+    assert course(execute(Phase("change", change), Phase("later", never))) == ("failed", ["a"], ["later"])
 
 
 def test_error_between_two_steps_is_reported_under_the_phase(execute):
@@ -106,25 +110,49 @@ def test_phase_can_end_the_run_with_success(execute):
 def test_record_names_the_known_steps_and_the_phases_that_were_not_started(execute, action, result):
     known = Phase("known", lambda run: [Do("a", action), Do("b"), Do("c")])
     applies, does_not, unknown = (
-        When(condition).then(Phase(title, pytest.fail))
+        When(condition).then(Phase(title, never))
         for title, condition in {"d": lambda run: True, "e": lambda run: False, "f": lambda run: run.kept(int)}.items()
     )
     assert course(execute(known, applies, does_not, unknown)) == (result, ["a"], ["b", "c", "d"])
 
 
 def test_no_phase_is_planned_after_a_stop(execute):
-    assert course(execute(Do("a", interrupt), Phase("b", pytest.fail))) == ("stopped", ["a"], ["b"])
+    assert course(execute(Do("a", interrupt), Phase("b", never))) == ("stopped", ["a"], ["b"])
+
+
+def test_phase_is_not_resumed_after_a_stop_unless_it_may_be_the_end_of_the_run(execute):
+    resumed = []
+
+    def change(run):
+        yield Do("a", interrupt)
+        resumed.append(True)
+
+    assert (course(execute(Phase("change", change), Do("b"))), resumed) == (("stopped", ["a"], ["b"]), [])
+    assert (course(execute(Phase("change", change))), resumed) == (("ok", ["a"], []), [True])
+
+
+def test_record_names_a_later_list_by_its_steps_and_a_later_group_by_its_title(execute):
+    group = When(lambda run: True, "group").then(Do("d"), Do("e"))
+    assert course(execute(refusal("a", "why"), Phase("list", lambda run: [Do("b"), Do("c")]), group))[2] == ["b", "c", "group"]
+
+
+def test_failure_in_the_fallback_ends_only_its_generator(execute):
+    def canary(run):
+        yield refusal("first", "why")
+        yield Do("all others")
+
+    assert course(execute(set_fallback(Phase("canary", canary), Do("b")), refusal("a", "why")))[1] == ["a", "first", "b"]
 
 
 def test_each_step_of_the_fallback_is_tried_before_the_undo(execute):
-    fallback = on_failure(Phase("broken", fail(KeyError())), Phase("rest", lambda run: [refusal("x", "why"), Do("y")]))
+    fallback = set_fallback(Phase("broken", fail(KeyError())), Phase("rest", lambda run: [refusal("x", "why"), Do("y")]))
     record = execute(fallback, Do("a", lambda run: run.undo.append(Do("undo"))), refusal("b", "why"), Do("c"))
     assert course(record) == ("failed", ["a", "b", "broken", "x", "y", "undo"], ["c"])
 
 
-@pytest.mark.parametrize("steps", [(on_failure(), refusal("a", "why")), (Do("a", interrupt), Do("b")), (Do("a"),)])
+@pytest.mark.parametrize("steps", [(set_fallback(), refusal("a", "why")), (Do("a", interrupt), Do("b")), (Do("a"),)])
 def test_fallback_follows_only_a_failure_while_it_is_set(execute, steps):
-    assert course(execute(on_failure(Do("fallback")), *steps))[1] == ["a"]
+    assert course(execute(set_fallback(Do("fallback")), *steps))[1] == ["a"]
 
 
 @pytest.mark.parametrize(
@@ -176,7 +204,7 @@ def test_failure_while_stopping_is_a_failure(execute):
 
 def test_remedies_run_after_a_failure(execute):
     failing = Do("a", fail(FormulaError("why")), on_failure=(Do("b"),))
-    assert course(execute(failing, Do("b"), Do("c"))) == ("failed", ["a", "b"], ["c"])
+    assert course(execute(Phase("both", lambda run: [failing, Do("b")]), Do("c"))) == ("failed", ["a", "b"], ["c"])
 
 
 def test_no_remedy_begins_after_a_stop(execute):
