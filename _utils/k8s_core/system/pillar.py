@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
 
 import salt.cache
+import salt.utils.yaml
 import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
@@ -223,7 +224,7 @@ def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], 
         text = job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=salt_minion.saltenv(job))
         if not text:
             return {"errors": [NOT_SERVED.format(saltenv=salt_minion.saltenv(job))]}
-        defaults = job.functions["slsutil.deserialize"]("yaml", text)
+        defaults = salt.utils.yaml.safe_load(text)
     if defaults.get("version") != VERSION:
         return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
     facts = None if of_cluster or job.opts.get("__role") == "master" else _facts(job)

@@ -1,6 +1,7 @@
 """Reads the formula from the master's file server, and installs its code on minions."""
 
 import base64
+import functools
 import io
 import logging
 import os
@@ -56,7 +57,7 @@ class Formula:
         """Tell whether a machine whose files have these digests has the formula's code. Additional files are ignored."""
         return self.minion_digests.items() <= digests.items()
 
-    @property
+    @functools.cached_property
     def minion_digests(self) -> dict[str, str]:
         return {path: synced.digest(data) for path, data in self.minion_code.items()}
 

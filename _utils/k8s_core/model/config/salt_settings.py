@@ -23,7 +23,7 @@ REQUISITES = ("require", "require_any", "require_in", "watch", "watch_in", "onch
 # The execution modules and states that a controller needs, from Salt and from the formula.
 SALT_MODULES = (
     *("cmd", "config", "cp", "event", "file", "group", "match", "network"),
-    *("saltutil", "service", "slsutil", "state", "test", "user"),
+    *("saltutil", "service", "state", "test", "user"),
 )
 SALT_STATES = ("file", "group", "pkg", "saltutil", "service", "test", "user")
 SALT_STATE_FUNCTIONS = (
