@@ -6,8 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError
-from k8s_core.machine.report import health
-from k8s_core.machine.report import metrics as as_metrics
+from k8s_core.machine.report import controller_metrics, health
 from k8s_core.system import files, https, pillar
 from k8s_core.system.loader import JOB, __context__, __opts__
 
@@ -59,7 +58,7 @@ def metrics(path: str | None = None) -> str:
         salt-call k8s_health.metrics
         salt-call k8s_health.metrics /var/lib/prometheus/node-exporter/kubernetes_controller.prom
     """
-    text = as_metrics.of_controller(JOB)
+    text = controller_metrics.text(JOB)
     __context__["retcode"] = 0  # collecting the metrics succeeded, even if they show a problem
     if path is None:
         return text

@@ -47,7 +47,7 @@ class Line(NamedTuple):
 
 
 TABLE = (
-    Line("noop", "deploy, nothing to do", "deploy", "nop", "1.7x"),
+    Line("noop", "deploy, nothing to do", "deploy", "nop", "1.5x"),
     Line("noop", "plan, nothing to do", "plan", "nop", "2x"),
     Line("noop", "status", "status", "nop", "1.5x"),
     Line("rollout", "first rollout", "rollout", "rollout", "1.5x"),

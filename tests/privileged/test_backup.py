@@ -21,7 +21,7 @@ from k8s_core.machine.operations import preview, restoration
 from k8s_core.machine.preflight import published
 from k8s_core.machine.probe import gate
 from k8s_core.machine.rehearsal import sandbox, steps
-from k8s_core.machine.report import health, metrics
+from k8s_core.machine.report import controller_metrics, health
 from k8s_core.master.state import restoring
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.controllers.causes import Cause, Check
@@ -220,9 +220,9 @@ def test_backup_metrics(node, controller, recipients, proven, expected):
     node.fake(salt_minion.refresh)
     node.fake(pillar.valid, return_value=controller.config(recipients=recipients))
     node.fake(health.run, return_value={})
-    node.fake(metrics._of_generations, return_value=[])
+    node.fake(controller_metrics._of_generations, return_value=[])
     node.fake(expiry.expiry, return_value={})
-    values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected(None)}
+    values = {(metric.name, *metric.labels.values()): metric.value for metric in controller_metrics._collected(None)}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
     names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")
     assert [values[name, "renewal"] for name in names] == [5, 9, True]

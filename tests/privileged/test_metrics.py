@@ -3,7 +3,7 @@
 import pytest
 
 from k8s_core.machine.generation import store
-from k8s_core.machine.report import health, metrics
+from k8s_core.machine.report import controller_metrics, health
 from k8s_core.model.controllers.causes import Check, failed
 from k8s_core.system import pillar
 from k8s_core.system.pki import expiry
@@ -21,7 +21,7 @@ def told(node, monkeypatch):
         node.fake(health.run, return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
         node.fake(expiry.expiry, return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
-        text = node.run(metrics.of_controller)
+        text = node.run(controller_metrics.text)
         lines = [line.rpartition(" ") for line in text.splitlines() if not line.startswith("#")]
         return {name.removeprefix("kubernetes_controller_"): float(value) for name, _, value in lines}
 

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.machine.operations import leftovers as node
-from k8s_core.machine.report import metrics
+from k8s_core.machine.report import controller_metrics
 from k8s_core.master.adoption import leftovers as master
 from k8s_core.master.backup import steps
 from k8s_core.model.pki import pem
@@ -172,7 +172,9 @@ def test_kubeconfigs_of_any_usual_name_are_found_except_the_formulas(machine, tm
 @pytest.mark.parametrize("name", ["admin.conf", "member.pem"])
 def test_metric_counts_the_days_of_the_copy_that_a_container_holds(machine, tmp_path, monkeypatch, name):
     def remaining():
-        return {row.labels["file"]: row.value for row in metrics._of_leftovers({"home": tmp_path})}[path] // metrics.DAY_S
+        return {row.labels["file"]: row.value for row in controller_metrics._of_leftovers({"home": tmp_path})}[
+            path
+        ] // controller_metrics.DAY_S
 
     path, held = str(tmp_path / name), str(tmp_path / "held")
     (tmp_path / "live").mkdir()
