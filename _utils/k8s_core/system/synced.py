@@ -18,6 +18,7 @@ from k8s_core.system import files
 KINDS = ("utils", "modules", "states")
 CORE = "utils/k8s_core"
 MASTER_ONLY = f"{CORE}/master/"
+HELP = "modules/k8s_about.py"  # no machine needs it, so a site's extmod_whitelist need not name it
 # In the pillar of a rollout's state runs. Its survey has compared the files, which saves a request for each.
 COMPARED = "kubernetes_controller_compared"
 UNLISTED = (
@@ -70,7 +71,7 @@ def is_stale(opts: Mapping[str, Any], saltenv: str) -> bool:
     root = opts["extension_modules"]
     if not os.path.isdir(f"{root}/{CORE}"):
         return False
-    unneeded = (f"_{MASTER_ONLY}",) if opts["file_client"] == "remote" else ()
+    unneeded = (f"_{HELP}", f"_{MASTER_ONLY}") if opts["file_client"] == "remote" else f"_{HELP}"
     with salt.fileclient.get_file_client(dict(opts)) as client:  # cp.hash_file would connect again for each file
         paths = [path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_")]
         if (known := f"_{CORE}/__init__.py") not in paths and client.hash_file(f"salt://{known}", saltenv):

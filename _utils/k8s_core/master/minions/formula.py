@@ -59,7 +59,7 @@ class Formula:
 
     @functools.cached_property
     def minion_digests(self) -> dict[str, str]:
-        return {path: synced.digest(data) for path, data in self.minion_code.items()}
+        return {path: synced.digest(data) for path, data in self.minion_code.items() if path != synced.HELP}
 
     @property
     def sync_environments(self) -> list[str]:
