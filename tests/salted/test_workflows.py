@@ -37,7 +37,7 @@ react:
 STAGING = """
 
 def errors(only_unsafe=False):
-    from k8s_core.system import loader, pillar
+    from k8s_core.system import loader, salt_minion
 
     return [f"code of staging, saltenv {salt_minion.saltenv(loader.JOB)}"]
 """

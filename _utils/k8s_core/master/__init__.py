@@ -1,1 +1,1 @@
-"""Holds the code that runs on the salt-master. It never imports from ``node``."""
+"""Holds the code that runs on the salt-master. It never imports from ``machine``."""

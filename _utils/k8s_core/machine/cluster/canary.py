@@ -123,7 +123,9 @@ def _delete_test_pods(client: Client, name: str) -> list[Object]:
 def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict[str, str]:
     pod = _create(client, node, image, timeout_s)
     for attempt in waiting.attempts(timeout_s, 0.25):
-        if attempt and not (pod := client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}") or {}):
+        if attempt:
+            pod = client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}") or {}
+        if not pod:
             return dict.fromkeys(OF_TEST_POD, "something has deleted the test pod")
         if _runs(pod) or drain.has_ended(pod):
             break

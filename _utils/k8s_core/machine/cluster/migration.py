@@ -144,17 +144,17 @@ def _rewrite(client: Client, path: str) -> list[str]:
     except FormulaError as exc:
         return [str(exc)]
     failures: dict[str, list[str]] = {}  # the objects, by error
-    resource, skipped = path.rpartition("/")[2], []
+    resource, not_tried = path.rpartition("/")[2], []
     for index, place in enumerate(places):
         if sum(map(len, failures.values())) == MAX_ERRORS:
-            skipped = [f"{resource}: {len(places) - index} more were not tried."]
+            not_tried = [f"{resource}: {len(places) - index} more were not tried."]
             break
         try:
             encrypted.put_back(client, path, place)
         except FormulaError as exc:
             failures.setdefault(_without_name(exc, place), []).append(place)
     errors = [f"{resource} {messages.some(names, NAMED)} cannot be rewritten: {error}" for error, names in failures.items()]
-    return errors + skipped
+    return errors + not_tried
 
 
 def _without_name(error: FormulaError, place: str) -> str:

@@ -162,8 +162,10 @@ def stale(releases: Releases) -> list[str]:
     declared, or what a generation runs from, always stays.
     """
     installed = _releases(releases["directory"])
-    generations = [path for home in releases["homes"] for path in glob.glob(os.path.join(home, "generations", "*"))]
-    used = {releases["declared"], *(disk.release(*os.path.split(path)) for path in generations)}
+    used: set[str | None] = {releases["declared"]}
+    for home in releases["homes"]:
+        for path in glob.glob(os.path.join(home, "generations", "*")):
+            used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
     idle = sorted((path for path in installed if os.path.basename(path) not in used), key=os.path.getmtime)
     surplus = max(len(installed) - releases["keep"], 0)
     remains = files.orphans(f"{glob.escape(releases['directory'])}/*/bin/{FETCH}*")

@@ -107,9 +107,10 @@ def record(components: Components, places: Collection[str] = ()) -> list[str]:
         shared |= earlier.get("places", {})
     for name in names:
         predecessor, component = inspection["components"][name], components[name]
+        named_by_flags = [path for path in installer.read(predecessor) if path in json.dumps(predecessor["flags"])]
         before: adoption.AdoptionRecord = {
             **predecessor,
-            "paths": sorted(path for path in installer.read(predecessor) if path in json.dumps(predecessor["flags"])),
+            "paths": sorted(named_by_flags),
             "owners": owners.permissions(component["directories"]),
             "entries": owners.inventory(component),
             "places": shared,

@@ -189,7 +189,8 @@ def _wait(component: Component, record: AdoptionRecord, began: float) -> Check:
                     break
             except FormulaError as exc:
                 error = f"cannot read etcd's revision: {exc}"
-        if (passes := 0 if error else passes + 1) >= gate["consecutive"]:
+        passes = 0 if error else passes + 1
+        if passes >= gate["consecutive"]:
             break
     url, seconds = net.url(*live.address(component, record["flags"])), round(time.monotonic() - began, 1)
     check = Check(f"{url}  {record['release']}") if passes >= gate["consecutive"] else failed(f"{url}: {error or 'not steady'}")

@@ -44,7 +44,8 @@ class ExtractObjects(Step):
         if not report["count"]:
             advice = "Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"
             heading = f"{origin} has no objects to extract with {self.selection}. Nothing was written."
-            raise FormulaError("\n".join([heading, *(unreadable + remarks or [advice])]))
+            details = [*unreadable, *remarks] or [advice]
+            raise FormulaError("\n".join([heading, *details]))
         written = extraction.write(run, fetched, path)
         count = written.kinds.total()
         noun = "object" if count == 1 else "objects"

@@ -23,7 +23,7 @@ FORMER_S = 5  # how long to wait for a former controller, which may be gone for 
 
 
 def ask(run: Run, controllers: Sequence[str], **question: Any) -> dict[str, Any]:
-    """Return the responses to ``k8s_controller.survey``: a NodeStatus, or a string from a minion that cannot run it."""
+    """Return the responses to ``k8s_controller.survey``: a ControllerStatus, or a string from a minion that cannot run it."""
     pillar.forget(run.transport.opts, controllers)
     responses = run.transport.call(controllers, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
     run.stop_if_requested()

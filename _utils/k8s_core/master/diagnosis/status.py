@@ -109,7 +109,7 @@ def _findings(run: Run, controller: str, responses: Mapping[str, Any]) -> list[F
     if isinstance(response, dict):
         findings = [Finding.load(fields) for fields in response["findings"]]
         is_unsynced = response.get("version") != VERSION and any(own.cause is Cause.INVALID_PILLAR for own in findings)
-        return [Finding(Cause.NOT_SYNCED)] if is_unsynced else findings  # modules of another version refuse every pillar
+        return [Finding(Cause.NOT_SYNCED)] if is_unsynced else findings  # other modules cannot judge this version's pillar
     if controller in responses:
         if NO_FUNCTION in str(response):
             return [Finding(Cause.NOT_SYNCED)]

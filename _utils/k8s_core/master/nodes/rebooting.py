@@ -72,7 +72,7 @@ def reboot(run: Run) -> Iterator[Step]:
         order = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders))
         progress, again = RebootProgress(selection, order), []
         if earlier.nodes:
-            reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
+            reason = "That was more than an hour ago" if is_stale else "This one takes other machines or arguments"
             done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
             text = f"An unfinished reboot completed {done}, and left {left}. {reason}, so it starts over."
             yield warning("Discard the unfinished reboot", text)

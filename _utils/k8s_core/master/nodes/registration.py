@@ -141,9 +141,11 @@ class Admit(Step):
         A node that only lacks a pod network, and has no failing pod, is left out: the pod network may be waiting for the removal
         of the taint.
         """
+        if not members:
+            return {}
         deadline, clearings = Deadline(run.config["worker"]["ready_timeout_s"], run.stop_if_requested), collections.Counter[str]()
         obstacles, observations = dict[str, str](), dict[str, Observation]()
-        for _ in deadline.attempts(lambda _: CLEARING_S if any(clearings.values()) else drain.POLL_S) if members else ():
+        for _ in deadline.attempts(lambda _: CLEARING_S if any(clearings.values()) else drain.POLL_S):
             reports = gate.vitals(run, members)
             testing = [
                 name

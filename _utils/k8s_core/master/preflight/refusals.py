@@ -1,5 +1,5 @@
 """
-This module has the master's checks that may refuse a rollout. Each workflow runs them once, before its first disruptive step.
+This module has the master's checks that may refuse a rollout. They run once, before the first disruptive step of its workflow.
 
 The rollout at the end of a repair, restore or rotation does not run them again, because a refusal there would leave the cluster
 half changed.
@@ -53,7 +53,7 @@ refuse_unsafe_change = Phase("Check the change", of_rollout)
 def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:
     config, cluster = run.config, run.cluster
     foreign = [
-        f"{node}: {status['foreign'][API]}" for node, status in cluster.controllers.items() if API in status.get("foreign", {})
+        f"{name}: {status['foreign'][API]}" for name, status in cluster.controllers.items() if API in status.get("foreign", {})
     ]
     if foreign and not config["rollout"]["adopt"] and (is_restore or cluster.state.get("state") != FOUNDED):
         # The preflight would refuse it, too, but only after the master has handed out keys or replaced the data.

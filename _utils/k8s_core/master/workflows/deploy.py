@@ -37,7 +37,7 @@ DEPLOY = (
     controllers.end_change,
     When(leftovers.is_renewal).then(leftovers.renew),
     nodes.renew_certificates,
-    NO_FALLBACK,  # every certificate is renewed by now, before the first phase that a node can fail
+    NO_FALLBACK,  # every certificate is renewed by now, before any node is updated
     nodes.keep_connected,
     When(nodes.are_deployed, "Update the nodes").then(
         nodes.plan,
@@ -60,7 +60,7 @@ DEPLOY = (
     nodes.verdict,
 )
 
-# Other workflows end with a rollout. They run its checks before their own changes, and have their own operation and summary.
+# Other workflows end with a rollout, where a refusal would leave the cluster half changed. They have their own summary, too.
 CHECKS = (nodes.check_declaration, refusals.refuse_unsafe_change, nodes.preflight)
 ONLY_IN_DEPLOY = (*CHECKS, RENEW_AFTER_FAILURE, controllers.end_change, controllers.remind_of_migration, nodes.verdict)
 ROLLOUT = tuple(phase for phase in DEPLOY if phase not in ONLY_IN_DEPLOY)

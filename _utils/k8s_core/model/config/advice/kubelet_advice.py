@@ -54,8 +54,9 @@ FLAGS: dict[str, Path] = {  # the flags whose field in kubelet.yaml has a differ
     "v": ("logging", "verbosity"),
 }
 SWITCHES = {
-    ("serverTLSBootstrap", True): "the kubelet requests serving certificates, which the formula does not approve, "
-    "as it issues its own",
+    ("serverTLSBootstrap", True): (
+        "the kubelet requests serving certificates, which the formula does not approve, as it issues its own"
+    ),
     ("rotateCertificates", False): "the kubelet does not renew its client certificate, and loses the API when that expires",
     ("registerNode", False): "a new kubelet gets no Node, as the formula creates none",
 }
