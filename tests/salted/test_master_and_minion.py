@@ -142,7 +142,7 @@ def test_state_apply_syncs_the_modules_and_uses_them_in_the_same_run(salted):
     assert f"{sls} is applied with the synced modules" in states
     assert "k8s_config.load" in salted.functions()
     again = salted.apply(sls)
-    assert list(again) == ["Every stored object is under the present key"]
+    assert list(again) == ["All stored objects are encrypted with the current key"]
     assert not any(state["changes"] for state in again.values())
 
 

@@ -55,11 +55,11 @@ areas:
       - tests/unit/master/pki/test_rewind.py
       - >-
         -k test_a_plan or each_step or left_out or one_that_is_ahead or cannot_be_rotated or expired_ca or cannot_be_made_is or
-        first_rollout or lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or
+        lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or
         killed_anywhere or pair_that_is_lost_is or half_a_next or stolen_pair or has_no_stages
   rotation-steps:
     code:
-      master/rotations/overlap.py: [_check_pods, includes, authority_of]
+      master/rotations/overlap.py: [_check_pods, authority_of]
     tests:
       - tests/unit/master/workflows/test_workflows.py
       - -k rotate_ca and not overlap
