@@ -1,7 +1,7 @@
 """
 Faults in the middle of a run: somebody dies, or the network does, at a moment that is named.
 
-The moments are the steps of a change (``promotion.PromotionStage``) and the functions that a rehearsal calls. Each function is what an
+The moments are the steps of a change (``PromotionStage``) and the functions that a rehearsal calls. Each function is what an
 operator lives through, up to the correct run afterwards, whose Outcome it returns.
 """
 
