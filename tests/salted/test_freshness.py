@@ -17,11 +17,11 @@ import yaml
 from tests.support import TIMEOUT_S
 
 EDITED = {  # what an edition adds to modules of the core
-    "model/messages": "EDITION = {number}",
+    "model/util/messages": "EDITION = {number}",
     "master/minions/declaration": 'RECORD_DIR = "/edition {number}"',
     "master/pki/rotation": """
 import os, time
-from k8s_core.model import messages
+from k8s_core.model.util import messages
 
 def status(directory):
     said = f"{number} {{messages.EDITION}}"
