@@ -306,7 +306,7 @@ def test_make_resumes(run, network, tmp_path, case):
 def test_make_asks_next_node(run, network):
     network.alter = lambda data: flipped(data) if network.job.minion == NODES[0] else data
     result = making.make(run, True)
-    assert result.node == NODES[1]
+    assert result.controller == NODES[1]
     assert [NODES[0] in warning for warning in result.warnings] == [True]
 
 

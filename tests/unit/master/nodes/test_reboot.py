@@ -275,7 +275,7 @@ def test_kernel_that_was_updated_in_place_requires_a_reboot(start_kernel):
 
 
 def test_overdue_backup_is_no_problem(monkeypatch):
-    for name in ("_members", "_etcd_disk", "_objects", "_endpoint", "_clock"):
+    for name in ("_members", "_etcd_disk", "_of_cluster", "_endpoint", "_clock"):
         monkeypatch.setattr(health, name, lambda *_: ())
     monkeypatch.setattr(health, "_machine", lambda cfg: [("disk", failed("full", Cause.DISK_FULL))])
     monkeypatch.setattr(health.scheduled, "checks", lambda cfg: {"last backup": failed("overdue", Cause.BACKUP)})
