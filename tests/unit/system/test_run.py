@@ -100,6 +100,9 @@ def test_what_runs_beside_this_process_or_long_ends_with_it(tmp_path):
         time.sleep(0.05)
     started = [companion, int((tmp_path / "pid").read_text())]
     assert all(os.path.exists(f"/proc/{pid}") for pid in started)
+    while _runs(companion) and Path(f"/proc/{companion}/comm").read_text() != "sleep\n":  # setpriv has yet to set the signal
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
     holder.send_signal(signal.SIGKILL)
     holder.wait()
     holder.stdout.close()
