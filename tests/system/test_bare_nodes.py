@@ -90,7 +90,7 @@ def test_open_files_are_closed_without_a_restart(cluster):
     script = (
         f"stat -c %U:%a /etc/containerd/config.toml /opt/kubernetes-node /opt/cni/bin/loopback; cat {modules} /opt/cni/bin/vlan"
     )
-    expected = ["root:600", "root:755", "root:755", "overlay", "br_netfilter", "bridge", "theirs"]
+    expected = ["root:600", "root:755", "root:755", "overlay", "br_netfilter", "nf_conntrack", "bridge", "theirs"]
     assert node.exec(["sh", "-ec", script]).stdout.split() == expected
     assert (pids(cluster), pids(cluster, unit="containerd")) == before
 
