@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.system import run
+from k8s_core.system import run, waiting
 from tests.support import TIMEOUT_S
 
 
@@ -94,21 +94,16 @@ def test_what_runs_beside_this_process_or_long_ends_with_it(tmp_path):
     program.chmod(0o755)
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(Path(run.__file__).parents[2])}
     holder = subprocess.Popen([sys.executable, "-c", HOLDER, "sleep"], env=environment, stdout=subprocess.PIPE)
-    companion, deadline = int(holder.stdout.readline()), time.monotonic() + TIMEOUT_S
-    while not (tmp_path / "pid").exists() or not (tmp_path / "pid").read_text():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    companion, deadline = int(holder.stdout.readline()), waiting.Deadline(TIMEOUT_S)
+    assert waiting.until(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text(), deadline.left_s, 0.05)
     started = [companion, int((tmp_path / "pid").read_text())]
     assert all(os.path.exists(f"/proc/{pid}") for pid in started)
-    while _runs(companion) and Path(f"/proc/{companion}/comm").read_text() != "sleep\n":  # setpriv has yet to set the signal
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    name = Path(f"/proc/{companion}/comm")  # It changes once setpriv has set the signal and started the program.
+    assert waiting.until(lambda: not _runs(companion) or name.read_text() == "sleep\n", deadline.left_s, 0.05)
     holder.send_signal(signal.SIGKILL)
     holder.wait()
     holder.stdout.close()
-    while [pid for pid in started if _runs(pid)]:
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    assert waiting.until(lambda: not any(_runs(pid) for pid in started), deadline.left_s, 0.05)
 
 
 def _runs(pid):
