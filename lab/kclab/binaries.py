@@ -40,7 +40,6 @@ TEST_PACKAGES = {
     "agnhost": "k8s.io/kubernetes/test/images/agnhost",
     "sample-apiserver": "k8s.io/sample-apiserver",
 }
-COREDNS = "1.14.7"  # for the pods of these tests
 KUBE_BENCH = "0.14.0"
 ETCD_MODULES = {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}
 ARCH = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
@@ -246,8 +245,6 @@ def ensure_tests(version, directory):
         go = functools.partial(_go, _toolchain(default_cache(), Path(work)))
         for path in _build_kubernetes(go, version, Path(work), names):
             path.rename(directory / path.name)
-    with tempfile.TemporaryDirectory(dir=directory) as work:
-        _build_coredns(functools.partial(_go, _toolchain(default_cache(), Path(work))), Path(work)).rename(directory / "coredns")
 
 
 def build_kube_bench(directory):
@@ -271,8 +268,8 @@ def build_own(source, target):
     return target
 
 
-def _build_kubernetes(go, version, work, names):
-    """Build ``names`` one after the other; yield each path as soon as it is done."""
+def _kubernetes_module(go, version, work):
+    """Make a module in ``work`` that has a release of Kubernetes."""
     say(f"fetching the module k8s.io/kubernetes v{version}")
     download = go(["mod", "download", "-json", f"k8s.io/kubernetes@v{version}"], work, "fetching Kubernetes")
     # Kubernetes' own go.mod, its staging tree exchanged for the same modules as published, selects the very
@@ -284,6 +281,11 @@ def _build_kubernetes(go, version, work, names):
     edits = [f"-{verb}@{published}" for p in staging for verb in (f"require={p}", f"replace={p}={p}")]
     edits += ["-module=lab", f"-require=k8s.io/kubernetes@v{version}"]
     go(["mod", "edit", *edits], work, "writing go.mod")
+
+
+def _build_kubernetes(go, version, work, names):
+    """Build ``names`` one after the other; yield each path as soon as it is done."""
+    _kubernetes_module(go, version, work)
     major, minor, _ = version.split(".", 2)
     stamp = {"gitVersion": f"v{version}", "gitMajor": major, "gitMinor": minor, "gitTreeState": "clean"}
     # The second one is what an API server sees as its clients' user agent.
@@ -306,11 +308,6 @@ def _build_etcd(go, version, work, names):
     yield work / names[0]
 
 
-def _build_coredns(go, work):
-    _fetch(go, work, ["github.com/coredns/coredns"], COREDNS)
-    return _compile(go, "github.com/coredns/coredns", work / "coredns", COREDNS, work)
-
-
 def _fetch(go, work, modules, version):
     """Make a module in ``work`` that has programs of these ``modules``."""
     say(f"fetching {', '.join(modules)} v{version}")
@@ -329,7 +326,7 @@ def _compile(go, package, target, version, module, flags=""):
         return target
     question = {"kubectl": ["version", "--client"], **dict.fromkeys(("etcdctl", "etcdutl", "kube-bench"), ["version"])}
     question["kubeadm"] = ["version", "--output=short"]
-    answer = run([target, *question.get(target.name, ["--version"])]).stdout
+    answer = run([target, *question.get(target.name, ["--version"])], stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
     if not {version, f"v{version}"} & set(re.split(r"[\s-]+", answer)):
         raise LabError(f"{target.name} was built as {version} but says {answer.strip()!r}.")
     return target

@@ -126,7 +126,7 @@ def once(target, build):
                 build(target)
     except OSError as exc:
         raise LabError(
-            f"The image of the nodes cannot be built in {cache}: {exc}. Make room or give another directory in"
+            f"{target.name} cannot be built in {cache}: {exc}. Make room or give another directory in"
             " KUBERNETES_CONTROLLER_LAB_CACHE."
         ) from exc
     return target
@@ -137,7 +137,7 @@ def _wait_for(lock):
     with contextlib.suppress(BlockingIOError):
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return
-    say("another lab is building the image of the nodes; waiting for it")
+    say(f"another lab fills {Path(lock.name).parent}; waiting for it")
     fcntl.flock(lock, fcntl.LOCK_EX)
 
 

@@ -11,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-from . import binaries, image, master, network, packages, saved
+from . import addons, binaries, image, master, network, packages, saved
 from .cgroup import Cgroup
 from .disk import FILESYSTEMS
 from .node import Node, mounts, power_off, unmount
@@ -343,7 +343,10 @@ class Lab:
     def fill_mirror(self, workers=0):
         """Fill the mirror with the releases that the lab's pillar declares, and with what ``workers`` run, if there are any."""
         releases = [master.RELEASE]
-        return binaries.ensure(kubernetes=releases, etcd=[master.ETCD_RELEASE], workers=releases if workers else ())
+        mirror = binaries.ensure(kubernetes=releases, etcd=[master.ETCD_RELEASE], workers=releases if workers else ())
+        if workers:
+            addons.flanneld()
+        return mirror
 
     def boot_with_mirror(self, count=None, workers=None, disk=None, kubelets=None):
         """Boot while the mirror is being filled."""

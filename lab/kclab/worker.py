@@ -5,19 +5,24 @@ import hashlib
 import io
 import json
 import shutil
+import struct
 import tarfile
 from pathlib import Path
 
-from . import binaries, image, master, network, packages
+from . import addons, binaries, image, master, network, packages
 from .cgroup import Cgroup
 from .node import Node
 from .shell import run, say
 
 PACKAGES = ("containerd", "containernetworking-plugins")  # that the formula installs
-POD_IMAGE = "lab.local/busybox:1"  # the only one there is; it sleeps where it is given no command
+POD_IMAGE = "lab.local/busybox:1"  # it sleeps where it is given no command
+COREDNS_IMAGE = "lab.local/coredns:1"
 STATE = ("containerd", "kubelet", "cni")  # below /var/lib: no overlay can be the upper layer of another
 PROGRAMS = "/usr/lib/kubernetes"  # for pods that need kubectl
-IMAGES = "/usr/lib/pod-images"
+IMAGES, CACHED_IMAGES = "/usr/lib/pod-images", f"pods/busybox-and-coredns-{addons.COREDNS}"
+# The file capability cap_net_bind_service=+ep, as the kernel stores it.
+MAY_BIND = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0).decode()
+FLANNEL_MIRROR = f"{master.MIRROR}/flannel"
 POD_NETWORK = Path(__file__).with_name("pod-network.yaml")
 FILES = {
     "etc/systemd/system/containerd.service.d/lab.conf": f"""\
@@ -25,6 +30,7 @@ FILES = {
 ExecStartPre=
 ExecStartPre=/bin/sh /usr/local/sbin/worker-prepare
 ExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false {IMAGES}/busybox.tar
+ExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false {IMAGES}/coredns.tar
 """,
     "usr/local/sbin/worker-prepare": f"""\
 # nspawn mounts the hierarchies of cgroup v1, where the host has them, read-only.
@@ -50,7 +56,7 @@ class Worker(Node):
     def __init__(self, lab, name, address):
         cache = binaries.default_cache().absolute()
         programs = cache / f"mirror/v{master.RELEASE}/bin/linux/{binaries.ARCH}"
-        super().__init__(lab, name, address, [(programs, PROGRAMS), (cache / "pods/images", IMAGES)])
+        super().__init__(lab, name, address, [(programs, PROGRAMS), (cache / CACHED_IMAGES, IMAGES)])
         self.cgroup = Cgroup(self.unit, controllers=True)
         self.rights = ["--capability=all", "--system-call-filter=add_key keyctl bpf"]
         self.rights += [f"--bind={self.directory}/{name}:/var/lib/{name}" for name in STATE]
@@ -66,19 +72,30 @@ class Worker(Node):
 
 
 def ensure(base):
-    """Fetch the packages that nodes with a kubelet install, and make the image of pods, once."""
+    """Fetch the packages that nodes with a kubelet install, and make the images of pods, once."""
     mirror = packages.fetch(base, [*PACKAGES, "busybox-static"])
     (base.parent / "pods").mkdir(exist_ok=True)
-    image.once(base.parent / "pods/images", functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
+    image.once(base.parent / CACHED_IMAGES, functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
 
 
-def declare(lab, ipv6=False):
-    """Put the lab's workers into its pillar, and its controllers if they may run pods."""
+def declare(lab, ipv6=False, flannel=False, coredns=False):
+    """Put the lab's workers into its pillar, its controllers if they may run pods, and the formula's pod network and DNS."""
     packages.offer(lab, PACKAGES)
     runtime = {"plugins": {"io.containerd.grpc.v1.cri": CONTAINERD}}
     workers = {node.name: node.ipv6 if ipv6 else node.address for node in lab.workers}
     settings = {"on_controllers": bool(lab.record.get("kubelets")), "containerd": runtime}
-    master.declare_workers(lab.master, {"workers": workers, "worker": settings})
+    declared = {"workers": workers, "worker": settings}
+    if flannel:
+        declared |= {"flannel": {"managed": True, "mirror": FLANNEL_MIRROR}, "binaries": {"checksums": flannel_pin()}}
+    if coredns:
+        # Nodes know no DNS server, and CoreDNS needs one to forward to. The bridge refuses each query at once.
+        declared["coredns"] = {"managed": True, "image": COREDNS_IMAGE, "forwarders": [network.GATEWAY]}
+    master.declare_workers(lab.master, declared)
+
+
+def flannel_pin(release=addons.FLANNEL):
+    """Return the entry of ``binaries:checksums`` for the mirror's flanneld of a release."""
+    return {f"flanneld-{release}.{binaries.ARCH}": hashlib.sha256(addons.flanneld(release).read_bytes()).hexdigest()}
 
 
 def connect(lab):
@@ -94,6 +111,7 @@ def _build(package, directory):
     shutil.rmtree(work, ignore_errors=True)
     run(["dpkg-deb", "--extract", package, work])
     _pack(next(work.glob("**/bin/busybox")), work / "images/busybox.tar")
+    _pack_coredns(work / "images/coredns.tar")
     (work / "images").rename(directory)
     shutil.rmtree(work)
 
@@ -111,6 +129,16 @@ def _pack(busybox, target):
     # A process 1 without a handler ignores SIGTERM, and each shutdown of its node would wait 90 s for it.
     command = ["sh", "-c", "trap exit TERM; tail -f /dev/null & wait"]
     save(target, layer.getvalue(), {POD_IMAGE: {"Cmd": command, "Env": ["PATH=/bin"]}})
+
+
+def _pack_coredns(target):
+    """Write the image of CoreDNS. As in the official one, it does not run as root, and its file lets it bind port 53."""
+    layer, program = io.BytesIO(), addons.coredns().read_bytes()
+    with tarfile.open(fileobj=layer, mode="w") as tar:
+        entry = tarfile.TarInfo("coredns")
+        entry.size, entry.mode, entry.pax_headers = len(program), 0o755, {"SCHILY.xattr.security.capability": MAY_BIND}
+        tar.addfile(entry, io.BytesIO(program))
+    save(target, layer.getvalue(), {COREDNS_IMAGE: {"Entrypoint": ["/coredns"], "User": "65532:65532"}})
 
 
 def save(target, layer, images):

@@ -54,7 +54,7 @@ def machine(lab):
     node.write("/etc/salt/minion.d/emulated.conf", "loop_interval: 60\n")  # even its idle loop is costly under emulation
     node.write("/etc/apt/sources.list", (lab.master.root / "etc/apt/sources.list").read_text())
     worker.ensure(Path(lab.record["image"]))
-    shutil.copyfile(binaries.default_cache() / "pods/images/busybox.tar", node.root / "busybox.tar")
+    shutil.copyfile(binaries.default_cache() / worker.CACHED_IMAGES / "busybox.tar", node.root / "busybox.tar")
     with session(Machine(NAME, ADDRESS, lab.netns), node.root) as machine:
         wait_until(lambda: machine.succeeds("grep 'Minion is ready' /var/log/salt/minion"), "the minion")
         yield machine

@@ -7,7 +7,7 @@ With ``--long``, it also builds the releases that only long tests use.
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from kclab import binaries, host, image, master, runtime, worker
+from kclab import addons, binaries, host, image, master, runtime, worker
 from kclab.shell import LabError
 
 from tests.support.nodes import s3
@@ -19,15 +19,17 @@ OLDEST_RELEASE, OLDEST_ETCD = "1.35.4", "3.6.16"  # of the oldest minor releases
 def main() -> None:
     host.check()
     with ThreadPoolExecutor() as pool:  # the image mostly waits for downloads, while binaries may have to be compiled
-        images = pool.submit(lambda: worker.ensure(image.ensure()))
+        base = pool.submit(image.ensure)
         for release in (master.RELEASE, PREVIOUS_RELEASE):  # both parts of a release share most of their build
             binaries.ensure(kubernetes=[release], etcd=[master.ETCD_RELEASE], workers=[release])
         binaries.ensure(kubeadm=[master.RELEASE])
+        addons.flanneld()  # after Kubernetes, whose libraries it shares; so does CoreDNS, in the images of pods
+        worker.ensure(base.result())
         if "--long" in sys.argv[1:]:
             binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD])
+            addons.flanneld(addons.PREVIOUS_FLANNEL)
             runtime.ensure()
         s3.ensure()
-        images.result()
 
 
 if __name__ == "__main__":

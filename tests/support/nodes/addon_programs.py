@@ -1,4 +1,4 @@
-"""Builds CoreDNS, metrics-server and kwok from their Go modules, and keeps them in the lab's cache."""
+"""Builds metrics-server and kwok from their Go modules, and keeps them in the lab's cache."""
 
 import functools
 import tempfile
@@ -7,7 +7,6 @@ from pathlib import Path
 from kclab import binaries
 
 PROGRAMS = {
-    "coredns": ("github.com/coredns/coredns", binaries.COREDNS),
     "metrics-server": ("sigs.k8s.io/metrics-server/cmd/metrics-server", "0.8.1"),
     "kwok": ("sigs.k8s.io/kwok/cmd/kwok", "0.8.0"),
 }

@@ -12,7 +12,7 @@ import time
 
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
-from kclab import binaries, master, packages
+from kclab import binaries, master, packages, worker
 
 PACKAGES = ["docker-registry", "apache2-utils", "tinyproxy-bin"]
 BASIC, TOKEN = f"{master.ADDRESS}:5000", f"{master.ADDRESS}:5001"
@@ -96,7 +96,7 @@ def _fill(storage):
         write(f"repositories/{directory}/sha256/{digest}/link", f"sha256:{digest}".encode())
         return {"mediaType": f"{MEDIA}.{kind}", "digest": f"sha256:{digest}", "size": len(data)}
 
-    with tarfile.open(binaries.default_cache() / "pods/images/busybox.tar") as tar:
+    with tarfile.open(binaries.default_cache() / worker.CACHED_IMAGES / "busybox.tar") as tar:
         config = json.load(tar.extractfile(json.load(tar.extractfile("manifest.json"))[0]["Config"]))
         layer = tar.extractfile("layer.tar").read()
     for name in REPOSITORIES:

@@ -3,12 +3,11 @@
 import hashlib
 import json
 import os
-import shutil
 import tarfile
 from pathlib import Path
 
 import pytest
-from kclab import binaries
+from kclab import addons, binaries
 from kclab.shell import LabError
 
 
@@ -93,8 +92,38 @@ def test_conformance_tests_are_downloaded_and_only_their_helpers_are_built(tmp_p
     monkeypatch.setitem(binaries.SITES, "Kubernetes", (tmp_path / "site").as_uri())
     monkeypatch.setattr(binaries, "_toolchain", lambda *_: "go")
     monkeypatch.setattr(binaries, "_build_kubernetes", lambda go, version, work, names: built.extend(names) or [])
-    monkeypatch.setattr(binaries, "_build_coredns", lambda go, work: shutil.copy(programs / "ginkgo", work / "coredns"))
     binaries.ensure_tests("1.37.2", target)
     texts = {path.name: path.read_text() for path in target.iterdir()}
-    assert texts == {"e2e.test": "e2e.test", "ginkgo": "ginkgo", "coredns": "ginkgo"}
+    assert texts == {"e2e.test": "e2e.test", "ginkgo": "ginkgo"}
     assert built == ["agnhost", "sample-apiserver"]
+
+
+@pytest.fixture
+def releases(tmp_path, monkeypatch):
+    """The directory that stands in for the releases on GitHub. The lab's cache is empty."""
+    monkeypatch.setattr(addons, "SITE", f"{tmp_path.as_uri()}/{{}}")
+    monkeypatch.setenv("KUBERNETES_CONTROLLER_LAB_CACHE", str(tmp_path / "cache"))
+    return tmp_path
+
+
+def test_flanneld_is_downloaded_once_into_the_layout_of_its_releases(releases):
+    published = releases / f"flannel-io/flannel/v{addons.FLANNEL}" / addons.FLANNELD
+    published.parent.mkdir(parents=True)
+    published.write_text("flanneld")
+    assert addons.flanneld() == releases / f"cache/mirror/flannel/v{addons.FLANNEL}" / addons.FLANNELD
+    published.unlink()
+    assert addons.flanneld().read_text() == "flanneld"
+
+
+def test_coredns_is_kept_only_with_its_published_checksum(releases):
+    archive = releases / f"coredns/coredns/v{addons.COREDNS}/coredns_{addons.COREDNS}_linux_{binaries.ARCH}.tgz"
+    archive.parent.mkdir(parents=True)
+    (releases / "program").write_text("CoreDNS")
+    with tarfile.open(archive, "w:gz") as tar:
+        tar.add(releases / "program", "coredns")
+    sums = Path(f"{archive}.sha256")
+    sums.write_text(f"{'0' * 64}  {archive.name}\n")
+    with pytest.raises(LabError, match="it was not kept"):
+        addons.coredns()
+    sums.write_text(f"{hashlib.sha256(archive.read_bytes()).hexdigest()}  {archive.name}\n")
+    assert (addons.coredns().read_text(), os.access(addons.coredns(), os.X_OK)) == ("CoreDNS", True)
