@@ -70,6 +70,12 @@ class Worker(Node):
         for path, text in FILES.items():
             self.write(path, text)
 
+    def start(self):
+        """Boot the node in a new network namespace, so that no link, route or rule of the pod network outlives a reboot."""
+        if not self.pid:
+            network.remove(self.netns)
+        super().start()
+
 
 def ensure(base):
     """Fetch the packages that nodes with a kubelet install, and make the images of pods, once."""
