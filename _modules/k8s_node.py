@@ -11,7 +11,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import canary, conditions, eviction, nodes, probes, workloads
-from k8s_core.machine.kubelet import bridge, layout, lifecycle, machine, plugins, verification, vitals
+from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, verification, vitals
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
@@ -177,6 +177,7 @@ def texts() -> dict[str, str]:
 def clear_network(ranges: list[str]) -> bool:
     """Internal. Delete the bridge that has one of these former pod ``ranges``."""
     bridge.clear(ranges)
+    flannel.refresh()
     return True
 
 

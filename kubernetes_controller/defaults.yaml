@@ -517,6 +517,74 @@ worker:
 
       [Install]
       WantedBy=multi-user.target
+    # The files of flanneld exist only with flannel:managed. The formula adds the ranges and the backend's type to this one.
+    flanneld.json: {EnableNFTables: true}
+    flanneld.conflist: # flanneld.sh fills in $MTU and $RANGES
+      cniVersion: 0.4.0 # the newest that the plugins of all supported distributions know
+      name: flannel
+      plugins:
+        - type: bridge
+          bridge: cni0
+          isDefaultGateway: true
+          hairpinMode: true
+          mtu: $MTU
+          ipam: {type: host-local, ranges: $RANGES, dataDir: /run/flannel/leases} # in /run, so a power cut leaks no address
+        - {type: portmap, capabilities: {portMappings: true}}
+    flanneld.service: |
+      [Unit]
+      Description=flanneld
+      After=kubelet.service
+      # A kubelet that starts may register a new Node, which flanneld has to annotate.
+      PartOf=kubelet.service
+      StartLimitIntervalSec=0
+
+      [Service]
+      Type=notify
+      EnvironmentFile=/etc/kubernetes/flanneld.env
+      ExecStartPre=/bin/sh -c 'until [ -e /var/lib/kubelet/kubeconfig ] \
+        && [ -e /var/lib/kubelet/pki/kubelet-client-current.pem ]; do sleep 0.2; done'
+      ExecStart=flanneld --kube-subnet-mgr --kubeconfig-file=/var/lib/kubelet/kubeconfig --ip-masq \
+        --net-config-path=/etc/kubernetes/flanneld.json
+      ExecStartPost=/bin/sh /etc/kubernetes/flanneld.sh
+      Restart=always
+      RestartSec=2
+      TimeoutStopSec=5
+
+      [Install]
+      WantedBy=multi-user.target kubelet.service
+    flanneld.sh: |
+      # Runs when flanneld is ready: sets the MTU, and gives the container runtime its CNI list.
+      set -e
+      . /run/flannel/subnet.env
+      tunnels=$(ip -brief link show type vxlan | grep -oE '^flannel(-v6)?[.][0-9]+' || true)
+      most=$FLANNEL_MTU
+      case $tunnels in *-v6*) most=$((most - 20)) ;; esac # flanneld counts with the header of IPv4
+      mtu=${POD_MTU:-$most}
+
+      # Neither flanneld nor the bridge plugin changes the MTU of a link that exists.
+      for link in $tunnels; do ip link set "$link" mtu "$mtu" || ip link set "$link" mtu "$most"; done
+      if [ -e /sys/class/net/cni0 ]; then
+        ip -oneline link show master cni0 | grep -v " mtu $mtu " | sed -nE 's/^[0-9]+: ([^@]+)@.* link-netns ([^ ]+).*/\1 \2/p' |
+          while read -r link pod; do ip link set "$link" mtu "$mtu" && ip -netns "$pod" link set eth0 mtu "$mtu" || true; done
+        ip link set cni0 mtu "$mtu"
+      fi
+      if [ "$FLANNEL_IPMASQ" = false ]; then # flanneld would leave the rules of its last start
+        nft flush chain ip flannel-ipv4 postrtg 2>/dev/null || true
+        nft flush chain ip6 flannel-ipv6 postrtg 2>/dev/null || true
+      fi
+
+      # subnet.env has the first address of each range, where host-local wants the range.
+      ranges=$(
+        echo "$FLANNEL_SUBNET" | { IFS=./ read -r a b c d bits; [ -z "$a" ] || echo "$a.$b.$c.$((d - 1))/$bits"; }
+        echo "$FLANNEL_IPV6_SUBNET" | sed 's|1/|0/|'
+      )
+      ranges=$(printf '[{"subnet": "%s"}]\n' $ranges | paste -sd,)
+      mkdir -p /etc/cni/net.d /run/flannel/leases
+      sed "s|\"[$]MTU\"|$mtu|; s|\"[$]RANGES\"|[$ranges]|" /etc/kubernetes/flanneld.conflist >/run/flannel/new.conflist
+      mv /run/flannel/new.conflist /run/flannel/cni.conflist
+      # After a boot the link leads nowhere, so no pod starts before flanneld. The rename makes the runtime read the list.
+      ln -sf /run/flannel/cni.conflist /etc/cni/net.d/.flanneld
+      mv /etc/cni/net.d/.flanneld /etc/cni/net.d/10-flanneld.conflist
 
 # Any controller that finds one of these objects missing or different applies it. The controller authenticates with its API
 # server's front proxy certificate.

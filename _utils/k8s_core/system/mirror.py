@@ -88,11 +88,13 @@ def at_hand(download: Download) -> str | None:
 
 def untrusted(download: Download) -> str | None:
     """Return an error for a mirror with plain http: whoever can replace the file can replace the published checksum, too."""
-    if download["checksum"] or not download["sums"].lower().startswith(PLAIN) or "plain-mirror" in download["ignore"]:
+    is_plain = (download["sums"] or download["source"]).lower().startswith(PLAIN)
+    if download["checksum"] or not is_plain or "plain-mirror" in download["ignore"]:
         return None
+    fact, target = ("so is its checksum", "both") if download["sums"] else ("has no checksum", "it")
     return (
-        f"{download['mirror_key']}: {download['source']} is plain http, and so is its checksum: an attacker in the network could "
-        f"replace both. Use https, or pin the file: {download['checksum_key']}. `salt-run k8s_release.pin verify=False` "
+        f"{download['mirror_key']}: {download['source']} is plain http, and {fact}: an attacker in the network could "
+        f"replace {target}. Use https, or pin the file: {download['checksum_key']}. `salt-run k8s_release.pin verify=False` "
         f"prints all pins that the pillar needs (docs/air-gap.md). {messages.override('plain-mirror')}"
     )
 
@@ -130,6 +132,13 @@ def published(download: Download) -> tuple[str, str]:
             f"{download['sums']}: has {amount} for {os.path.basename(download['source'])}. Pin one in {download['checksum_key']}."
         )
     return entries[0].algorithm, entries[0].digest
+
+
+def require_program(download: Download, path: str) -> None:
+    """Raise FormulaError if a file that no checksum vouches for is no program, such as the login page of a proxy."""
+    with open(path, "rb") as handle:
+        if not handle.read(4).startswith((b"\x7fELF", b"#!")):
+            raise FormulaError(f"{download['mirror_key']}: {download['source']} is not a program. Check that URL.")
 
 
 def fetch(download: Download, path: str) -> None:

@@ -259,7 +259,7 @@ class Nodes:
             "handlers": dict.fromkeys(defined_handlers(configuration), handlers.PATH),
             "default_handler": handlers.default(configuration),
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
-            **{"foreign_server": "", "foreign_options": {}},
+            **{"foreign_server": "", "foreign_options": {}, "transport": "", "other_network": []},
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},

@@ -209,18 +209,23 @@ def uninstall(downloads: list[Download]) -> None:
 
 def install(download: Download) -> list[str]:
     """
-    Fetch a download, verify it against the pinned or else the published checksum, and rename it into place.
+    Fetch a download, verify it against the pinned or else the published checksum, and rename it into place. Of a file
+    with neither, only the connection to its mirror is verified.
 
     Returns the installed names. A FormulaError names the pillar key or the path, and leaves the existing files unchanged.
     """
     with _os_errors(download["directory"]):
         owners.make(download["directory"])
-        algorithm, wanted = mirror.pin(download) if download["checksum"] else mirror.published(download)
+        algorithm, wanted = "sha256", ""
+        if download["checksum"] or download["sums"]:
+            algorithm, wanted = mirror.pin(download) if download["checksum"] else mirror.published(download)
         with tempfile.TemporaryDirectory(prefix=f"{FETCH}{os.getpid()}-", dir=download["directory"]) as scratch:
             fetched = os.path.join(scratch, os.path.basename(download["source"]))
             mirror.fetch(download, fetched)
             sums = checksums.digests(fetched, algorithm)
-            if sums[algorithm] != wanted:
+            if not wanted:
+                mirror.require_program(download, fetched)
+            elif sums[algorithm] != wanted:
                 raise FormulaError(
                     f"{download['source']}: {algorithm} is {sums[algorithm]}, but {_authority(download)} says {wanted}. "
                     f"Nothing was installed.{_pin_advice(download)}"

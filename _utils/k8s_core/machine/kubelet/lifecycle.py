@@ -1,4 +1,4 @@
-"""Install, change and remove a node's kubelet and kube-proxy. Each function can be repeated after an interruption."""
+"""Install, change and remove a node's kubelet and its other programs. Each function can be repeated after an interruption."""
 
 import glob
 import json
@@ -11,10 +11,10 @@ from typing import get_args
 
 from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.machine.generation import binaries, disk, store
-from k8s_core.machine.kubelet import containerd, layout, pulls, registration
+from k8s_core.machine.kubelet import containerd, flannel, layout, pulls, registration
 from k8s_core.machine.kubelet.layout import HOME, KUBECONFIG
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import KUBELET, PROXY, SHARE
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, SHARE
 from k8s_core.model.config.types import Download
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.node_reports import Update
@@ -133,7 +133,7 @@ def revert(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mappin
     former = files.load(FORMER).get(disk.target(HOME, "live") or "")
     if former and (texts := layout.read(f"generations/{former}")):
         directories = [layout.manifest(texts).get("directory", "/"), *containerd.downloaded(texts).values()]
-        if all(map(os.path.isdir, directories)):
+        if all(map(os.path.isdir, [*directories, flannel.of(texts).get("directory", "/")])):
             store.promote(HOME, former, "good")
     return conclude(job, error, was_ready, timeout_s, keep)
 
@@ -184,6 +184,7 @@ def remove() -> None:
     _withdraw(texts, [*texts])
     if texts:
         containerd.stop_containers()  # those of DaemonSets
+        flannel.remove_bridge()
     if node_schema.RUNTIME_UNIT in texts:
         with suppress(FormulaError):  # a broken runtime must not prevent the removal
             containerd.restart({})
@@ -239,10 +240,13 @@ def delivered(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
 
 def _run(job: Job, name: str, expected: registration.Expectation, timeout_s: float) -> str:
     """Make a generation live, and return why its gate failed, or ""."""
+    had_flannel = any(flannel.of(layout.read(link)) for link in get_args(disk.Link))
     try:
         texts = _activate(name)
     except (FormulaError, OSError) as exc:
         return describe(exc)
+    if flannel.of(texts) or had_flannel:  # the node's pod network comes and goes with its generation
+        expected = "ready" if flannel.of(texts) else "registered"
     release = layout.manifest(texts).get("release", "")
     return registration.wait(layout.node_name(job.minion), layout.units(texts), release, expected, timeout_s)
 
@@ -258,6 +262,9 @@ def _activate(name: str) -> dict[str, str]:
     files.write(layout.ACTIVATING, containerd.UNIT if is_due else "")  # a rollback may leave no file that shows this
     for former in previous:  # before the switch, after which nothing would name these files
         _withdraw(former, [file for file in former if file not in texts])
+    transports = {own["transport"] for own in map(flannel.of, (*previous, texts)) if own}
+    if len(transports) > 1:  # flanneld would leave the tunnels and routes of its former settings
+        flannel.disconnect()
     store.promote(HOME, name)
     changed = {*layout.put(texts)} | {file for former in previous for file in texts if former.get(file) != texts[file]}
     processes.systemctl("daemon-reload")
@@ -299,6 +306,8 @@ def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:
         if unit == PROXY:  # its rules would shadow those of whatever replaces it
             with suppress(FormulaError):
                 run.program([os.path.join(layout.manifest(texts).get("directory", ""), PROXY), "--cleanup"], account=run.ROOT)
+        if unit == FLANNEL and flannel.of(texts):
+            flannel.withdraw()
     # The formula's own containerd keeps its configuration, unless that may have the passwords of registries.
     is_kept = not layout.manifest(texts).get("adopts_runtime") and not any(name.endswith("@hosts.toml") for name in texts)
     for name in names:
@@ -321,4 +330,6 @@ def _stale_releases(manifest: Mapping[str, str], live: Mapping[str, str], keep: 
     directory = manifest["directory"].removesuffix(f"/{manifest['release']}/bin")
     declared = layout.manifest(live).get("release", "")
     kubelets = binaries.stale({"directory": directory, "declared": declared, "homes": [], "keep": keep})
-    return [*kubelets, *containerd.stale_releases(directory, live, keep)]
+    declared = os.path.basename(flannel.of(live).get("directory", "").removesuffix("/bin"))
+    networks = binaries.stale({"directory": f"{directory}/{FLANNEL}", "declared": declared, "homes": [], "keep": keep})
+    return [*kubelets, *networks, *containerd.stale_releases(directory, live, keep)]

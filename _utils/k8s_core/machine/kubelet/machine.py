@@ -9,10 +9,10 @@ from typing import TypedDict
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.generation import binaries, disk, store
-from k8s_core.machine.kubelet import containerd, incumbent, kernel, layout, plugins, surroundings, vitals
+from k8s_core.machine.kubelet import containerd, flannel, incumbent, kernel, layout, plugins, surroundings, vitals
 from k8s_core.machine.probe import installer
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import KUBELET, PROXY
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
 from k8s_core.model.config.types import Download
 from k8s_core.model.formats import systemd
 from k8s_core.model.nodes import handlers, node_health, node_reports
@@ -22,7 +22,6 @@ from k8s_core.model.util.job import Job
 from k8s_core.system import files, https, observations, processes, run, salt_minion
 
 EXEMPTION = "/etc/needrestart/conf.d/kubernetes_node.conf"
-NEEDRESTART = systemd.needrestart([KUBELET, PROXY, containerd.UNIT], "nodes")
 RTF_ADDRCONF = 0x40000
 CRI_DISABLED = re.compile(r"^\s*disabled_plugins\s*=[^\]]*cri\b", re.M)
 
@@ -52,6 +51,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
     units = [*runtime_units, *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
     directories = dict.fromkeys((KUBELET, PROXY), manifests[0].get("directory")) | containerd.downloaded(live)
+    directories[FLANNEL] = flannel.of(live).get("directory")
     binary = processes.of_unit(containerd.UNIT).binary if node_schema.RUNTIME_UNIT in live else None
     running = {node_schema.RUNTIME_UNIT: binary} if binary else {}
     other = "" if installed else processes.of_unit(KUBELET).unit
@@ -82,6 +82,8 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "foreign_options": incumbent.options() if other else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "unprepared": unprepared,
+        "transport": flannel.of(live).get("transport", ""),
+        "other_network": flannel.other_network(),
         "has_plugin_update": plugins.has_update(),
         "downloads": [download["name"] for download in wanted if _needs_fetch(download)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
@@ -125,13 +127,16 @@ def needs(job: Job, question: SurveyRequest) -> Needs:
     is_left_alone = layout.has_kubelet_files() and plugins.untrusted()  # a node that works with another account's plugins
     has_plugins = is_debian and (is_own or (plugins.is_due() and not is_left_alone))
     tools = {"nftables": "nft"} | ({"curl": "curl"} if is_own or question.get("adopts_runtime") else {})  # by package
+    units = [KUBELET, PROXY, containerd.UNIT]
+    if question.get("flanneld"):  # it exits without iptables, even if it writes its rules with nft
+        tools, units = tools | {"iproute2": "ip", "iptables": "iptables"}, [*units, FLANNEL]
     return {
         "containerd": is_own,
         "plugins": has_plugins,
         "packages": [package for package, tool in tools.items() if not shutil.which(tool)],
         "modules": [*kernel.NEEDED_MODULES],
         "sysctls": kernel.wanted(question["ipv6"]),
-        "needrestart": NEEDRESTART if os.path.isdir(os.path.dirname(os.path.dirname(EXEMPTION))) else "",
+        "needrestart": systemd.needrestart(units, "nodes") if os.path.isdir(os.path.dirname(os.path.dirname(EXEMPTION))) else "",
         "exposed": layout.exposed(),
         "error": plugins.untrusted() if has_plugins else "",
     }

@@ -8,6 +8,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import node_schema
+from k8s_core.model.config.node_schema import FLANNEL
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.util import clock, net
 from k8s_core.system import processes
@@ -15,6 +16,7 @@ from k8s_core.system.waiting import Deadline
 
 WINDOW_S = 5  # in which a kubelet posts its first status, and a kube-proxy with a bad configuration exits
 MAX_RESTARTS = 3  # kube-proxy may exit once, while the kubelet writes its kubeconfig
+NO_RANGE = "its Node has no pod range. Check the controller manager, and that cluster:pod_cidr has room"
 # ``registered`` allows a node to be NotReady for want of a pod network, and ``connected`` for any reason.
 Expectation = Literal["ready", "registered", "connected"]
 
@@ -22,19 +24,23 @@ Expectation = Literal["ready", "registered", "connected"]
 def wait(name: str, units: Sequence[str], release: str, expected: Expectation, timeout_s: float) -> str:
     """Return why the node is not as expected after the restart of its units; "" once it has been so for a moment."""
     deadline, window, pids = Deadline(timeout_s), Deadline(WINDOW_S), list[int]()
+    excused = dict.fromkeys(units, 0)
     for _ in deadline.later(2 * WINDOW_S).attempts(0.5):  # a node that is ready at the deadline may complete its window
         running = {unit: processes.of_unit(unit) for unit in units}
-        if crashing := [unit for unit, process in running.items() if process.restarts >= MAX_RESTARTS]:
-            return with_log(f"{crashing[0]} keeps exiting", crashing[0])
         previous, pids = pids, [process.pid for process in running.values()]
         problem = _problem(name, running, release, expected)
+        if problem == NO_RANGE:  # flanneld exits until the controller manager has assigned one
+            excused[FLANNEL] = running[FLANNEL].restarts
+        if crashing := [unit for unit, process in running.items() if process.restarts - excused[unit] >= MAX_RESTARTS]:
+            return with_log(f"{crashing[0]} keeps exiting", crashing[0])
         if problem or pids != previous:
             window.restart()
         elif window.is_over():
             return ""
         if problem and deadline.is_over():
             break
-    return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", node_schema.KUBELET)
+    unit = FLANNEL if problem.startswith(FLANNEL) else node_schema.KUBELET
+    return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", unit)
 
 
 def with_log(text: str, unit: str) -> str:
@@ -44,7 +50,7 @@ def with_log(text: str, unit: str) -> str:
 
 def _problem(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> str:
     for unit, process in running.items():
-        if process.state != "active":
+        if process.state != "active" and unit != FLANNEL:  # that one waits for the Node, whose faults come first
             return f"{unit} is {process.state}"
     try:
         node = node_reports.summarize(_get(f"/api/v1/nodes/{name}"))
@@ -57,6 +63,8 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
         return "the kubelet has not renewed its lease since it started"
     if release and node["release"] != release:
         return f"its Node has the release {node['release'] or '(none reported)'}"
+    if FLANNEL in running and running[FLANNEL].state != "active" and expected != "connected":
+        return f"{FLANNEL} is {running[FLANNEL].state}" if node["pod_ranges"] else NO_RANGE
     is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
     return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
 

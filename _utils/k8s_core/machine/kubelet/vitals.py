@@ -6,10 +6,10 @@ import shutil
 import socket
 
 from k8s_core.errors import FormulaError, describe, suppress
-from k8s_core.machine.kubelet import bridge, containerd, layout, pod_rules, proxy, registration, surroundings
+from k8s_core.machine.kubelet import bridge, containerd, flannel, layout, pod_rules, proxy, registration, surroundings
 from k8s_core.machine.probe import installer
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import KUBELET, PROXY
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.node_health import POD_RULES, RUNTIME
 from k8s_core.model.nodes.node_reports import Host, Vitals
@@ -23,7 +23,7 @@ STEADY_S = 30  # for which a unit has to run until its restarts no longer count
 def report(job: Job) -> Vitals:
     ranges = sorted({text for own in bridge.ranges().values() for text in own})
     facts = surroundings.facts(job)
-    exits = sum(processes.of_unit(name).restarts for name in (KUBELET, PROXY, containerd.UNIT))
+    exits = sum(processes.of_unit(name).restarts for name in (KUBELET, PROXY, FLANNEL, containerd.UNIT))
     return {
         "boot_id": boot_id(),
         "checks": checks(facts),
@@ -42,6 +42,8 @@ def checks(facts: Host) -> dict[str, str]:
     results = {KUBELET: _unit_error(KUBELET), RUNTIME: _runtime_error(), **node_health.of_host(facts)}
     with suppress(FormulaError):  # a program that lists the rules hangs
         results[POD_RULES] = pod_rules.error()
+    if flannel.of(layout.read("live")):
+        results[FLANNEL] = _unit_error(FLANNEL) or flannel.error()
     unit = processes.of_unit(PROXY)
     has_unit = unit.enabled or unit.pid or os.path.exists(f"{layout.HOME}/live/{PROXY}.service")
     error = (_unit_error(PROXY) or proxy.error(unit.pid)) if has_unit else proxy.error(0)

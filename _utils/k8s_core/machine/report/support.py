@@ -37,7 +37,7 @@ def of_kubelet() -> dict[str, Any]:
     """Collect the journals of a node."""
     secrets = layout.secrets()
     releases = {**versions.of_machine(), node_schema.KUBELET: layout.manifest(layout.read("live")).get("release")}
-    units = node_schema.KUBELET, node_schema.PROXY, "containerd"
+    units = node_schema.KUBELET, node_schema.PROXY, node_schema.FLANNEL, "containerd"
     return _with_journals({"versions": releases, "journals": {}, "missing": []}, units, secrets)
 
 

@@ -67,14 +67,19 @@ def text(pins: Iterable[Pin], title: str) -> str:
 
 def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, str]:
     """Return the digest of a file, and what vouches for it."""
-    is_signed = row["name"] not in ("etcd", *node_schema.RUNTIME_PROGRAMS)
+    is_signed = row["name"] not in ("etcd", node_schema.FLANNEL, *node_schema.RUNTIME_PROGRAMS)
     if cosign and is_signed:
         return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
     if mirror.untrusted(row) and not trust_http:
         raise FormulaError(
-            f"{row['mirror_key']}: {row['sums']} is plain http, so an attacker in the network could replace the checksum. "
-            f"Use https. {UNVERIFIED}"
+            f"{row['mirror_key']}: {row['sums'] or row['source']} is plain http, so an attacker in the network could replace "
+            f"{'the checksum' if row['sums'] else 'it'}. Use https. {UNVERIFIED}"
         )
+    if not row["sums"]:
+        with tempfile.TemporaryDirectory() as scratch:
+            mirror.fetch(row, path := os.path.join(scratch, row["name"]))
+            mirror.require_program(row, path)
+            return f"sha256:{checksums.digests(path)['sha256']}", "not verified, as no checksum is published: the mirror's file"
     algorithm, digest = mirror.published(row)
     why = "its releases have no signature" if row["name"] == "etcd" else "cosign was not used"
     return f"{algorithm}:{digest}", f"not verified, as {why}: published by the mirror"

@@ -204,7 +204,7 @@ def _survey_arguments(
     """Return the question, the other servers and the downloads for nodes that run the same programs."""
     first = next((node.target for node in members if node.target), None)
     default = SurveyRequest(
-        server=workers.default_server(run.config), socket=node_schema.CONTAINERD, ipv6=False, adopts_runtime=False
+        server=workers.default_server(run.config), socket=node_schema.CONTAINERD, ipv6=False, adopts_runtime=False, flanneld=False
     )
     question = first.question if first else default
     if is_brief:

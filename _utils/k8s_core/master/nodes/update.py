@@ -286,7 +286,8 @@ class FetchBinaries(Step):
         if aside.are_many(run, (run.nodes[name] for name in errors)):
             raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
         aside.add_unprepared(run, {name: f"it cannot download its programs: {error}" for name, error in errors.items()})
-        message = f"It failed on {some(errors)}." if errors else "Their checksums are right."
+        is_checked = all(row["checksum"] or row["sums"] for row in used)
+        message = f"It failed on {some(errors)}." if errors else "Their checksums are right." if is_checked else "Downloaded."
         return Result(message, warnings=downloads.unverified(used, run.config["release"]))
 
 

@@ -4,7 +4,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, TypedDict
 
-KUBELET, PROXY = "kubelet", "kube-proxy"
+KUBELET, PROXY, FLANNEL = "kubelet", "kube-proxy", "flanneld"
+NET_CONF, CNI_TEMPLATE, FLANNEL_VARIABLES = "flanneld.json", "flanneld.conflist", "flanneld.env"
+FLANNEL_FILES = ("flanneld.service", "flanneld.sh", NET_CONF, CNI_TEMPLATE)  # defaults of ``files`` only with flannel:managed
 SHARE = "kubernetes_worker"  # the key of the pillar that has a node's files
 MANIFEST = "node.json"  # one of a node's files. It names the release, and shows that rollouts manage this node.
 # The runtime's other files have an @ in their names, which no file of the pillar has. A registry's are HOST@NAME.

@@ -9,7 +9,7 @@ from typing import Any, cast, overload
 from k8s_core.errors import ConfigError
 from k8s_core.model.config import components
 from k8s_core.model.config.advice import notes
-from k8s_core.model.config.derive import certificates, downloads, releases, schedule
+from k8s_core.model.config.derive import certificates, downloads, flannel, releases, schedule
 from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Declared, PkiSettings, Shared
@@ -83,6 +83,8 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
         cfg["pki"]["authorities"]["etcd"]["managed"] = False
     cfg["endpoint"]["host"] = cfg["endpoint"]["host"] or cfg["endpoint"]["address"]
     cfg["backups"]["remotes"] = {name: {} for name in cfg["backups"]["remotes"]}  # keeps credentials out of the result
+    if cfg["flannel"]["managed"] and "kube-proxy-binding" not in cfg["objects"]:
+        cfg["objects"] = flannel.OBJECTS | cfg["objects"]
     cfg["unsaid"] = releases.unsaid(pillar)
 
 

@@ -23,7 +23,7 @@ Override = Literal[
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
     "unmanaged-pods", "drain", "nodes", "node-gate", "last-worker", "displaced-pods", "foreign-nodes", "workloads", "connections",
-    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves",
+    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves", "pod-network",
 ]  # fmt: skip
 # An entry of ``rollout:ignore`` can limit these to some nodes, as CHECK:NODE.
 NODE_OVERRIDES: tuple[Override, ...] = (
@@ -600,6 +600,25 @@ WORKER = section(
 )
 
 
+class Flannel(TypedDict):
+    #: `true`: each declared node runs flanneld as its pod network. Flannel enforces no NetworkPolicy. Beside another pod
+    #: network, this is refused.
+    managed: Annotated[bool, False]
+    release: Annotated[str, values.release, "0.28.11"]  #: The release of flanneld.
+    #: How packets travel between nodes: through a `vxlan` tunnel, or with `host-gw` by plain routes, for which all nodes must be
+    #: in one layer 2 network. A change cannot be rolled out node by node, and is refused with the steps to take.
+    backend: Annotated[Literal["vxlan", "host-gw"], "vxlan"]
+    #: The MTU of pods. Empty: that of the interface with the node's address, less the header of the tunnel. A change also
+    #: reaches the pods that run.
+    mtu: Annotated[int | str, optional(number("bytes", 576, 65535)), ""]
+    #: The base URL of flanneld's downloads, which must serve `/vRELEASE/flanneld-ARCH`. Flannel publishes no checksum, so pin
+    #: `flanneld-RELEASE.ARCH` in `binaries:checksums`.
+    mirror: Annotated[str, values.mirror, "https://github.com/flannel-io/flannel/releases/download"]
+    #: Additional command-line flags of flanneld, written like a component's `settings`. Its unit, net-conf and CNI list are
+    #: `flanneld.service`, `flanneld.json` and `flanneld.conflist` in `worker:files`.
+    flags: Annotated[dict[str, Any], Flags(), {}]
+
+
 class Shared(TypedDict):
     """Holds the keys that have the same type in every form of the configuration."""
 
@@ -652,6 +671,9 @@ class Shared(TypedDict):
     #: Named groups of nodes, each with labels, taints, and settings that are merged over `worker`. The nodes that
     #: `worker:on_controllers` adds are in the pool `controllers`.
     pools: Annotated[dict[str, Pool], Table(POOL, node_values.pool), {}]
+    #: Flannel as the pod network of the declared nodes (docs/pod-network.md). A change restarts flanneld and the kubelets, and
+    #: pods keep running.
+    flannel: Flannel
     #: Kubernetes objects that the formula maintains in the cluster by server-side apply, each under a name that you choose.
     #: Fields that you do not declare are left alone, but declare a list with all its items. If you set an entry to `null`, the
     #: formula stops maintaining the object, but does not delete it.

@@ -92,7 +92,7 @@ class Download(InJob):
     name: str
     directory: str
     source: str
-    sums: str  # URL of the published checksum
+    sums: str  # URL of the published checksum; "" if there is none
     checksum: str  # pinned; "" for the published one
     checksum_key: str  # a pillar key for messages, like mirror_key and directory_key
     mirror_key: str

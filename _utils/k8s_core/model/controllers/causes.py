@@ -77,6 +77,7 @@ class Cause(str, enum.Enum):
     NODE_ROLLED_BACK = "NodeChangeRolledBack"
     NODE_SKEW = "NodeVersionSkew"
     NODE_CORDONED = "NodeLeftCordoned"
+    FLANNEL = "FlannelDown"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
     CERTIFICATE = "CertificateExpiring"
@@ -229,6 +230,7 @@ TABLE = {
     Cause.NODE_TAINTED: Advice("The node is tainted until a rollout has started a pod there:", RUN + "deploy", NO_PODS),
     Cause.SANDBOX: Advice("", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS),
     Cause.PROXY: Advice("Services may fail on this node:", JOURNAL, NO_PODS),
+    Cause.FLANNEL: Advice("Pods on this node may lose their network:", JOURNAL, NO_PODS),
     Cause.NODE_POD_RULES: Advice("", RUN + "reboot {node}", NO_PODS),
     Cause.NODE_UNREACHABLE: Advice(
         "", "salt {node} cmd.run 'ss -ltn; nft list ruleset | grep -B 8 -wE \"drop|reject\"'", NO_PODS

@@ -79,6 +79,7 @@ class Target:
     def question(self) -> SurveyRequest:
         """Return the declared settings that the node needs to respond to the survey."""
         manifest = json.loads(self.texts[node_schema.MANIFEST])
+        manifest[node_schema.FLANNEL] = node_schema.FLANNEL in manifest
         return cast(SurveyRequest, {key: manifest[key] for key in SurveyRequest.__annotations__})
 
     @property

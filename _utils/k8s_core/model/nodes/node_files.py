@@ -10,6 +10,7 @@ from k8s_core.model.config import masking, node_schema
 from k8s_core.model.config.derive import election
 
 HIDDEN, NOT_SHOWN = "(not shown)", "changed (may be secret, not shown)"
+SHOWN = (node_schema.RUNTIME_UNIT, node_schema.RUNTIME_PROXY, node_schema.FLANNEL_VARIABLES, *node_schema.FLANNEL_FILES)
 TOML_PAIR = re.compile(r' *"?([\w.-]+)"? += +(.*)')
 TOML_TABLE = re.compile(r' *\[["\']?[a-z_]+["\']?(\..*)?\]')
 PUBLIC_TOML_KEY = re.compile(
@@ -32,9 +33,9 @@ def public(name: str, text: str) -> str:
         )
     elif name == node_schema.RUNTIME_CONFIG or name.endswith("@hosts.toml"):
         text = "\n".join(filter(None, map(_toml_line, text.splitlines())))
-    elif name in (f"{node_schema.KUBELET}.service", f"{node_schema.PROXY}.service"):
+    elif name in (f"{program}.service" for program in (node_schema.KUBELET, node_schema.PROXY, node_schema.FLANNEL)):
         text = re.sub(r"(?m)^ *#.*\n|(?<=--manifest-url)(?:.*\\\n)*.*", "", PRIVATE_UNIT_OPTION.sub(rf"\1={HIDDEN}", text))
-    elif name not in (node_schema.RUNTIME_UNIT, node_schema.RUNTIME_PROXY):  # a login in a URL is masked below
+    elif name not in SHOWN:  # a login in a URL is masked below
         text = "\n".join(f"server: {server}" for server in node_schema.SERVER.findall(text))
     return str(masking.redact(text, ()))
 

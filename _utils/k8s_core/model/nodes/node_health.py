@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import KUBELET, PROXY
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.nodes.node_reports import Host, Machine, NodeObject
@@ -25,6 +25,8 @@ OF_OBJECT = (READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED)
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 NO_TABLE = "the nftables table of kube-proxy is gone, as after `nft flush ruleset`"
+NO_MASQUERADING = "the nftables table of flanneld is gone, as after `nft flush ruleset`, so pods reach nothing outside"
+NO_CNI_LIST = "the CNI list of flanneld is gone, so no pod can start"
 SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
 Results = Mapping[str, str]  # an error, or "" for a pass, by the name of a check
 
@@ -66,6 +68,7 @@ CHECKS = {  # causes come before their symptoms
     KUBELET: NodeCheck(Impact.DOWN, Cause.KUBELET, KUBELET, (RUNTIME,)),
     ADDRESS: NodeCheck(Impact.CUT_OFF, Cause.NODE_ADDRESS, cure=Cure.UPDATE),
     FORWARDING: NodeCheck(Impact.CUT_OFF, Cause.NODE_FORWARDING, cure=Cure.DEPLOY),
+    FLANNEL: NodeCheck(Impact.UNFIT, Cause.FLANNEL, FLANNEL, (KUBELET, RUNTIME)),
     READY: NodeCheck(Impact.CUT_OFF, Cause.NODE_NOT_READY, needs=(KUBELET, RUNTIME)),
     NETWORK: NodeCheck(Impact.CUT_OFF, Cause.NO_POD_NETWORK, needs=RUNNING),
     PROXY: NodeCheck(Impact.UNFIT, Cause.PROXY, PROXY, (KUBELET, RUNTIME)),
@@ -114,7 +117,7 @@ def stopped(unit: str) -> str:
 def unit_to_restart(name: str, error: str) -> str:
     """Return the unit whose restart cures an error of a check; "" if a restart is not known to help."""
     unit = CHECKS[name].subject
-    return unit if error in (stopped(unit), NO_TABLE) else ""
+    return unit if error in (stopped(unit), NO_TABLE, NO_MASQUERADING, NO_CNI_LIST) else ""
 
 
 def is_mended_by_deploy(name: str, error: str, is_updated: bool) -> bool:

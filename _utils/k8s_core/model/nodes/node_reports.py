@@ -39,6 +39,7 @@ class SurveyRequest(TypedDict):
     socket: str  # of the container runtime
     ipv6: bool  # pods have IPv6 addresses
     adopts_runtime: bool  # the formula also manages a containerd that was there before
+    flanneld: bool  # the formula runs it. Without it, the MANIFEST lacks this field
 
 
 class Runtime(TypedDict):
@@ -56,7 +57,7 @@ class Vitals(TypedDict):
     checks: dict[str, str]  # an error or "" for each check of ``node_health`` that the machine makes
     sandbox_image: str  # "" if it is not known
     pod_ranges: list[str]  # that its pod network has set up
-    exits: int  # how often systemd has restarted kubelet, kube-proxy and containerd since they were started
+    exits: int  # how often systemd has restarted kubelet, kube-proxy, flanneld and containerd since they were started
 
 
 class Host(TypedDict):
@@ -100,6 +101,8 @@ class Machine(Host):
     foreign_options: dict[str, list[str]]  # by file, what its unit sets. Variables are named as $NAME, and no value is shown
     static_pods: list[str]  # the manifests that it runs
     unprepared: list[str]  # what ``runtime.sls`` would change
+    transport: str  # the settings that the formula's flanneld must share with the other nodes; "" without it
+    other_network: list[str]  # the CNI lists and the bridge of pod networks that are not the formula's
     has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate
     downloads: list[str]  # programs that are to be fetched
     releases: list[str]  # of the live and the good generation

@@ -94,7 +94,7 @@ def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any], members: Sequ
     """Yield the notes on the settings that ``members`` share. ``pool`` is their pool as it is written, or empty."""
     files, arguments = workers.filled(cfg, [own["files"], own["flags"]], NAME, ADDRESS, net.url(ADDRESS, 6443))
     documents = {name: _document(name, files[name]) for name in HEADERS if name in files}
-    of_files = [*_unread(own), *(note for name in documents for note in _content(name, files[name], documents[name]))]
+    of_files = [*_unread(cfg, own), *(note for name in documents for note in _content(name, files[name], documents[name]))]
     yield from ((("files", *path), text) for path, text in of_files)
     documents = {name: document for name, document in documents.items() if isinstance(document, Mapping)}
     sources = {(KUBELET, *field): flag for flag in arguments if (field := _field_of(flag))}
@@ -150,7 +150,7 @@ def _is_source(content: object) -> bool:
     return isinstance(content, str) and bool(re.fullmatch(r"(salt|file)://\S+", content.strip()))
 
 
-def _unread(own: NodeSettings) -> Notes:
+def _unread(cfg: Shared, own: NodeSettings) -> Notes:
     """Yield a note for each file that will not be read as intended. Other unknown files get none, as a pod may use them."""
     files, everything = own["files"], json.dumps(own)
     if PROXY not in files and f"/etc/kubernetes/{PROXY}" in str(files.get("kube-proxy.service")):
@@ -158,7 +158,7 @@ def _unread(own: NodeSettings) -> Notes:
     for name, content in files.items():
         if _is_source(content):
             yield (name,), "is the file's content, not its source. Read a file with Jinja's import_text or import_yaml."
-        elif name in HEADERS:
+        elif name in HEADERS or (cfg["flannel"]["managed"] and name in node_schema.FLANNEL_FILES):
             continue
         elif isinstance(content, dict) and {*content} & {*fields.SOURCES} and {*content} <= {*fields.SOURCES, "mode", "reload"}:
             yield (name,), f"would be written as YAML with the key {next(iter(content))}. {fields.SOURCE_ADVICE}"

@@ -5,8 +5,9 @@ from collections.abc import Callable
 from typing import Literal
 
 from k8s_core.model.config import sections
-from k8s_core.model.config.derive import runtime, workers
+from k8s_core.model.config.derive import flannel, runtime, workers
 from k8s_core.model.config.derive.releases import unsupported
+from k8s_core.model.config.node_schema import FLANNEL
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Component, Components, ControllerConfig, Download, Releases
@@ -14,7 +15,7 @@ from k8s_core.model.util import messages
 
 ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
 CONTAINERD_TOOLS = ("containerd", "containerd-shim-runc-v2", "ctr")
-RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|runc-\d[\w.+-]+\.[a-z]\w+")  # as pins name them
+RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|(runc|flanneld)-\d[\w.+-]+\.[a-z]\w+")  # as in pins
 
 
 def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
@@ -31,7 +32,19 @@ def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "") -> list[Downl
     settings, key = workers.settings(cfg, pool), f"{PILLAR}:worker:release_dir"
     result = [_binary(own, arch, None, name) for name in workers.programs(settings)]
     result += [_runtime(own, arch, pool, name) for name in runtime.releases(settings)]
+    result += [_flannel(own, arch)] if cfg["flannel"]["managed"] else []
     return [{**row, "directory_key": key, "homes": [], "links": {}} for row in result]
+
+
+def _flannel(cfg: Shared, arch: str) -> Download:
+    """Return the download of flanneld, for which no checksum is published."""
+    release = cfg["flannel"]["release"]
+    return {
+        **_row(cfg, arch, None, "binaries", FLANNEL, f"{FLANNEL}-{release}.{arch}", ""),
+        "source": f"{cfg['flannel']['mirror']}/v{release}/{FLANNEL}-{arch}",
+        "directory": flannel.directory(cfg),
+        "mirror_key": f"{flannel.KEY}:mirror",
+    }
 
 
 def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
@@ -69,9 +82,10 @@ def unverified(fetched: list[Download], release: str) -> list[str]:
     unpinned = dict.fromkeys(row["name"] for row in fetched if not row["checksum"] and not row["source"].startswith("salt://"))
     if not unpinned:
         return []
+    remark = " Flannel publishes none, so only the connection to its mirror vouches for flanneld." if FLANNEL in unpinned else ""
     return [
-        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so the mirror's checksums are trusted. Pin them on the "
-        f"master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {release}`"
+        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so the mirror's checksums are trusted.{remark} Pin them on "
+        f"the master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {release}`"
     ]
 
 

@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 import yaml
 
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import election, runtime
+from k8s_core.model.config.derive import election, flannel, runtime
 from k8s_core.model.config.grammar import flags
-from k8s_core.model.config.node_schema import KUBELET, PROXY, Marks
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, Marks
 from k8s_core.model.config.parse import fields, placeholders
 from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import NodeSettings, Shared
@@ -152,8 +152,10 @@ def filled(cfg: Shared, value: Any, name: str, address: str, url: str) -> Any:
 
 
 def texts(cfg: Shared, name: str, address: str, url: str) -> dict[str, str]:
-    """Return the files of a worker that is set up by hand, by name."""
-    return _rendered(*filled(cfg, [cfg["worker"]["files"], cfg["worker"]["flags"]], name, address, url))
+    """Return the files of a worker that is set up by hand, by name. Only declared nodes get the formula's flanneld."""
+    excluded = node_schema.FLANNEL_FILES if cfg["flannel"]["managed"] else ()
+    files = {file: content for file, content in cfg["worker"]["files"].items() if file not in excluded}
+    return _rendered(*filled(cfg, [files, cfg["worker"]["flags"]], name, address, url))
 
 
 def _rendered(files: Mapping[str, Any], arguments: Mapping[str, Any]) -> dict[str, str]:
@@ -162,10 +164,15 @@ def _rendered(files: Mapping[str, Any], arguments: Mapping[str, Any]) -> dict[st
         name: encoding.plain(content) if isinstance(content, str) else _render(_Document(name, repr(content), content))
         for name, content in files.items()
     }
-    if arguments and "kubelet.service" in result:  # of two flags with one name, the kubelet takes the last
-        lines = "".join(f" \\\n  {systemd.command([_flag(name, value)])}" for name, value in sorted(arguments.items()))
-        result["kubelet.service"] = node_schema.COMMAND.sub(lambda match: match[0].rstrip() + lines, result["kubelet.service"])
+    if arguments and "kubelet.service" in result:
+        result["kubelet.service"] = _with_flags(result["kubelet.service"], arguments)
     return result
+
+
+def _with_flags(unit: str, arguments: Mapping[str, Any]) -> str:
+    """Return a unit with flags appended to its command. Of two flags with one name, the programs take the last."""
+    lines = "".join(f" \\\n  {systemd.command([_flag(name, value)])}" for name, value in sorted(arguments.items()))
+    return node_schema.COMMAND.sub(lambda match: match[0].rstrip() + lines, unit)
 
 
 def _flag(name: str, value: Any) -> str:
@@ -200,6 +207,10 @@ def generation(cfg: Config, node: DeclaredNode, release: str, secrets: runtime.S
         files["kubelet.yaml"] = {**kubelet, "registerWithTaints": taints}
         if gets_reservation(node, own, kubelet):
             files["kubelet.yaml"]["systemReserved"] = RESERVED
+    if cfg["flannel"]["managed"]:
+        unit = command(FLANNEL).sub(f"ExecStart={flannel.directory(cfg)}/{FLANNEL}", files[f"{FLANNEL}.service"])
+        unit = _with_flags(unit, filled(cfg, flannel.arguments(cfg, node.addresses), node.name, node.address, url))
+        files |= {f"{FLANNEL}.service": unit, **flannel.texts(cfg, files, node.name)}
     result = _rendered(files, arguments | ({"node-ip": node.addresses} if node.addresses[1:] else {}))
     for program in programs(own):
         result[f"{program}.service"] = command(program).sub(f"ExecStart={directory}/{program}", result[f"{program}.service"])
@@ -214,6 +225,8 @@ def generation(cfg: Config, node: DeclaredNode, release: str, secrets: runtime.S
         "runtime": runtime.directories(cfg, own),
         "adopts_runtime": own["runtime"]["adopt"],
     }
+    if cfg["flannel"]["managed"]:
+        manifest[FLANNEL] = {"directory": flannel.directory(cfg), "transport": flannel.transport(cfg, own)}
     own = own.copy()
     own["containerd"] = filled(cfg, own["containerd"], node.name, node.address, server(cfg, node.minion))
     return {**result, **runtime.texts(cfg, own, secrets, url), node_schema.MANIFEST: json.dumps(manifest) + "\n"}

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from k8s_core.model.config import node_schema, sections
-from k8s_core.model.config.derive import runtime, workers
+from k8s_core.model.config.derive import flannel, runtime, workers
 from k8s_core.model.config.derive.workers import CONTROLLERS, DeclaredNode
 from k8s_core.model.config.grammar import values
 from k8s_core.model.config.grammar.kinds import Path
@@ -54,10 +54,22 @@ def errors(cfg: Shared) -> Iterator[str]:
         yield from _repeated(f"{PILLAR}:pools:{pool}", content["taints"])
     if any(node.is_controller for node in members.values()):
         yield from _collisions(cfg)
+    if cfg["flannel"]["managed"]:
+        yield from (*flannel.errors(cfg), *_without_tunnel_address(cfg, members.values()))
+
+
+def _without_tunnel_address(cfg: Shared, members: Collection[DeclaredNode]) -> Iterator[str]:
+    """Yield an error for each node that lacks an address of an IP family of the pods. Flannel carries each in its own."""
+    for node in members:
+        for version in flannel.ranges(cfg).keys() - flannel.by_version(node.addresses).keys():
+            entry = workers.written_entry(node, address=[node.address, "ADDRESS"]) if node.minion not in cfg["workers"] else ""
+            advice = f"Write `{entry}`" if entry else f"Write both as a list: [{node.address}, ADDRESS]"
+            yield f"{PILLAR}:workers:{node.minion}: Flannel needs its IPv{version} address, as pods have that family. {advice}."
 
 
 def _of_settings(cfg: Shared, own: NodeSettings, has_nodes: bool) -> list[tuple[Path, str]]:
-    return [*_flags(own), *runtime.errors(own), *(_files(own) if has_nodes else ()), *_unmerged(cfg["worker"], own)]
+    result = [*_flags(own), *runtime.errors(own), *(_files(cfg, own) if has_nodes else ()), *_unmerged(cfg["worker"], own)]
+    return [*result, *flannel.errors_of_settings(cfg, own)] if cfg["flannel"]["managed"] else result
 
 
 def _rename_advice(node: DeclaredNode, is_listed: bool, taken: Collection[str]) -> str:
@@ -99,14 +111,15 @@ def _flags(own: NodeSettings) -> Iterator[tuple[Path, str]]:
     return ((("flags", flag), f"the formula sets this. {advice}.") for flag, advice in OWN_FLAGS.items() if flag in own["flags"])
 
 
-def _files(own: NodeSettings) -> Iterator[tuple[Path, str]]:
+def _files(cfg: Shared, own: NodeSettings) -> Iterator[tuple[Path, str]]:
     files = own["files"]
     for name in ("kubelet.service", "kubelet.yaml", "bootstrap.kubeconfig"):
         if name not in files:
             yield ("files", name), "declared nodes need this file. Remove the null."
     for name in (name for name in (node_schema.MANIFEST, node_schema.RUNTIME_CONFIG) if name in files):
         yield ("files", name), f"the formula writes this file. containerd's configuration is {PILLAR}:worker:containerd."
-    for program in workers.programs(own):
+    has_flannel = cfg["flannel"]["managed"] and f"{node_schema.FLANNEL}.service" in files
+    for program in [*workers.programs(own), *([node_schema.FLANNEL] if has_flannel else [])]:
         if not workers.command(program).search(str(files[f"{program}.service"])):
             error = f"needs a line that begins with `ExecStart={program}`, where the release's path goes."
             yield ("files", f"{program}.service"), error

@@ -1,0 +1,95 @@
+"""Check and delete what the formula's flanneld sets up on a node. It deletes nothing itself, so its restart drops no packet."""
+
+import glob
+import json
+import os
+import re
+import shutil
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.machine.kubelet import bridge, layout
+from k8s_core.model.config import node_schema
+from k8s_core.model.config.node_schema import FLANNEL
+from k8s_core.model.nodes.node_health import NO_CNI_LIST, NO_MASQUERADING
+from k8s_core.system import files, processes, run
+
+# flanneld.sh has these paths, too.
+LISTS, STATE, BRIDGE = "/etc/cni/net.d", "/run/flannel", "cni0"
+CNI_LIST, LEASES = f"{LISTS}/10-flanneld.conflist", f"{STATE}/leases"
+TABLES = {"NETWORK": "ip flannel-ipv4", "IPV6_NETWORK": "ip6 flannel-ipv6"}  # by the variable that has their range
+
+
+def of(texts: Mapping[str, str]) -> dict[str, str]:
+    """Return the ``directory`` and the ``transport`` of a generation's flanneld; {} if it has none of the formula."""
+    return dict(layout.manifest(texts).get(FLANNEL, {}))
+
+
+def other_network() -> list[str]:
+    """Return the CNI lists of other pod networks, and the bridge if another pod network has left it."""
+    lists = [path for ending in ("conf", "conflist", "json") for path in glob.glob(f"{LISTS}/*.{ending}") if path != CNI_LIST]
+    is_left = os.path.exists(f"/sys/class/net/{BRIDGE}") and not os.path.isdir(LEASES)
+    return [*sorted(lists), *([BRIDGE] if is_left else [])]
+
+
+def error() -> str:
+    """Return what a running flanneld has lost since its start, or "". It looks after neither its CNI list nor nftables."""
+    if not os.path.exists(CNI_LIST):
+        return NO_CNI_LIST
+    if first := [path for path in other_network() if path.startswith(LISTS) and path < CNI_LIST]:
+        return f"new pods get the network in {first[0]}, and not that of flanneld. Remove that file, and what has written it"
+    variables = _variables()
+    if variables.get("IPMASQ") == "true" and re.search(
+        r'(?i)"EnableNFTables": true', files.text(layout.place(node_schema.NET_CONF))
+    ):
+        with suppress(FormulaError):
+            chains = run.output(run.program(["nft", "list", "chains"]))
+            if any(name in variables and not re.search(rf"{table} {{\s+chain", chains) for name, table in TABLES.items()):
+                return NO_MASQUERADING
+    return ""
+
+
+def _variables() -> dict[str, str]:
+    return dict(re.findall(r"^FLANNEL_(\w+)=(\S+)", files.text(bridge.FLANNEL), re.M))
+
+
+def _ip(*arguments: str) -> list[dict[str, Any]]:
+    return [entry for entry in json.loads(run.program(["ip", "-json", *arguments]).stdout.strip() or "[]") if entry]
+
+
+def disconnect() -> None:
+    """Stop flanneld, and delete its tunnels, routes and rules. The pods of this node still reach each other."""
+    processes.systemctl("stop", f"{FLANNEL}.service", check=False)
+    for link in _ip("link", "show", "type", "vxlan"):
+        if re.fullmatch(r"flannel(-v6)?\.\d+", link["ifname"]):
+            run.output(run.program(["ip", "link", "delete", link["ifname"]]))
+    for network in filter(None, map(_variables().get, TABLES)):
+        family = "-6" if ":" in network else "-4"
+        for route in _ip(family, "route", "show", "root", network, "proto", "boot"):
+            if "gateway" in route:
+                run.program(["ip", family, "route", "delete", route["dst"], "via", route["gateway"]])
+    for table in TABLES.values():
+        run.program(["nft", "delete", "table", *table.split()])
+
+
+def withdraw() -> None:
+    """Delete the pod network. The bridge and the leases stay while pods use them, so that a rollback reconnects those."""
+    disconnect()
+    files.remove(CNI_LIST)
+    files.remove(bridge.FLANNEL)
+    if os.path.isdir(LEASES) and not _ip("link", "show", "master", BRIDGE):
+        remove_bridge()
+
+
+def remove_bridge() -> None:
+    """Delete the bridge and the leases of its pods, unless they belong to another pod network."""
+    if os.path.isdir(LEASES) and not os.path.exists(bridge.FLANNEL):
+        run.program(["ip", "link", "delete", BRIDGE])
+        shutil.rmtree(STATE, ignore_errors=True)
+
+
+def refresh() -> None:
+    """Restart the formula's flanneld if it lacks its file. It reads the range of its Node only when it starts."""
+    if of(layout.read("live")) and not os.path.exists(bridge.FLANNEL):
+        processes.restart(FLANNEL)
