@@ -241,6 +241,11 @@ def handler_users(handlers: dict[str, list[str]]) -> dict[str, dict[str, list[st
     return workloads.handler_users(_api(), handlers)
 
 
+def network_installers() -> dict[str, list[str]]:
+    """Internal. On a controller: return the ``names`` of the DaemonSets that write CNI lists, as pod networks do."""
+    return {"names": nodes.network_installers(_api())}
+
+
 def stranded_claims(names: list[str]) -> dict[str, list[str]]:
     """Internal. On a controller: return by node the claims whose volumes no node could reach if these nodes were removed."""
     return nodes.stranded(_api(), names)

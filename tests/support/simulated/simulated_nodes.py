@@ -100,6 +100,10 @@ class Kubelet:
     def files(self):
         return node_reports.fingerprints(self.live | self.edits, True)
 
+    @property
+    def transport(self):
+        return json.loads(self.live.get(node_schema.MANIFEST, "{}")).get(node_schema.FLANNEL, {}).get("transport", "")
+
     def has(self, harm):
         return any(harm in text for text in self.live.values())
 
@@ -259,7 +263,8 @@ class Nodes:
             "handlers": dict.fromkeys(defined_handlers(configuration), handlers.PATH),
             "default_handler": handlers.default(configuration),
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
-            **{"foreign_server": "", "foreign_options": {}, "transport": "", "other_network": []},
+            **{"foreign_server": "", "foreign_options": {}, "other_network": []},
+            "transport": own.transport,
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
@@ -392,6 +397,9 @@ class Nodes:
 
     def test_pod_error(self, _, name, image):
         return {"error": self.cluster.test_pod_error and f"{node_gate.REFUSED}: {self.cluster.test_pod_error}"}
+
+    def network_installers(self, _):
+        return {"names": self.cluster.network_installers}
 
     def unscheduled(self, _, owners):
         return {WORKLOAD: "shop/web-9 is Pending: 0/4 nodes are available: 3 Insufficient cpu"}

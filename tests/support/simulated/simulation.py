@@ -200,6 +200,7 @@ class Cluster:
         self.rebuild_s, self.rebuilt_at = 0, 0  # likewise for replicated storage, which only a site's condition notices
         self.budgets, self.update_s = [], 0  # PodDisruptionBudgets, and how long the update of a node takes
         self.dns, self.test_pod_error, self.denied = simulated_nodes.DNS, "", []  # the last has minions with a denied key
+        self.network_installers = []  # DaemonSets
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()

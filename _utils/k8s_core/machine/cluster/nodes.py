@@ -26,6 +26,19 @@ def listed(api: Instance, names: Collection[str] | None = None, probe: bool = Fa
         return {node["metadata"]["name"]: node_reports.summarize(node) for node in objects if node}
 
 
+def network_installers(api: Instance) -> list[str]:
+    """Return the DaemonSets that mount the nodes' directory of CNI lists. Raises FormulaError."""
+    with Client(api, TRIES) as client:
+        return [
+            f"{entry['metadata']['namespace']}/{entry['metadata']['name']}"
+            for entry in client.items("/apis/apps/v1/daemonsets")
+            if any(
+                (volume.get("hostPath") or {}).get("path", "").rstrip("/") == node_schema.CNI_LISTS
+                for volume in entry["spec"]["template"]["spec"].get("volumes") or ()
+            )
+        ]
+
+
 def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]], obstacles: Mapping[str, str]) -> None:
     """Replace the previous labels and taints of Nodes by the declared ones. Those with ``obstacles`` take no pods."""
     with Client(api, TRIES) as client:

@@ -16,7 +16,7 @@ from k8s_core.model.nodes.node_health import NO_CNI_LIST, NO_MASQUERADING
 from k8s_core.system import files, processes, run
 
 # flanneld.sh has these paths, too.
-LISTS, STATE, BRIDGE = "/etc/cni/net.d", "/run/flannel", "cni0"
+LISTS, STATE, BRIDGE = node_schema.CNI_LISTS, "/run/flannel", "cni0"
 CNI_LIST, LEASES = f"{LISTS}/10-flanneld.conflist", f"{STATE}/leases"
 TABLES = {"NETWORK": "ip flannel-ipv4", "IPV6_NETWORK": "ip6 flannel-ipv6"}  # by the variable that has their range
 

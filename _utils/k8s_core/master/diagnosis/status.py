@@ -17,7 +17,7 @@ from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.engine import hold, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.nodes import endpoint, inventory
+from k8s_core.master.nodes import endpoint, inventory, pod_network
 from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
@@ -185,7 +185,7 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
-        overview["notes"] += node_findings.notes(run.nodes, dns)
+        overview["notes"] += [*node_findings.notes(run.nodes, dns), *pod_network.notes(run)]
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Report, Run, Step
-from k8s_core.master.nodes import aside, changes, inventory, jobs, marking, proxy, removal, update
+from k8s_core.master.nodes import aside, changes, inventory, jobs, marking, pod_network, proxy, removal, update
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.inventory import SurveyNodes
@@ -126,6 +126,7 @@ def _changes(run: Run, excluded: Collection[str]) -> tuple[list[KubeletChange], 
         if not (run.nodes[name].is_skipped or _was_down(run.nodes[name]))
     }
     displaced, errors = update.displaced(run, due), [*removal.rename_errors(run), *proxy.errors(run, due)]
+    errors += pod_network.errors(run, due)
     dropped = update.dropped_runtimes(run, [change for change in due if not ignores(run, "used-runtimes", change.node)])
     advice = f"Declare that runtime in worker:containerd, or remove these pods. {override(run, 'used-runtimes', dropped)}"
     errors += [(name, f"{reason}. {advice}") for name, reason in dropped.items()]

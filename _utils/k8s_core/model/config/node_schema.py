@@ -17,6 +17,7 @@ RUNTIME_PATHS = {
     RUNTIME_PROXY: "/etc/containerd/kubernetes.env",
 }
 EDITED = ".edited"  # the suffix of the copy of a file that was edited on a node, and then replaced
+CNI_LISTS = "/etc/cni/net.d"
 REGISTRIES = "/etc/containerd/certs.d"
 RUNTIME_PROGRAMS = ("containerd", "runc")  # the formula can download these
 COMMAND = re.compile(r"^ExecStart=(?=\S)((?:.*\\\n)*.*)", re.M)  # in a unit

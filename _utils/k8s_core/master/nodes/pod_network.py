@@ -1,0 +1,118 @@
+"""This module refuses the changes of Flannel that cannot be rolled out node by node, each with the steps that lead there."""
+
+import shlex
+from collections.abc import Iterator, Sequence
+
+from k8s_core.master.engine.step import Run
+from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes.changes import KubeletChange
+from k8s_core.master.nodes.wording import some
+from k8s_core.model.config.derive import flannel
+from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
+from k8s_core.model.runs.request import command
+
+KEY, GUIDE = f"{flannel.KEY}:managed", "docs/pod-network.md"
+OVERRIDE = "pod-network"
+Errors = Iterator[tuple[str, str]]
+
+
+def errors(run: Run, changes: Sequence[KubeletChange]) -> Errors:
+    """Yield the name and the error of each node that these changes would cut off, or give a second pod network."""
+    wanted = flannel.transport(run.config, run.config["worker"])
+    members = [change.node for change in changes if _transport(change.node) != wanted]
+    is_allowed = OVERRIDE in run.config["rollout"]["ignore"]
+    if wanted and (lacking := [node for node in members if _lacks_range(run, node)]):
+        yield from _of_ranges(run, lacking)
+    elif not is_allowed and (not wanted or len(run.nodes.nodes) > 1):
+        yield from _of_transport(run, [node for node in members if _transport(node)], wanted)
+    if wanted and (joining := [node for node in members if not _transport(node)]):
+        yield from _of_other_network(run, joining, is_allowed)
+
+
+def notes(run: Run) -> Iterator[str]:
+    """Yield a note about the Nodes that get no flanneld, although it is the cluster's pod network."""
+    if run.config["flannel"]["managed"] and (names := _undeclared(run.nodes, is_ready=False)):
+        yield f"{some(names)}: has no pod network, as only the nodes in `workers` get flanneld. Declare it there ({GUIDE})."
+
+
+def _transport(node: Node) -> str:
+    return node.machine["transport"] if node.machine else ""
+
+
+def _undeclared(nodes: Inventory, is_ready: bool) -> list[str]:
+    return [node.name for node in nodes.of(NodeKind.MANUAL, NodeKind.FOREIGN) if node.reports and node.is_ready is is_ready]
+
+
+def _deploy(run: Run, *checks: str) -> str:
+    ignore = ",".join(dict.fromkeys([*run.config["rollout"]["ignore"], *checks]))
+    return command(run.request, "deploy", ignore=ignore, skip=",".join(run.request.skip))
+
+
+def _with_steps(members: Sequence[Node], text: str, *steps: str) -> Errors:
+    lines = [text, *(f"  {number}. {step}" for number, step in enumerate(filter(None, steps), 1))]
+    return ((node.name, "\n".join(lines)) for node in members)
+
+
+def _lacks_range(run: Run, node: Node) -> bool:
+    """Tell whether a Node was registered before pods got one of their IP families. The ranges of a Node never change."""
+    assigned = flannel.by_version(node.api["pod_ranges"]) if node.api else {}
+    return bool(assigned and flannel.ranges(run.config).keys() - assigned.keys())
+
+
+def _of_ranges(run: Run, members: Sequence[Node]) -> Errors:
+    return _with_steps(
+        members,
+        "flanneld needs a pod range of each IP family, and a Node gets its ranges only when it registers. Revert "
+        "cluster:pod_cidr, or register the Nodes again. That deletes all their pods, so do it in a maintenance window:",
+        f"kubectl delete node {' '.join(node.name for node in members)}",
+        _deploy(run, OVERRIDE, "node-gate"),
+        command(run.request, "status"),
+    )
+
+
+def _of_transport(run: Run, members: Sequence[Node], wanted: str) -> Errors:
+    if not wanted:
+        return _with_steps(
+            members,
+            f"{KEY} is off, but flanneld runs here, and all pods would lose their network. Turn it on again, or replace Flannel "
+            "in a maintenance window:",
+            _deploy(run, OVERRIDE, "node-gate"),
+            "Install the other pod network (docs/add-ons.md).",
+            f"Recreate all pods that do not use the host's network ({GUIDE}).",
+        )
+    present = "; ".join(sorted({*map(_transport, members)}))
+    return _with_steps(
+        members,
+        f"Flannel would change from ({present}) to ({wanted}). Pods on a changed node cannot reach those on the others, so this "
+        "cannot be rolled out node by node. Revert the pillar, or change all nodes in a maintenance window. Pods keep running:",
+        _deploy(run, OVERRIDE, "node-gate"),
+        command(run.request, "status"),
+    )
+
+
+def _of_other_network(run: Run, joining: Sequence[Node], is_allowed: bool) -> Errors:
+    """Refuse a second pod network. What a machine has is certain. The cluster is asked only until some node runs flanneld."""
+    traces = {node: node.machine["other_network"] for node in joining if node.machine and node.machine["other_network"]}
+    is_first = not (is_allowed or run.nodes.listing_error or any(map(_transport, run.nodes)))
+    daemon_sets = jobs.ask(run, "network_installers")["names"] if is_first else []
+    ready = _undeclared(run.nodes, is_ready=True) if is_first else []
+    signs = [*(f"DaemonSet {name}" for name in daemon_sets), *sorted({sign for own in traces.values() for sign in own})]
+    if not (signs := [*signs, *(f"{name} is Ready" for name in ready)]):
+        return iter(())
+    paths = sorted({sign for own in traces.values() for sign in own if sign.startswith("/")})
+    minions, workers = (
+        ",".join(node.minion for node in traces),
+        [node for node in traces if node.id not in run.config["controllers"]],
+    )
+    controllers = [node.minion for node in traces if node not in workers]
+    return _with_steps(
+        joining if daemon_sets or ready else [*traces],
+        f"{KEY} is on, but there is another pod network ({some(signs)}). Remove that key, or replace the network in a maintenance "
+        f"window ({GUIDE}):",
+        f"Uninstall what has installed {some(daemon_sets)}." if daemon_sets else "",
+        f"Declare {some(ready)} in `workers`, as other nodes get no flanneld." if ready else "",
+        f"salt -L {minions} cmd.run {shlex.quote(shlex.join(['rm', '-f', *paths]))}" if paths else "",
+        f"salt -L {','.join(node.minion for node in workers)} system.reboot" if workers else "",
+        f"Reboot {some(controllers)}, one at a time." if controllers else "",
+        _deploy(run),
+    )
