@@ -28,6 +28,7 @@ nav:
       - Production checklist: docs/production.md
       - API endpoint: docs/endpoint.md
       - Workers: docs/workers.md
+      - Pod network: docs/pod-network.md
       - Runtime and registries: docs/runtime.md
       - Add-ons: docs/add-ons.md
       - User access: docs/access.md

@@ -185,6 +185,7 @@ def test_network_returns_after_a_power_cut_without_salt_and_with_a_late_api(clus
     try:
         for node in machines:
             node.kill()
+            network.remove(node.netns)  # links and routes would outlast the machine
         for node in machines:
             node.start()
             node.wait()

@@ -107,8 +107,8 @@ def _of_other_network(run: Run, joining: Sequence[Node], is_allowed: bool) -> Er
     controllers = [node.minion for node in traces if node not in workers]
     return _with_steps(
         joining if daemon_sets or ready else [*traces],
-        f"{KEY} is on, but there is another pod network ({some(signs)}). Remove that key, or replace the network in a maintenance "
-        f"window ({GUIDE}):",
+        f"{KEY} is on, but there is another pod network ({some(signs)}). Remove that key, or replace the network in a "
+        f"maintenance window ({GUIDE}):",
         f"Uninstall what has installed {some(daemon_sets)}." if daemon_sets else "",
         f"Declare {some(ready)} in `workers`, as other nodes get no flanneld." if ready else "",
         f"salt -L {minions} cmd.run {shlex.quote(shlex.join(['rm', '-f', *paths]))}" if paths else "",

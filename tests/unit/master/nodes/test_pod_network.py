@@ -1,0 +1,71 @@
+"""Changes of Flannel that cannot be rolled out node by node are refused, in the simulated cluster."""
+
+import re
+
+import pytest
+
+from tests.support.simulated.kubelets import WORKERS, batches, of_kubelets
+from tests.support.simulated.operator_machine import parse
+from tests.support.simulated.simulation import Machine, address
+
+ON = {"managed": True}
+
+
+def refusal(cluster, **arguments):
+    before, trace = of_kubelets(cluster, "restarts"), cluster.run("deploy", **arguments)
+    assert trace.errors and of_kubelets(cluster, "restarts") == before
+    return trace.text
+
+
+def turn_on(cluster):
+    cluster.declare(flannel=ON)
+    assert cluster.run("deploy").errors == []
+
+
+def test_change_of_flanneld_goes_to_one_node_first(cluster):
+    turn_on(cluster)
+    cluster.declare(flannel={"mtu": 1400})
+    trace = cluster.run("deploy")
+    assert (trace.errors, batches(trace)[0]) == ([], ["w1"])
+
+
+@pytest.mark.parametrize(
+    ("pillar", "transport"),
+    [
+        ({"flannel": {"backend": "host-gw"}}, "host-gw, IPv4"),
+        ({"worker": {"files": {"flanneld.json": {"Backend": {"VNI": 7}}}}}, "vxlan, VNI 7, port 8472, IPv4"),
+        ({"flannel": {"managed": False}}, ""),
+    ],
+)
+def test_change_that_splits_the_network_needs_the_printed_command(cluster, pillar, transport):
+    turn_on(cluster)
+    cluster.declare(**pillar)
+    refusal(cluster, test=True)
+    workflow, arguments = parse(re.search(r"1\. (salt-run .*)", refusal(cluster))[1])
+    cluster.declare(rollout={"ignore": arguments["ignore"]})
+    assert cluster.run(workflow).errors == []
+    assert {of_kubelets(cluster, "transport")[name] for name in WORKERS} == {transport}
+
+
+def test_list_of_another_network_refuses_flannel_even_with_the_override(cluster):
+    cluster.machines["w2"].kubelet.facts["other_network"] = ["/etc/cni/net.d/10-calico.conflist"]
+    cluster.declare(flannel=ON, rollout={"ignore": ["pod-network"]})
+    assert "1. salt -L w2 cmd.run 'rm -f /etc/cni/net.d/10-calico.conflist'\n  2. salt -L w2 system.reboot" in refusal(cluster)
+
+
+def test_daemon_set_of_another_network_refuses_flannel_only_until_it_runs(cluster):
+    cluster.network_installers = ["kube-flannel/kube-flannel-ds"]
+    cluster.declare(flannel=ON)
+    assert "Uninstall what has installed kube-flannel/kube-flannel-ds" in refusal(cluster)
+    cluster.network_installers = []
+    turn_on(cluster)
+    cluster.network_installers, cluster.machines["w5"] = ["istio-system/istio-cni-node"], Machine()
+    cluster.declare(workers={"w5": address("w5")})
+    assert cluster.run("deploy").errors == []
+
+
+def test_ready_node_of_another_installer_refuses_flannel(cluster):
+    cluster.machines["w6"] = Machine(is_minion=False)
+    cluster.kubelets.join_foreign("w6")
+    cluster.declare(flannel=ON)
+    assert "w6 is Ready" in refusal(cluster)
