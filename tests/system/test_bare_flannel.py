@@ -151,6 +151,7 @@ def test_flanneld_that_exits_is_rolled_back_on_the_first_node(cluster):
     output = run(cluster, "deploy", status=1)
     assert re.search(r"worker-1: flanneld keeps exiting. Its log: .*no-such-flag.* It was rolled back\.", output)
     assert (started(cluster), problems(cluster)) == (before, {("worker-1", "NodeChangeRolledBack")})
+    cluster.pillar()
     assert_connected(cluster)
 
 
@@ -185,7 +186,6 @@ def test_network_returns_after_a_power_cut_without_salt_and_with_a_late_api(clus
     try:
         for node in machines:
             node.kill()
-            network.remove(node.netns)  # links and routes would outlast the machine
         for node in machines:
             node.start()
             node.wait()

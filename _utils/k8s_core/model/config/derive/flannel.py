@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from k8s_core.errors import suppress
 from k8s_core.model.config.derive import election
 from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.grammar.kinds import Path
@@ -138,8 +139,6 @@ def errors_of_settings(cfg: Shared, own: NodeSettings) -> Iterator[tuple[Path, s
 
 
 def _is_json_object(document: object) -> bool:
-    try:
-        json.dumps(document, sort_keys=True)
-    except (TypeError, ValueError):  # YAML has dates, and keys of mixed types
-        return False
-    return isinstance(document, Mapping)
+    with suppress(TypeError, ValueError):  # YAML has dates, and keys of mixed types
+        return json.dumps(document, sort_keys=True).startswith("{")
+    return False
