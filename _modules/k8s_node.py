@@ -10,8 +10,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
-from k8s_core.machine.cluster import canary, conditions, eviction, nodes, probes, workloads
-from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, verification, vitals
+from k8s_core.machine.cluster import canary, conditions, eviction, nodes, policies, probes, workloads
+from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, traffic, verification, vitals
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
@@ -24,8 +24,9 @@ from k8s_core.model.nodes.displacement import Limits
 from k8s_core.model.nodes.drain import Floor, RemainingPod
 from k8s_core.model.nodes.node_check import Complaint
 from k8s_core.model.nodes.node_gate import Observation, WorkloadReadiness
-from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest, Update, Vitals
+from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest, Trip, Update, Vitals
 from k8s_core.model.nodes.outlook import Outlook
+from k8s_core.model.nodes.traffic import TrafficOrder
 from k8s_core.model.nodes.waves import WaveOrder
 from k8s_core.system import files, salt_minion, synced
 from k8s_core.system.loader import JOB, __salt__
@@ -63,12 +64,16 @@ def survey(
     Internal. Return the state of this node, or a message if its modules differ from the digests in ``code``.
 
     ``servers`` has the API URL of each node that does not use the URL in ``question``. With ``wait``, the function first waits
-    for a running change to end.
+    for a running change to end. Without, as for the status, it also sends packets from the running pods.
     """
     if not code.items() <= synced.installed(JOB.opts["extension_modules"]).items():
         return "It has another version of the formula's modules."
-    with layout.locked() if wait else contextlib.nullcontext():
-        return machine.survey(JOB, {**question, "server": servers.get(JOB.minion, question["server"])}, downloads)
+    question = {**question, "server": servers.get(JOB.minion, question["server"])}
+    if wait:
+        with layout.locked():
+            return machine.survey(JOB, question, downloads)
+    trips = traffic.of_running_pods(JOB)
+    return machine.survey(JOB, question, downloads) | {"traffic": trips()}
 
 
 def manages_runtime(socket: str) -> bool:
@@ -164,9 +169,23 @@ def renew(expected: dict[str, dict[str, str]], timeout_s: float, servers: dict[s
     return True
 
 
-def health() -> Vitals:
-    """Internal. Return the results of the checks that this node makes itself, and what the test pod needs."""
-    return vitals.report(JOB)
+def health(sends: bool = False) -> Vitals:
+    """
+    Internal. Return the results of the checks that this node makes itself, and what the test pod needs. With ``sends``, it also
+    sends packets from the running pods.
+    """
+    trips = traffic.of_running_pods(JOB) if sends else lambda: None
+    return vitals.report(JOB) | {"traffic": trips()}
+
+
+def send(orders: dict[str, TrafficOrder]) -> list[Trip]:
+    """Internal. Send packets from this node's test pod, as its entry in ``orders`` says, and return what has become of them."""
+    return traffic.of_test_pod(JOB, orders[JOB.minion])
+
+
+def resolve(servers: list[str], names: list[str]) -> dict[str, dict[str, str]]:
+    """Internal. Return by DNS server and name why this machine gets no address for the name; empty if it gets one."""
+    return traffic.lookups(servers, names)
 
 
 def texts() -> dict[str, str]:
@@ -221,9 +240,22 @@ def mark(marks: dict[str, tuple[Marks, Marks]], obstacles: dict[str, str] | None
     return {}
 
 
-def observe(names: list[str], images: dict[str, str], owners: dict[str, list[str]], timeout_s: float) -> dict[str, Observation]:
+def observe(
+    names: list[str], images: dict[str, str], owners: dict[str, list[str]], timeout_s: float, witnesses: list[str] | None = None
+) -> dict[str, Observation]:
     """Internal. On a controller: check what works on these nodes. ``k8s_core.machine.cluster.canary`` has the details."""
-    return canary.observe(_api(), names, images, owners, timeout_s)
+    return canary.observe(_api(), names, images, owners, timeout_s, witnesses)
+
+
+def delete_test_pods() -> dict[str, Any]:
+    """Internal. On a controller: delete the test pods that ``observe`` has left running."""
+    canary.delete_all(_api())
+    return {}
+
+
+def restricted() -> dict[str, list[str]]:
+    """Internal. On a controller: return the namespaces that have network policies."""
+    return {"namespaces": policies.restricted(_api())}
 
 
 def test_pod_error(name: str, image: str) -> dict[str, str]:

@@ -1,11 +1,12 @@
 """Observe nodes through the API for their gate: start a test pod on each, read its log, and list the other pods."""
 
 import time
+import urllib.parse
 from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.clients.apiserver import ApiError, Client, Object
-from k8s_core.machine.cluster import probes, workloads
+from k8s_core.machine.cluster import policies, probes, workloads
 from k8s_core.machine.cluster.nodes import NODES, TRIES, pods_on
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import displacement, drain, node_gate, node_health, node_reports
@@ -15,6 +16,7 @@ from k8s_core.system import observations, waiting
 
 NAMESPACE = f"/api/v1/namespaces/{drain.TEST_NAMESPACE}"
 PAUSE_USER = 65535
+WITNESS_S = 20  # for the test pod of a witness, which must not hold up the node that is being changed
 LIMITS = {"cpu": "500m", "memory": "64Mi"}
 # The first of these that the API admits is taken. A quota demands requests and limits, and with requests of zero the pod fits
 # on a full node. A LimitRange with a minimum refuses that, but has defaults. A policy may demand requests above zero.
@@ -30,17 +32,45 @@ class _Skipped(FormulaError):
 
 
 def observe(
-    api: Instance, names: Sequence[str], images: Mapping[str, str], owners: Mapping[str, Sequence[str]], timeout_s: float
+    api: Instance,
+    names: Sequence[str],
+    images: Mapping[str, str],
+    owners: Mapping[str, Sequence[str]],
+    timeout_s: float,
+    witnesses: Collection[str] | None = None,
 ) -> dict[str, Observation]:
     """
     Return an observation of each of these Nodes that exists. Raises FormulaError.
 
     Nodes in ``images`` get a test pod, which has ``timeout_s`` to start. ``owners`` has further workloads to report, by node.
+    With ``witnesses``, even none, the test pods keep running until ``delete_all``. Of a witness, only the test pod is reported.
     """
-    results = observations.parallel(
-        lambda name: _observe(api, name, images.get(name), owners.get(name, ()), timeout_s), names, len(names)
-    )
-    return {name: result for name, result in results.items() if result}
+
+    def one(name: str) -> Observation | None:
+        with Client(api, TRIES) as client:
+            if not (node := client.find(f"{NODES}/{name}")):
+                return None
+            if name in (witnesses or ()):
+                return _start(client, node, images[name], timeout_s, WITNESS_S)
+            observation = None
+            try:
+                observation = _start(client, node, images.get(name), timeout_s, timeout_s)
+            finally:
+                is_kept = witnesses is not None and observation and observation["test_pod"]
+                pods = pods_on(client, name) if is_kept else _delete_test_pods(client, name)
+            return _complete(client, name, observation, [pod for pod in pods if not drain.is_test_pod(pod)], owners.get(name, ()))
+
+    results, digest = observations.parallel(one, [*names, *(witnesses or ())], len(names) + len(witnesses or ())), None
+    with suppress(FormulaError), Client(api, TRIES) as client:
+        digest = None if witnesses is None else policies.digest(client)
+    return {name: result | {"policies": digest} for name, result in results.items() if result}
+
+
+def delete_all(api: Instance) -> None:
+    """Delete the test pods of all nodes. Raises FormulaError."""
+    query = urllib.parse.urlencode({"labelSelector": drain.TEST_POD, "gracePeriodSeconds": 0})
+    with Client(api, TRIES) as client:
+        client.call(f"{NAMESPACE}/pods?{query}", "DELETE")
 
 
 def refusal(api: Instance, name: str, image: str) -> str:
@@ -84,27 +114,39 @@ def manifest(node: Object, image: str, timeout_s: float, resources: Object) -> O
     }
 
 
-def _observe(api: Instance, name: str, image: str | None, owners: Collection[str], timeout_s: float) -> Observation | None:
-    checks, skipped = dict[str, str](), dict[str, str]()
-    with Client(api, TRIES) as client:
-        if not (node := client.find(f"{NODES}/{name}")):
-            return None
-        try:
-            if image is not None:
-                checks = _try_pod(client, node, image or _pause_image(node), timeout_s)
-        except _Skipped as exc:
-            skipped = dict.fromkeys(OF_TEST_POD, str(exc))
-        finally:
-            pods = _delete_test_pods(client, name)
-        first, summary = node_reports.summarize(node), node_reports.summarize(client.find(f"{NODES}/{name}") or node)
-        if LOGS not in checks and summary["reports"]:
-            checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
+def _start(client: Client, node: Object, image: str | None, timeout_s: float, start_s: float) -> Observation:
+    """Begin an observation with the test pod, unless ``image`` is None. The pod has ``start_s`` to start."""
+    observation = node_gate.blank(node_reports.summarize(node))
+    try:
+        if image is not None:
+            pod = _wait(client, _create(client, node, image or _pause_image(node), timeout_s), start_s)
+            observation["checks"] = _checks(client, pod)
+            if pod and _runs(pod):
+                addresses = [entry["ip"] for entry in pod["status"]["podIPs"]]
+                observation["test_pod"] = {"uid": pod["metadata"]["uid"], "addresses": addresses}
+    except _Skipped as exc:
+        observation["skipped"] = dict.fromkeys(OF_TEST_POD, str(exc))
+    return observation
+
+
+def _complete(
+    client: Client, name: str, observation: Observation, pods: Sequence[Object], owners: Collection[str]
+) -> Observation:
+    """Add the Node's present state, whether logs can be read, and the other ``pods`` with their workloads."""
+    first, checks = observation["node"], observation["checks"]
+    summary = node_reports.summarize(node) if (node := client.find(f"{NODES}/{name}")) else first
     checks.setdefault(LOGS, "its kubelet does not report")
+    if not observation["test_pod"] and summary["reports"]:
+        checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
     summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
-    checks = node_health.of_object(summary) | checks
     summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
     keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
-    return {"node": summary, "checks": checks, "skipped": skipped, "pods": summaries, "workloads": workloads.readiness(api, keys)}
+    return observation | {
+        "node": summary,
+        "checks": node_health.of_object(summary) | checks,
+        "pods": summaries,
+        "workloads": workloads.readiness(client.api, keys),
+    }
 
 
 def _pause_image(node: Object) -> str:
@@ -120,17 +162,21 @@ def _delete_test_pods(client: Client, name: str) -> list[Object]:
     return [pod for pod in pods if not drain.is_test_pod(pod)]
 
 
-def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict[str, str]:
-    pod = _create(client, node, image, timeout_s)
+def _wait(client: Client, pod: Object, timeout_s: float) -> Object:
+    """Return the test pod once it runs or has ended, or at the timeout; {} if it was deleted."""
     for attempt in waiting.attempts(timeout_s, 0.25):
         if attempt:
             pod = client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}") or {}
-        if not pod:
-            return dict.fromkeys(OF_TEST_POD, "something has deleted the test pod")
-        if _runs(pod) or drain.has_ended(pod):
+        if not pod or _runs(pod) or drain.has_ended(pod):
             break
+    return pod
+
+
+def _checks(client: Client, pod: Object) -> dict[str, str]:
+    if not pod:
+        return dict.fromkeys(OF_TEST_POD, "something has deleted the test pod")
     if _runs(pod):
-        return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, node["metadata"]["name"], pod)}
+        return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, pod["spec"]["nodeName"], pod)}
     if pod["status"].get("reason", "").startswith("OutOf"):
         raise _Skipped(FULL)
     reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not picked up the pod"

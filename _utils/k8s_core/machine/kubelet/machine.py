@@ -93,6 +93,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "stopped": [unit for unit in units if os.path.exists(layout.ACTIVATING) or not _runs(unit, directories.get(unit))],
         "credentials": node_reports.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
+        "traffic": None,
     }
 
 

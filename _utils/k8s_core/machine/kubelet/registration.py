@@ -53,8 +53,8 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
         if process.state != "active" and unit != FLANNEL:  # that one waits for the Node, whose faults come first
             return f"{unit} is {process.state}"
     try:
-        node = node_reports.summarize(_get(f"/api/v1/nodes/{name}"))
-        lease = _get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
+        node = node_reports.summarize(get(f"/api/v1/nodes/{name}"))
+        lease = get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
     except (FormulaError, OSError, ValueError) as exc:
         return f"cannot read its Node and lease: {exc}"
     # The Node stays Ready for a while without any kubelet. The lease has the time of this machine's clock.
@@ -69,7 +69,8 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
     return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
 
 
-def _get(path: str) -> dict[str, Any]:
+def get(path: str) -> dict[str, Any]:
+    """Return an object of the API, as this node. Raises FormulaError, OSError and ValueError."""
     host, port = net.place(layout.server())
     pair = layout.place("kubelet.crt"), layout.place("kubelet.key")
     return apiserver.get(str(host), port or 443, path, layout.place("ca.crt"), pair)

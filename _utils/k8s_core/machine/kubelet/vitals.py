@@ -30,6 +30,7 @@ def report(job: Job) -> Vitals:
         "sandbox_image": _sandbox_image(),
         "pod_ranges": ranges,
         "exits": exits,
+        "traffic": None,
     }
 
 

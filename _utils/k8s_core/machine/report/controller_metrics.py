@@ -8,7 +8,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.machine.backup import records, scheduled
-from k8s_core.machine.cluster import nodes, probes
+from k8s_core.machine.cluster import nodes, policies, probes
 from k8s_core.machine.generation import difference, disk, store
 from k8s_core.machine.operations import leftovers
 from k8s_core.machine.probe import space, vip
@@ -87,6 +87,8 @@ def _of_nodes(cfg: ControllerConfig) -> Iterable[Metric]:
             yield Metric("node_check_passed", {"node": name, "check": check}, not error)
     if (service := probes.dns(api, placeholders.values(cfg, None)["dns_ip"]))["name"]:
         yield Metric("dns_ready_endpoints", {}, service["ready"])
+    for namespace in policies.restricted(api):
+        yield Metric("namespace_restricted", {"pod_namespace": namespace}, 1)
 
 
 def _of_tasks(cfg: ControllerConfig) -> Iterable[Metric]:

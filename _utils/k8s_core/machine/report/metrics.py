@@ -8,7 +8,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.machine.generation import disk
-from k8s_core.machine.kubelet import layout, surroundings, vitals
+from k8s_core.machine.kubelet import layout, surroundings, traffic, vitals
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.formats import prometheus
 from k8s_core.model.nodes import node_health
@@ -38,6 +38,8 @@ HELP = {
     "dns_ready_endpoints": "How many endpoints of the cluster's DNS Service are ready; missing if there is no such Service.",
     "node_sandbox_failing": "Whether pods on a node cannot get a sandbox.",
     "node_healthy": "Whether a check of a node's machine or programs passed; k8s_rollout.status says why it did not.",
+    "node_traffic_passed": "Whether a running pod of a node has reached a Service, a name, or a pod on another node.",
+    "namespace_restricted": "A namespace has network policies, which may explain why traffic from it or to it fails.",
     "node_at_risk": "Whether a node that works now would not after a restart; k8s_rollout.status says why.",
     "node_certificate_expiry_timestamp_seconds": "When the certificate that a kubelet serves with expires.",
     "node_asked_timestamp_seconds": "When a node collected its own metrics.",
@@ -65,10 +67,14 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
     if not layout.has_kubelet_files() and not processes.of_unit(KUBELET).unit:
         return
     labels, links = {"node": layout.node_name(job.minion)}, disk.links(layout.HOME)
+    trips = traffic.of_running_pods(job)
     for check, error in vitals.checks(surroundings.facts(job)).items():
         is_risk = node_health.CHECKS[check].impact is Impact.RISK
         yield Metric("node_at_risk" if is_risk else "node_healthy", {**labels, "check": check}, bool(error) is is_risk)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])
+    for trip in trips():
+        ends = {"pod_namespace": trip["namespace"], "peer": trip["peer"], "peer_namespace": trip["peer_namespace"]}
+        yield Metric("node_traffic_passed", {**labels, "check": trip["check"], **ends}, not trip["error"])
     with suppress(CommandExecutionError, OSError, ValueError):  # another installer's kubelet has no such file
         expires = issue.read_certificate(layout.place("kubelet.crt")).not_valid_after_utc
         yield Metric("node_certificate_expiry_timestamp_seconds", labels, expires.timestamp())

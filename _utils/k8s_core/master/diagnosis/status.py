@@ -17,7 +17,7 @@ from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.engine import hold, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.nodes import endpoint, inventory, pod_network
+from k8s_core.master.nodes import endpoint, inventory, pod_network, traffic
 from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
@@ -162,6 +162,8 @@ class ShowStatus(Step):
         is_running = "error" not in record and summary.is_running(record)
         servers = sorted({release for report in reports.values() if (release := report.get("releases", {}).get(API))})
         dns = next((report["dns"] for report in reports.values() if "dns" in report), None)
+        restricted = next((report["restricted"] for report in reports.values() if "restricted" in report), None)
+        unjudged = [] if restricted is None else traffic.add_to_status(run.nodes, restricted, bool(dns and dns["ready"]))
         kubelets = node_findings.overview(run.nodes, servers)
         of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
         of_nodes += [("master", finding) for finding in (node_findings.of_dns(dns) if dns else ())]
@@ -186,6 +188,10 @@ class ShowStatus(Step):
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
         overview["notes"] += [*node_findings.notes(run.nodes, dns), *pod_network.notes(run)]
+        if unjudged:
+            overview["notes"].append(
+                f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."
+            )
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
 
@@ -196,6 +202,9 @@ def _unchecked(run: Run, reports: Mapping[str, Diagnosis]) -> Iterator[Finding]:
         yield causes.unknown(f"the sandboxes and kubelets of {some(names)}")
     if not any(report.keys() & {"dns", "sandboxes"} for report in reports.values()):
         yield causes.unknown("the cluster's DNS")
+    trips = [trip for node in run.nodes if node.machine for trip in node.machine.get("traffic") or ()]
+    if any(trip["error"] for trip in trips) and not any("restricted" in report for report in reports.values()):
+        yield causes.unknown("the traffic of pods")
 
 
 def _leftovers(run: Run, reports: Mapping[str, Diagnosis]) -> list[Problem]:

@@ -13,7 +13,7 @@ from typing import NamedTuple, cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step, Stopped, error_of
-from k8s_core.master.nodes import aside, drain, jobs
+from k8s_core.master.nodes import aside, drain, jobs, traffic
 from k8s_core.master.nodes.action import Action
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import ignores, override, some
@@ -23,8 +23,9 @@ from k8s_core.model.nodes import node_gate, node_health, node_reports
 from k8s_core.model.nodes.blame import GateVerdict
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation
-from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX, Impact
+from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, Impact
 from k8s_core.model.nodes.node_reports import Vitals
+from k8s_core.model.nodes.traffic import excused_by_policy
 from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
@@ -56,27 +57,52 @@ def _without_test_pod(run: Run, reason: str) -> str:
     )
 
 
-def vitals(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
-    """Return the health report of each machine. If a machine does not respond, its report has a kubelet error and no boot ID."""
+def vitals(run: Run, members: Sequence[Node], sends: bool = False) -> dict[str, Vitals]:
+    """
+    Return the health report of each machine. If a machine does not respond, its report has a kubelet error and no boot ID.
+
+    With ``sends``, the machines also send packets from their running pods.
+    """
+    blank: Vitals = {"boot_id": "", "checks": {}, "sandbox_image": "", "pod_ranges": [], "exits": 0, "traffic": None}
     run.transport.silent -= {node.minion for node in members}  # a patch may have restarted the minion
     return {
         name: cast(Vitals, response)
         if node_reports.has_type(response, Vitals)
-        else {"boot_id": "", "checks": {KUBELET: error_of(response)}, "sandbox_image": "", "pod_ranges": [], "exits": 0}
-        for name, response in jobs.call(run, members, jobs.QUESTION_S, "health").items()
+        else blank | {"checks": {KUBELET: error_of(response)}}
+        for name, response in jobs.call(run, members, jobs.QUESTION_S, "health", *([True] if sends else [])).items()
     }
 
 
 def observe(
-    run: Run, reports: Mapping[str, Vitals], testing: Collection[str], timeout_s: float, baselines: Mapping[str, Baseline]
+    run: Run,
+    reports: Mapping[str, Vitals],
+    testing: Collection[str],
+    timeout_s: float,
+    baselines: Mapping[str, Baseline],
+    sends: bool = False,
 ) -> dict[str, Observation]:
-    """Add the API's view to the reports of machines, and update the inventory. Nodes in ``testing`` get a test pod."""
+    """
+    Add the API's view to the reports of machines, and update the inventory.
+
+    Nodes in ``testing`` get a test pod. With ``sends``, its traffic is checked, too.
+    """
     names, observations = [*reports], dict[str, Observation]()
     timeout_s = min(max(timeout_s, TEST_POD_S), run.config["worker"]["ready_timeout_s"])
     for chunk in (names[start : start + CHUNK] for start in range(0, len(names), CHUNK)):
         images = {name: reports[name]["sandbox_image"] for name in chunk if name in testing}
         owners = {name: [*baselines[name]["workloads"]] for name in chunk if name in baselines}
-        observations |= jobs.ask(run, "observe", chunk, images, owners, timeout_s)
+        if not (sends and images):
+            observations |= jobs.ask(run, "observe", chunk, images, owners, timeout_s)
+            continue
+        witnesses = _witnesses(run, names)
+        images |= {node.name: node.testimony.image or "" for node in witnesses}
+        try:
+            found = jobs.ask(run, "observe", chunk, images, owners, timeout_s, [node.name for node in witnesses])
+            traffic.send(run, found, witnesses)
+        finally:
+            with suppress(FormulaError):  # they end by themselves, and the next check deletes them
+                jobs.ask(run, "delete_test_pods")
+        observations |= {name: found[name] for name in chunk if name in found}
     for name, observation in observations.items():
         node, report = run.nodes[name], reports[name]
         # A test pod that has a sandbox may fail for its image, so that alone does not count against the node.
@@ -87,6 +113,15 @@ def observe(
         if report["boot_id"] != node.api["boot_id"] and not report["checks"].get(KUBELET):
             observation["checks"][KUBELET] = "its kubelet has not reported since the boot"
     return observations
+
+
+def _witnesses(run: Run, names: Collection[str]) -> list[Node]:
+    """Choose the nodes at the other end of the traffic of these nodes, and ask for the images of their test pods."""
+    witnesses = traffic.candidates(run, names)[: traffic.WITNESSES]
+    if unknown := [node for node in witnesses if node.testimony.image is None]:
+        for name, report in vitals(run, unknown).items():
+            run.nodes[name].testimony.image = report["sandbox_image"]
+    return [node for node in witnesses if node.minion not in run.transport.silent]
 
 
 class Baselines(NamedTuple):
@@ -103,7 +138,10 @@ def take_baselines(run: Run, action: Action, members: Sequence[Node]) -> Baselin
     silent = {name: reports.pop(name)["checks"].get(KUBELET, "") for name in [*reports] if not reports[name]["boot_id"]}
     result = Baselines({}, silent if action.affects_pods else {}, [])
     testing = [name for name in reports if action.has_test_pod and node_health.impact(reports[name]["checks"]) < Impact.DOWN]
-    observations = observe(run, reports, testing, TEST_POD_S, {})
+    observations = observe(run, reports, testing, TEST_POD_S, {}, sends=True)
+    unheard = [name for name, own in observations.items() if own["test_pod"] and own["checks"].get(POD_TRAFFIC) != ""]
+    if unheard and len(traffic.candidates(run, reports)) > traffic.WITNESSES:  # the fault may be that of the first witnesses
+        observations = observe(run, reports, testing, TEST_POD_S, {}, sends=True)
     result.errors.update((name, GONE) for name in reports if name not in observations and not action.removes)
     for name, observation in observations.items() if requires_test_pod(run) else ():
         if (reason := observation["skipped"].get(NEW_POD, "")).startswith(node_gate.REFUSED):  # since the preflight
@@ -137,6 +175,9 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
         if (error := verdicts[pending[0].name].error) and is_due():
             run.say(f"Waiting for {pending[0].name}: {error}")
     for name, verdict in verdicts.items():
+        if verdict.losses and verdict.losses.keys() <= verdict.excuses.keys():
+            run.warnings += [f"{name}: not checked: {check} ({verdict.excuses[check]})." for check in verdict.losses]
+            verdict.losses = {}
         if verdict.losses and name in ignored:
             run.warnings.append(f"{name}: {verdict.error}. That is ignored, as requested.")
             verdict.losses = {}
@@ -169,7 +210,7 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
         and not any(map(reports[name]["checks"].get, before["checks"]))
     ]
     try:
-        observations, missing = observe(run, reports, testing, timeout_s, baselines), "its Node is gone"
+        observations, missing = observe(run, reports, testing, timeout_s, baselines, sends=True), "its Node is gone"
     except FormulaError as exc:
         observations, missing = {}, f"it cannot be checked ({exc})"
     for turn in turns:
@@ -179,11 +220,16 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
             continue
         if verdict.has_started_pod:
             after["checks"][LOGS] = ""
+        untried = {*OF_TRAFFIC} & {*before["checks"]} - after["checks"].keys() if after["test_pod"] else set()
+        gaps = dict.fromkeys(untried, "no test pod on another node responds")
+        verdict.excuses = gaps | excused_by_policy(before.get("policies"), after["policies"])
+        verdict.excuses |= {check: reason for check, reason in after["skipped"].items() if check in OF_TRAFFIC}
+        after["checks"] |= gaps
         turn.trial["exits"] = reports[turn.name]["exits"]
         verdict.losses = node_gate.losses(before, after, is_drained)
         verdict.lost = [key for key, _ in node_gate.lost_pods(before, after, is_drained)]
         verdict.killed = node_gate.killed(before, after) if node_gate.PODS in verdict.losses else []
-        verdict.has_started_pod |= after["checks"].get(NEW_POD) == "" and LOGS not in verdict.losses
+        verdict.has_started_pod |= after["checks"].get(NEW_POD) == "" and verdict.losses.keys().isdisjoint((LOGS, *OF_TRAFFIC))
         verdict.skips = verdict.skips + 1 if NEW_POD in after["skipped"] and not verdict.losses else 0
         if verdict.skips > 1:
             run.warnings.append(f"{turn.name}: not checked: {NEW_POD} ({after['skipped'][NEW_POD].rstrip('.')}).")

@@ -5,8 +5,9 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.nodes import drain, gate
+from k8s_core.master.nodes import drain, gate, jobs, traffic
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.course import Course
 from k8s_core.master.nodes.judgement import Judgement
@@ -61,7 +62,9 @@ def doubts(run: Run, course: Course, outlook: Outlook) -> dict[str, Doubt]:
     turns = {name: turn for name, turn in course.changed.items() if _is_watched(run, turn)}
     asked = [turn for wave in (course.passed[:1] + course.passed[-1:] if course.queue else course.passed) for turn in wave]
     members = [*{turn.name: turn.node for turn in asked if turn.name in turns}.values()]
-    reports = {name: report for name, report in (gate.vitals(run, members) if members else {}).items() if report["boot_id"]}
+    reports = gate.vitals(run, members, sends=True) if members else {}
+    reports = {name: report for name, report in reports.items() if report["boot_id"]}
+    _add_traffic(run, reports)
     result = {name: Doubt(_lost_checks(turn, reports.get(name))) for name, turn in turns.items()}
     if 2 * sum(PRESSURE in doubt.checks for doubt in result.values()) < len(turns):  # some node of many is always short of memory
         for doubt in result.values():
@@ -75,6 +78,16 @@ def doubts(run: Run, course: Course, outlook: Outlook) -> dict[str, Doubt]:
     for name, pod in hindsight.suspicious(ailments, witnesses, excused, course.action.can_revert):
         result[name].pods.append(pod)
     return {name: doubt for name, doubt in result.items() if doubt != Doubt()}
+
+
+def _add_traffic(run: Run, reports: Mapping[str, Vitals]) -> None:
+    """Add to the reports what the running pods fail to do. That is only a doubt, which the gate's test pod settles."""
+    trips = {name: report.get("traffic") or [] for name, report in reports.items()}
+    if any(trip["error"] for own in trips.values() for trip in own):
+        with suppress(FormulaError):
+            results = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, "restricted")["namespaces"])
+            for name, report in reports.items():
+                report["checks"] |= results.get(name, {})
 
 
 def _is_watched(run: Run, turn: Turn) -> bool:

@@ -15,6 +15,7 @@ from k8s_core.master.nodes.recheck import Bookkeeping
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, ignores, some, subject
 from k8s_core.model.nodes.blame import Culprit
+from k8s_core.model.nodes.node_health import SERVICES
 from k8s_core.model.nodes.waves import Forecast
 from k8s_core.model.runs.result import Outcome, Result
 
@@ -28,7 +29,7 @@ class Wave:
     forecast: Forecast
     turns: dict[str, Turn] = field(default_factory=dict)
     alone: list[str] = field(default_factory=list)  # drained nodes whose pods have no other node at all
-    has_started_pod: bool = False
+    has_sent: bool = False  # a test pod has started after the change, and its traffic has passed
 
     def steps(self, run: Run) -> Iterator[Step]:
         action, members = self.course.action, self.members
@@ -73,9 +74,7 @@ class Wave:
             if ignores(run, "node-gate", task.node) and "node-gate" not in run.config["rollout"]["ignore"]
         ]
         if clean := [task for task in done if task.name not in (*unadmitted, *course.retried, *unjudged)]:
-            is_telling = (self.has_started_pod or not course.action.has_test_pod) and (
-                pool == CONTROLLERS or self.forecast["proves"]
-            )
+            is_telling = (self.has_sent or not course.action.has_test_pod) and (pool == CONTROLLERS or self.forecast["proves"])
             course.canaries[pool] = 0 if is_telling or not clean[0].is_in_service else max(course.canaries[pool] - 1, 0)
             course.has_excuse = False
 
@@ -180,7 +179,9 @@ class PassGate(Step):
         judgement.conclude(run, action.conclude, wave.alone)
         judgement.assign(run)
         judgement.carry_on(run)
-        wave.has_started_pod = any(verdict.has_started_pod for verdict in verdicts.values())
+        wave.has_sent = any(
+            verdict.has_started_pod and SERVICES in turns[name].trial["baseline"]["checks"] for name, verdict in verdicts.items()
+        )
         seconds = time.monotonic() - began
         result = action.report(run, self.batch, {name: update | {"seconds": seconds} for name, update in outcomes.items()})
         sound = [turn for turn in wave.turns.values() if not turn.trial["error"] and (turn.name in turns or not turn.is_open)]

@@ -65,6 +65,9 @@ class Cause(str, enum.Enum):
     NODE_TAINTED = "NodeUninitialized"
     SANDBOX = "PodSandboxFailing"
     PROXY = "KubeProxyFailing"
+    NODE_TRAFFIC = "PodTrafficFailing"
+    NODE_MTU = "LargePacketsLost"
+    NODE_NAMES = "PodLookupsFailing"
     NODE_POD_RULES = "PodRulesMissing"
     NODE_UNREACHABLE = "KubeletUnreachable"
     NODE_SILENT = "NodeNoResponse"
@@ -126,6 +129,7 @@ DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A con
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
 UNATTENDED, NODE = "A renewal or drill is overdue", "A node is not ready"
 NO_PODS, NO_DNS = "A node is ready but does not work", "The DNS server of the cluster is down"
+NO_TRAFFIC = "The traffic of pods fails"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
 LEFT = "A certificate of the former installer is due"
@@ -231,6 +235,11 @@ TABLE = {
     Cause.SANDBOX: Advice("", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS),
     Cause.PROXY: Advice("Services may fail on this node:", JOURNAL, NO_PODS),
     Cause.FLANNEL: Advice("Pods on this node may lose their network:", JOURNAL, NO_PODS),
+    Cause.NODE_TRAFFIC: Advice(
+        "", "salt {node} cmd.run 'ip route; nft list ruleset | grep -B 4 -wE \"drop|reject\"'", NO_TRAFFIC
+    ),
+    Cause.NODE_MTU: Advice("", "salt {node} cmd.run 'ip -oneline link'", NO_TRAFFIC),
+    Cause.NODE_NAMES: Advice("", "kubectl get services,pods -n kube-system -o wide", NO_TRAFFIC),
     Cause.NODE_POD_RULES: Advice("", RUN + "reboot {node}", NO_PODS),
     Cause.NODE_UNREACHABLE: Advice(
         "", "salt {node} cmd.run 'ss -ltn; nft list ruleset | grep -B 8 -wE \"drop|reject\"'", NO_PODS
@@ -289,7 +298,7 @@ RUNBOOK_PAGES = {
     ),
     "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", "etcd is full", "The members of etcd differ"),
     "docs/runbook-keys.md": ("Everything has expired", LEFT, STALE, UNATTENDED),
-    "docs/runbook-nodes.md": (NODE, NO_PODS, NO_DNS),
+    "docs/runbook-nodes.md": (NODE, NO_PODS, NO_TRAFFIC, NO_DNS),
     "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)

@@ -107,6 +107,7 @@ class Diagnosis(TypedDict, total=False):
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
     sandboxes: dict[str, str]  # by node, why pods cannot get a sandbox; only up to release 1.2.0, whose Nodes have no probes
     dns: Dns  # missing if the API server did not respond
+    restricted: list[str]  # the namespaces with network policies; missing if the API server did not respond
     drift: dict[str, str]  # by component, what differs from the pillar
     edited: list[str]  # the paths of the files that were edited on the machine
     leftovers: list[Any]  # each a ``Leftover`` of an adoption

@@ -15,7 +15,8 @@ class GateVerdict:
     losses: dict[str, str] = field(default_factory=dict)  # by check, what worked before and fails now
     lost: list[str] = field(default_factory=list)  # the keys of the pods that no longer work
     killed: list[str] = field(default_factory=list)  # those that the kubelet has killed; waiting cannot help them
-    has_started_pod: bool = False
+    excuses: dict[str, str] = field(default_factory=dict)  # by check, why a loss would say nothing about the change
+    has_started_pod: bool = False  # and its traffic has passed
     skips: int = 0  # how often the test pod could not be tried
 
     @property

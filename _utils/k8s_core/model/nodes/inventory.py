@@ -100,6 +100,15 @@ class Target:
         return machine["failures"].get(node_reports.generation(self.fingerprints(machine)), "")
 
 
+@dataclass
+class Testimony:
+    """Holds how a node has done in this run as a witness, which is the other end of the traffic of test pods."""
+
+    image: str | None = None  # for its test pod; None until the node was asked
+    misses: int = 0  # how often no packets passed
+    passed: set[str] = field(default_factory=set)  # checks
+
+
 @dataclass(eq=False)
 class Node:
     """Joins everything that the master knows about one node."""
@@ -116,6 +125,7 @@ class Node:
     remedy: str = ""  # the command that lets its minion respond, if its Salt key is the cause of the error
     is_unsynced: bool = False  # it lacks this version of the formula, which a test run does not send
     is_skipped: bool = False  # the operator has left it out of this run, so it was not surveyed
+    testimony: Testimony = field(default_factory=Testimony)
 
     @property
     def id(self) -> str:

@@ -5,7 +5,7 @@ from typing import Any, TypedDict
 
 from k8s_core.model.config.node_schema import KUBELET, PROXY
 from k8s_core.model.nodes import drain, node_health
-from k8s_core.model.nodes.node_health import CHECKS, NEW_POD, READY, SANDBOX, Impact
+from k8s_core.model.nodes.node_health import CHECKS, NEW_POD, OF_TRAFFIC, READY, SANDBOX, Impact
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util import clock, messages
 
@@ -40,12 +40,21 @@ class WorkloadReadiness(TypedDict):
     generation: int  # 0 if only its pods are known
 
 
+class StartedPod(TypedDict):
+    """Describes a test pod that runs."""
+
+    uid: str
+    addresses: list[str]  # the primary one first
+
+
 class Observation(TypedDict):
     """Holds the state of a node and of its pods at one moment."""
 
     node: NodeObject
     checks: dict[str, str]  # an error, or "" for a pass
-    skipped: dict[str, str]  # why a check could not run
+    skipped: dict[str, str]  # why a check could not run, or why its failure says nothing about this node
+    test_pod: StartedPod | None
+    policies: str | None  # a digest of the network policies that may apply to the test pod; None if it is not known
     pods: dict[str, Pod]  # without those that are being deleted, or have ended by themselves
     workloads: dict[str, WorkloadReadiness]
 
@@ -55,13 +64,19 @@ class Baseline(TypedDict):
 
     boot_id: str
     checks: list[str]
+    policies: str | None  # missing up to release 1.2
     pods: dict[str, Pod]
     workloads: dict[str, WorkloadReadiness]
 
 
+def blank(node: NodeObject) -> Observation:
+    """Return an observation that has only the Node."""
+    return {"node": node, "checks": {}, "skipped": {}, "test_pod": None, "policies": None, "pods": {}, "workloads": {}}
+
+
 def expecting(*checks: str) -> Baseline:
     """Return a baseline that only requires these checks, for a node that was not observed before the change."""
-    return {"boot_id": "", "checks": [*checks], "pods": {}, "workloads": {}}
+    return {"boot_id": "", "checks": [*checks], "policies": None, "pods": {}, "workloads": {}}
 
 
 def pod_key(pod: drain.Pod) -> str:
@@ -133,6 +148,7 @@ def baseline(observation: Observation) -> Baseline:
     return {
         "boot_id": observation["node"]["boot_id"],
         "checks": [check for check, error in observation["checks"].items() if not error and check not in stale],
+        "policies": observation["policies"],
         "pods": working,
         "workloads": {name: workload for name, workload in observation["workloads"].items() if name in owners},
     }
@@ -144,6 +160,7 @@ def merged(earlier: Baseline, present: Baseline, is_same_change: bool) -> Baseli
     return {
         "boot_id": present["boot_id"],
         "checks": [check for check in CHECKS if check in (*earlier["checks"], *present["checks"])],
+        "policies": earlier.get("policies") or present["policies"],
         "pods": pods | present["pods"],
         "workloads": present["workloads"] | earlier["workloads"],
     }
@@ -154,6 +171,7 @@ def unchecked(before: Baseline, observation: Observation) -> Iterator[str]:
     reasons = observation["checks"] | observation["skipped"]
     for check, reason in node_health.failures(reasons).items():
         is_implied = check in (READY, SANDBOX, node_health.INITIALIZED)  # by the reason of NEW_POD
+        is_implied |= check in OF_TRAFFIC and check not in node_health.roots(reasons)
         if CHECKS[check].impact > Impact.RISK and not is_implied and check not in before["checks"]:
             yield f"{check} ({reason.rstrip('.')})"
     if names := [pod["name"] for key, pod in observation["pods"].items() if key not in before["pods"] and not pod["is_killed"]]:

@@ -21,6 +21,9 @@ SWAP, CGROUP, BOOT_SETTINGS, FILES = "swap", "cgroup version", "boot settings", 
 READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED = "Ready", "pressure", "pod network", "in service", "initialized"
 SANDBOX, NEW_POD, LOGS = "sandbox", "new pod", "logs"
 DECLARED_ADDRESS, PREPARED = "declared address", "prepared"
+POD_TRAFFIC, INBOUND, SERVICES, NAMES = "pod traffic", "inbound traffic", "Services", "names"
+LARGE_PACKETS, OTHER_FAMILY = "large packets", "dual stack"
+OF_TRAFFIC = (POD_TRAFFIC, SERVICES, INBOUND, LARGE_PACKETS, OTHER_FAMILY, NAMES)
 OF_OBJECT = (READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED)
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
@@ -62,6 +65,7 @@ class NodeCheck(NamedTuple):
 
 
 RUNNING = (KUBELET, RUNTIME, READY)
+FORWARDS = (*RUNNING, ADDRESS, FORWARDING, NETWORK)
 CHECKS = {  # causes come before their symptoms
     DISK: NodeCheck(Impact.UNFIT, Cause.NODE_DISK_FULL),
     RUNTIME: NodeCheck(Impact.DOWN, Cause.KUBELET, "containerd"),
@@ -77,6 +81,12 @@ CHECKS = {  # causes come before their symptoms
     INITIALIZED: NodeCheck(Impact.UNFIT, Cause.NODE_TAINTED, needs=RUNNING, cure=Cure.DEPLOY),
     SANDBOX: NodeCheck(Impact.UNFIT, Cause.SANDBOX, needs=RUNNING),
     NEW_POD: NodeCheck(Impact.UNFIT, Cause.SANDBOX, needs=(*RUNNING, SANDBOX)),
+    POD_TRAFFIC: NodeCheck(Impact.CUT_OFF, Cause.NODE_TRAFFIC, needs=FORWARDS),
+    SERVICES: NodeCheck(Impact.CUT_OFF, Cause.NODE_TRAFFIC, needs=(*FORWARDS, PROXY, POD_TRAFFIC)),
+    INBOUND: NodeCheck(Impact.CUT_OFF, Cause.NODE_TRAFFIC, needs=(*FORWARDS, POD_TRAFFIC, SERVICES)),
+    LARGE_PACKETS: NodeCheck(Impact.UNFIT, Cause.NODE_MTU, needs=(*FORWARDS, POD_TRAFFIC, INBOUND)),
+    OTHER_FAMILY: NodeCheck(Impact.UNFIT, Cause.NODE_TRAFFIC, needs=(*FORWARDS, POD_TRAFFIC, INBOUND)),
+    NAMES: NodeCheck(Impact.UNFIT, Cause.NODE_NAMES, needs=(*FORWARDS, PROXY, POD_TRAFFIC, SERVICES)),
     LOGS: NodeCheck(Impact.IMPAIRED, Cause.NODE_UNREACHABLE, needs=(*RUNNING, ADDRESS)),
     POD_RULES: NodeCheck(Impact.IMPAIRED, Cause.NODE_POD_RULES, needs=(KUBELET, RUNTIME)),
     SWAP: NodeCheck(Impact.RISK, Cause.NODE_SETTING, "mount.swaps", bars_start=True),

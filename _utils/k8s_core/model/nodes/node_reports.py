@@ -50,6 +50,16 @@ class Runtime(TypedDict):
     error: str  # why a kubelet cannot use the runtime, if the formula does not manage it
 
 
+class Trip(TypedDict):
+    """Records one attempt of a pod to reach something."""
+
+    check: str
+    namespace: str  # of the pod that has sent
+    peer: str  # the node of the pod that was to be reached; "" for a Service
+    peer_namespace: str
+    error: str
+
+
 class Vitals(TypedDict):
     """Holds the facts that a node itself contributes to its gate."""
 
@@ -58,6 +68,7 @@ class Vitals(TypedDict):
     sandbox_image: str  # "" if it is not known
     pod_ranges: list[str]  # that its pod network has set up
     exits: int  # how often systemd has restarted kubelet, kube-proxy, flanneld and containerd since they were started
+    traffic: list[Trip] | None  # of its running pods; None unless it was asked for
 
 
 class Host(TypedDict):
@@ -112,6 +123,7 @@ class Machine(Host):
     stopped: list[str]  # programs that do not run as these files say
     credentials: dict[str, str]  # fingerprints of those in use
     failures: dict[str, str]  # reasons, by generation
+    traffic: list[Trip] | None  # of its running pods; only in a brief survey
 
 
 class NodeObject(TypedDict):

@@ -1,0 +1,144 @@
+"""Send packets from the network namespaces of this node's pods. ``k8s_core.model.nodes.traffic`` judges the results."""
+
+import concurrent.futures
+import contextvars
+import functools
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.machine.kubelet import layout, peers, sandboxes
+from k8s_core.machine.kubelet.sandboxes import RunningPod
+from k8s_core.model.nodes import drain
+from k8s_core.model.nodes.node_health import LARGE_PACKETS, NAMES, OTHER_FAMILY, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.node_reports import Trip
+from k8s_core.model.nodes.traffic import NAME, Peer, TrafficOrder
+from k8s_core.model.util.job import Job
+from k8s_core.system import confined, lookup, observations, packets, run, salt_minion, waiting
+from k8s_core.system.waiting import Deadline
+
+# Each attempt is a new connection, which a Service may pass to another endpoint. A new pod may wait for its network's agent.
+TIMEOUTS_S = (0.3, 0.7, 1.0, 1.0)
+LIMIT_S = 7  # for the running pods, so that an API server that hangs does not make the node seem silent
+HTTPS, DISCARD = 443, 9  # hardly any pod listens on the second
+SMALL = 64  # bytes
+MAX_SENDERS = 4
+DROPPING = re.compile(r"^table (\w+ \S+)|chain (\S+) \{\s*type filter hook forward [^}]*policy drop", re.M)
+Probe = Callable[[], Trip | None]
+
+
+def of_test_pod(job: Job, order: TrafficOrder) -> list[Trip]:
+    """Return the trips of the gate's test pod; none if it does not run here."""
+    pod = sandboxes.running().get(order["pod"])
+    if not (pod and pod.is_plain):
+        return []
+    pod = pod._replace(namespace=drain.TEST_NAMESPACE)
+    return _send(job, [pod], order["service"], order["peers"], needs_names=True)
+
+
+def of_running_pods(job: Job) -> Callable[[], list[Trip]]:
+    """Begin to send from a few of the pods that run here, and return the function that waits for their trips."""
+    deadline, pool = Deadline(LIMIT_S), concurrent.futures.ThreadPoolExecutor(1)
+    future = pool.submit(contextvars.copy_context().run, _of_running_pods, job)
+    pool.shutdown(wait=False)
+
+    def trips() -> list[Trip]:
+        with suppress(FormulaError, OSError, ValueError, concurrent.futures.TimeoutError):  # other checks report the API
+            return future.result(deadline.left_s)
+        return []
+
+    return trips
+
+
+def _of_running_pods(job: Job) -> list[Trip]:
+    senders: dict[str, RunningPod] = {}
+    for pod in sorted(sandboxes.running().values(), key=lambda pod: pod.namespace != drain.TEST_NAMESPACE):
+        if len(senders) < MAX_SENDERS and pod.namespace and pod.namespace not in senders and pod.is_plain:
+            senders[pod.namespace] = pod
+    if not senders:
+        return []
+    service = peers.service()
+    return _send(job, [*senders.values()], service, peers.following(layout.node_name(job.minion), ":" in service))
+
+
+def lookups(servers: Sequence[str], names: Sequence[str]) -> dict[str, dict[str, str]]:
+    """Return by server and name why this machine gets no address for it; "" if it gets one."""
+    pairs = [(server, name) for server in servers for name in names]
+    errors = observations.parallel(lambda pair: _patiently(lookup.error, pair[0], [pair[1]]), pairs, len(pairs) or 1)
+    return {server: {name: errors[server, name] for name in names} for server in servers}
+
+
+def _send(job: Job, pods: Sequence[RunningPod], service: str, others: Sequence[Peer], needs_names: bool = False) -> list[Trip]:
+    own_addresses = salt_minion.addresses(job)
+    probes = [(pod.network, probe) for pod in pods for probe in _probes(pod, service, others, own_addresses, needs_names)]
+
+    def attempt(index: int) -> Trip | None:
+        with suppress(OSError, FormulaError):  # the pod has ended
+            return confined.in_network(*probes[index])
+        return None
+
+    trips = [trip for trip in observations.parallel(attempt, range(len(probes)), len(probes) or 1).values() if trip]
+    if (lost := [trip for trip in trips if trip["error"] and trip["check"] in (POD_TRAFFIC, SERVICES)]) and (hint := _firewall()):
+        for trip in lost:
+            trip["error"] += hint
+    return trips
+
+
+def _probes(
+    pod: RunningPod, service: str, others: Sequence[Peer], own_addresses: Collection[str], needs_names: bool
+) -> Iterator[Probe]:
+    def trip(check: str, error: str, peer: Peer | None = None) -> Trip:
+        node, namespace = (peer["node"], peer["namespace"]) if peer else ("", "")
+        return {"check": check, "namespace": pod.namespace, "peer": node, "peer_namespace": namespace, "error": error}
+
+    def to_service() -> Trip:
+        error = _patiently(packets.connection_error, service, HTTPS)
+        return trip(SERVICES, error and f"kubernetes at {service} ({error})")
+
+    def to_pod(check: str, peer: Peer, address: str) -> Trip:
+        error = _patiently(functools.partial(packets.connection_error, may_be_closed=True), address, DISCARD)
+        return trip(check, error and f"{address} on {peer['node']} ({error})", peer)
+
+    def in_full(peer: Peer, address: str) -> Trip | None:
+        # A network that lets no echo pass says nothing about sizes.
+        size = packets.full_size(address)
+        error = _patiently(packets.echo_error, address, size, own_addresses)
+        if error and packets.echo_error(address, SMALL, own_addresses, TIMEOUTS_S[1]):
+            return None
+        return trip(LARGE_PACKETS, error and f"{size} bytes to {address} on {peer['node']} ({error})", peer)
+
+    def by_name() -> Trip:
+        names = [f"{NAME}.{domain}" for domain in resolver.domains] or [NAME]
+        error = _patiently(lookup.error, resolver.servers[0], names) if resolver.servers else "it has no DNS server"
+        return trip(NAMES, error and f"{NAME} ({error})")
+
+    resolver = pod.resolver()
+    yield to_service
+    if needs_names or any(domain.startswith("svc.") for domain in resolver.domains):  # or the pod has its own dnsPolicy
+        yield by_name
+    for peer in others:
+        yield functools.partial(to_pod, POD_TRAFFIC, peer, peer["addresses"][0])
+        yield functools.partial(in_full, peer, peer["addresses"][0])
+        yield from (functools.partial(to_pod, OTHER_FAMILY, peer, address) for address in peer["addresses"][1:])
+
+
+def _patiently(probe: Callable[..., str], *arguments: object) -> str:
+    """Repeat a probe, whose last argument is its timeout, until it has no error. Return the last error."""
+    error = ""
+    for timeout_s in TIMEOUTS_S:
+        deadline = Deadline(timeout_s)
+        if not (error := probe(*arguments, timeout_s)):
+            break
+        waiting.pause(deadline.left_s)
+    return error
+
+
+def _firewall() -> str:
+    """Return a remark if a chain drops forwarded packets by default. That alone is no fault, as its rules may accept them."""
+    table = ""
+    with suppress(FormulaError):
+        for name, chain in DROPPING.findall(run.program(["nft", "list", "chains"], timeout_s=1).stdout):
+            table = name or table
+            if chain:
+                return f". The chain {chain} of the table {table} has the policy drop, as ufw and Docker set it"
+    return ""

@@ -1,0 +1,97 @@
+"""
+This module lets the gate's test pods send packets to each other, and adds what the user's own pods achieve to the inventory.
+
+The other end of a test is a witness: a node that is not being changed, and gets a test pod, too.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import cast
+
+from k8s_core.master.engine.step import Run, error_of
+from k8s_core.master.nodes import jobs
+from k8s_core.model.config.parse import placeholders
+from k8s_core.model.nodes import drain, node_health, node_reports, traffic
+from k8s_core.model.nodes.inventory import Inventory, Node
+from k8s_core.model.nodes.node_gate import Observation, StartedPod
+from k8s_core.model.nodes.node_health import INBOUND, NAMES, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.node_reports import Trip
+from k8s_core.model.nodes.traffic import TrafficOrder
+
+WITNESSES = 2  # at a time, so that one with a fault of its own raises no alarm
+
+
+def candidates(run: Run, names: Collection[str]) -> list[Node]:
+    """Return the nodes that can be witnesses for these nodes, the best first. Pools may have a firewall between them."""
+    pools = {run.nodes[name].pool for name in names}
+    others = [
+        node
+        for node in run.nodes
+        if node.name not in names and node.machine and node.is_ready and not (node.error or node.is_broken)
+    ]
+
+    def rank(node: Node) -> tuple[object, ...]:
+        return not node.works, node.testimony.misses, bool(node.notes["trial"]), node.pool not in pools, bool(node.cordon)
+
+    return sorted((node for node in others if node.minion not in run.transport.silent), key=rank)
+
+
+def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[Node]) -> None:
+    """Let the observed test pods send packets, and add the results to the checks of the nodes that are no witnesses."""
+    pods = {name: pod for name, own in observations.items() if (pod := own["test_pod"])}
+    helping = [node.name for node in witnesses if node.name in pods]
+    if not (tested := [name for name in pods if name not in helping]):
+        return
+    service = placeholders.values(run.config, None)["service_ip"]
+    partners = {name: helping or [other for other in tested if other != name] for name in tested} | dict.fromkeys(helping, tested)
+    orders = {run.nodes[name].minion: _order(name, others, pods, service) for name, others in partners.items()}
+    responses = jobs.call(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, "send", orders)
+    trips = {name: cast(list[Trip], own) for name, own in responses.items() if node_reports.has_type(own, list[Trip])}
+    results = traffic.results(trips)
+    controls = [(node.testimony.passed, results.get(node.name, {})) for node in witnesses if not node.notes["trial"]]
+    for name in tested:
+        own = results.get(name, {})
+        if not trips.get(name):
+            reason = "its network namespace was not found" if name in trips else error_of(responses[name])
+            own = {SERVICES: f"its test pod cannot send: {reason}"}
+        observations[name]["checks"] |= own
+        observations[name]["skipped"] |= {check: text for check, text in traffic.excuses(own, controls).items() if own.get(check)}
+    for node in witnesses:
+        own = results.get(node.name, {})
+        node.testimony.misses += not all(own.get(check) == "" for check in (POD_TRAFFIC, INBOUND))
+        node.testimony.passed |= {check for check, error in own.items() if not error}
+
+
+def _order(name: str, others: Iterable[str], pods: Mapping[str, StartedPod], service: str) -> TrafficOrder:
+    return {
+        "pod": pods[name]["uid"],
+        "service": service,
+        "peers": [{"node": other, "namespace": drain.TEST_NAMESPACE, "addresses": pods[other]["addresses"]} for other in others],
+    }
+
+
+def of_running_pods(inventory: Inventory, trips: traffic.Trips, restricted: Collection[str]) -> dict[str, dict[str, str]]:
+    """Return by node what the user's pods fail to do, as far as neither a policy nor another node explains it."""
+    troubled = [node.name for node in inventory if node.error or not node.works]
+    results = traffic.of_running_pods(trips, restricted, troubled)
+    return {name: node_health.failures(own) for name, own in results.items() if name in inventory.nodes}
+
+
+def add_to_status(inventory: Inventory, restricted: Collection[str], has_dns: bool) -> list[str]:
+    """
+    Add the trips of a brief survey to the probes of the Nodes. Return the nodes that policies leave without a verdict.
+
+    A cluster without a working DNS server has its own finding.
+    """
+    trips = {
+        node.name: [trip for trip in node.machine.get("traffic") or () if has_dns or trip["check"] != NAMES]
+        for node in inventory
+        if node.machine
+    }
+    for name, errors in of_running_pods(inventory, trips, restricted).items():
+        if entry := inventory[name].api:
+            entry["probes"] |= errors
+    return [
+        name
+        for name, own in trips.items()
+        if own and all(trip["error"] and traffic.is_restricted(trip, restricted) for trip in own)
+    ]
