@@ -145,6 +145,29 @@ groups:
           summary: "{{ $labels.node }}: the check {{ $labels.check }} fails"
           run: salt-run k8s_rollout.status
 
+      # A failure counts only if no network policy may explain it. `*` stands for a policy of the whole cluster. Each failure of
+      # `pod traffic` also speaks against the node at the other end.
+      - alert: WorkerTrafficFails
+        expr: >-
+          max by (node, check) (
+            (
+              kubernetes_controller_node_traffic_passed
+              or label_replace(
+                label_replace(kubernetes_controller_node_traffic_passed{check="pod traffic"}, "node", "$1", "peer", "(.*)"),
+                "check", "inbound traffic", "", ""
+              )
+            ) unless on (pod_namespace) kubernetes_controller_namespace_restricted
+            unless on (peer_namespace)
+              label_replace(kubernetes_controller_namespace_restricted, "peer_namespace", "$1", "pod_namespace", "(.*)")
+          ) == 0
+          unless on () kubernetes_controller_namespace_restricted{pod_namespace="*"}
+          unless on (node, check) kubernetes_controller_node_traffic_passed == 1
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.node }}: its pods fail the check {{ $labels.check }}"
+          run: salt-run k8s_rollout.status
+
       - alert: WorkerUnreachable
         expr: min without (instance, check) (kubernetes_controller_node_check_passed{check="logs"}) == 0
         for: 20m # longer than a reboot may take

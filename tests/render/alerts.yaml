@@ -161,3 +161,34 @@ tests:
       - expr: 'count(ALERTS{alertname="WorkersAllNotReady", alertstate="firing"})'
         eval_time: 88m
         exp_samples: [{labels: "{}", value: 1}]
+
+  - name: lost traffic alerts for the node at fault, unless a policy may explain it
+    interval: 1m
+    input_series:
+      - {series: 'kubernetes_controller_namespace_restricted{instance="a:9100", pod_namespace="bank"}', values: "1x30"}
+      - series: >-
+          kubernetes_controller_node_traffic_passed{instance="w1:9100", node="w1", check="Services",
+          pod_namespace="shop", peer="", peer_namespace=""}
+        values: 0x30
+      - series: >-
+          kubernetes_controller_node_traffic_passed{instance="w2:9100", node="w2", check="Services",
+          pod_namespace="bank", peer="", peer_namespace=""}
+        values: 0x30
+      - series: >-
+          kubernetes_controller_node_traffic_passed{instance="w2:9100", node="w2", check="pod traffic",
+          pod_namespace="shop", peer="w1", peer_namespace="shop"}
+        values: 0x30
+      - series: >-
+          kubernetes_controller_node_traffic_passed{instance="w2:9100", node="w2", check="pod traffic",
+          pod_namespace="shop", peer="w3", peer_namespace="shop"}
+        values: 1x30
+      - series: >-
+          kubernetes_controller_node_traffic_passed{instance="w3:9100", node="w3", check="pod traffic",
+          pod_namespace="shop", peer="w2", peer_namespace="bank"}
+        values: 0x30
+    promql_expr_test:
+      - expr: 'count by (node, check) (ALERTS{alertname="WorkerTrafficFails", alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{node="w1", check="Services"}', value: 1}
+          - {labels: '{node="w1", check="inbound traffic"}', value: 1}

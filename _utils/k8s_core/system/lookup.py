@@ -8,11 +8,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from k8s_core.errors import describe
+from k8s_core.model.nodes.traffic import NO_SUCH_NAME
 from k8s_core.model.util import net
 
 PORT, A, AAAA, INTERNET, RECURSION_DESIRED = 53, 1, 28, 1, 0x100
 HEADER = struct.Struct("!6H")  # ID, flags, and the sizes of the four sections
-CODES = {0: "no address", 2: "SERVFAIL", 3: "NXDOMAIN", 5: "REFUSED"}
+CODES = {0: NO_SUCH_NAME, 2: "SERVFAIL", 3: NO_SUCH_NAME, 5: "REFUSED"}
 NAME = re.compile(r"(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 
 
@@ -39,13 +40,15 @@ def error(server: str, names: Sequence[str], timeout_s: float, port: int = PORT)
             connection.settimeout(timeout_s)
             connection.connect((server, port))
             for name in filter(NAME.fullmatch, names):
-                if not (outcome := _ask(connection, name, A) and _ask(connection, name, AAAA)):
-                    return ""
+                if (outcome := _ask(connection, name, A)) == NO_SUCH_NAME:
+                    outcome = _ask(connection, name, AAAA)
+                if not outcome:
+                    break
     except TimeoutError:
-        return f"{server} does not respond"
+        return "no response"
     except OSError as exc:
-        return f"{server} cannot be asked: {describe(exc)}"
-    return f"{server} responds with {outcome}"
+        return describe(exc)
+    return outcome
 
 
 def _ask(connection: socket.socket, name: str, kind: int) -> str:

@@ -26,13 +26,15 @@ from k8s_core.model.nodes import (
     outlook,
 )
 from k8s_core.model.nodes.census import Census
+from k8s_core.model.nodes.traffic import NO_POLICIES
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
 from tests.support import objects
+from tests.support.simulated import simulated_traffic
 
-HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods")
+HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods", *simulated_traffic.HARMS)
 SUBTLE_HARMS = ("fails-probes", "no-pulls")  # only the watch of the canary and the check of registries notice these
-LATE_HARMS = ("dies-later", "exits-later", "starves-later")  # which no gate can notice
+LATE_HARMS = ("dies-later", "exits-later", "starves-later", simulated_traffic.LATE_HARM)  # which no gate can notice
 PROBE_S, PROBE_FAILURE_S, LATE_S = 30, 25, 90  # the last two count from the start of the kubelet
 WORKLOAD, REPLICAS = "shop/ReplicaSet/web", 9
 DNS = {"address": "10.32.0.10", "namespace": "kube-system", "name": "dns", "selector": "app=dns", "ready": 2}
@@ -40,7 +42,7 @@ BLANK = node_reports.summarize({"metadata": {}})
 defined_handlers = functools.cache(handlers.defined)
 public_keys = functools.cache(pem.public_keys)
 ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
-ON_NODES += ("update_plugins", "conclude_plugins", "revert", "fetch")
+ON_NODES += ("update_plugins", "conclude_plugins", "revert", "fetch", "send")
 
 
 def swapped(value, names):
@@ -87,7 +89,8 @@ class Kubelet:
     tenant_fails_at: int | None = None  # its pod ``tenant`` fails by itself for good, once it has had so many restarts
     download_error: str = ""
     is_full: bool = False
-    test_pods: int = 0
+    test_pods: int = 0  # apart from those that it had as a witness
+    keeps_test_pod: bool = False
     blockers: list = field(default_factory=list)
     unmount_s: float = 0
     mounted_until: float = 0
@@ -246,7 +249,7 @@ class Nodes:
         }
         return {key: own.facts.get(key, value) for key, value in host.items()}
 
-    def survey(self, name, code, question, servers, downloads, **_):
+    def survey(self, name, code, question, servers, downloads, wait=True, **_):
         own, wanted, health = self.kubelet(name), servers.get(name, question["server"]), self.health(name)
         configuration = (own.live | own.edits).get(node_schema.RUNTIME_CONFIG, "")
         return {
@@ -278,10 +281,11 @@ class Nodes:
             "files": own.files,
             "credentials": dict(own.credentials),
             "failures": dict(own.failures),
+            "traffic": None if wait else simulated_traffic.of_running_pods(self, name),
             **own.facts,
         }
 
-    def health(self, name):
+    def health(self, name, sends=False):
         own = self.kubelet(name)
         checks = {
             node_schema.KUBELET: "kubelet keeps exiting" if own.is_crashing or self.shows(name, "dies-later") else "",
@@ -296,7 +300,11 @@ class Nodes:
             "sandbox_image": "pause",
             "pod_ranges": ranges,
             "exits": int((self.cluster.now() - own.started) // LATE_S) if self.shows(name, "exits-later") else 0,
+            "traffic": simulated_traffic.of_running_pods(self, name) if sends else None,
         }
+
+    def send(self, name, orders):
+        return simulated_traffic.of_test_pod(self, name, orders[name])
 
     def fetch(self, name, downloads):
         return f"ERROR: {self.kubelet(name).download_error}"
@@ -423,12 +431,26 @@ class Nodes:
             **own.annotations,
         }
 
-    def observe(self, _, names, images, owners, timeout_s):
+    def observe(self, _, names, images, owners, timeout_s, witnesses=None):
         if not all(map(self.works, names)):
             self.cluster.wait(20)
-        return {name: self._observe(name, node, name in images) for name, node in self.listed(_, names).items()}
+        is_restricted = drain.TEST_NAMESPACE in self.cluster.policies
+        nodes, policies = self.listed(_, [*names, *(witnesses or ())]), "digest" if is_restricted else NO_POLICIES
+        result = {name: self._observe(name, node, name in images, name not in names) for name, node in nodes.items()}
+        for name, observation in result.items():
+            self.kubelet(name).keeps_test_pod = witnesses is not None and bool(observation["test_pod"])
+            observation["policies"] = None if witnesses is None else policies
+        return result
 
-    def _observe(self, name, node, has_test_pod):
+    def delete_test_pods(self, _):
+        for machine in self.cluster.machines.values():
+            machine.kubelet.keeps_test_pod = False
+        return {}
+
+    def restricted(self, _):
+        return {"namespaces": [*self.cluster.policies]}
+
+    def _observe(self, name, node, has_test_pod, is_witness):
         own, skipped, harms = self.kubelet(name), {}, self.kubelet(name).harms
         checks = {node_health.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"]}
         if has_test_pod and (own.is_full or not node["ready"]):
@@ -436,12 +458,14 @@ class Nodes:
         elif has_test_pod and (refusal := self.test_pod_error(None, name, "")["error"]):
             skipped = dict.fromkeys(node_gate.OF_TEST_POD, refusal)
         elif has_test_pod:
-            own.test_pods += 1
+            own.test_pods += not is_witness
             checks |= dict.fromkeys(node_gate.OF_TEST_POD, "a new pod does not start" if "no-sandbox" in harms else "")
         pods = {pod["metadata"]["uid"]: node_gate.summarize(pod, 0) for pod in self._pods(name)}
         pods = {key: pod | {"containers": [node["boot_id"]]} for key, pod in pods.items() if pod}
         checks = node_health.of_object(node) | checks
-        return {"node": node, "checks": checks, "skipped": skipped, "pods": pods, "workloads": self.readiness(None, ())}
+        started = {"uid": "test", "addresses": [f"10.200.{own.pod_range}.2"]} if checks.get(node_health.NEW_POD) == "" else None
+        facts = {"checks": checks, "skipped": skipped, "test_pod": started, "pods": pods, "workloads": self.readiness(None, ())}
+        return node_gate.blank(node) | facts
 
     def _pods(self, name):
         own = self.kubelet(name)

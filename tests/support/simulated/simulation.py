@@ -199,6 +199,7 @@ class Cluster:
         self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
         self.rebuild_s, self.rebuilt_at = 0, 0  # likewise for replicated storage, which only a site's condition notices
         self.budgets, self.update_s = [], 0  # PodDisruptionBudgets, and how long the update of a node takes
+        self.policies = []  # the namespaces in which a NetworkPolicy denies all traffic
         self.dns, self.test_pod_error, self.denied = simulated_nodes.DNS, "", []  # the last has minions with a denied key
         self.network_installers = []  # DaemonSets
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
@@ -491,6 +492,7 @@ class Cluster:
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
         names = [other.kubelet.name or name for name, other in self.machines.items()]
         kubelets = {"nodes": self.kubelets.call("listed", node, None, names), "dns": self.dns} if self.serving(node) else {}
+        kubelets |= {"restricted": [*self.policies]} if kubelets else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
             "findings": findings,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from k8s_core.machine.clients.apiserver import HEADS, Client, Object
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import drain
-from k8s_core.model.nodes.traffic import ALL_NAMESPACES
+from k8s_core.model.nodes.traffic import ALL_NAMESPACES, NO_POLICIES
 
 GROUPS = ("networking.k8s.io", "policy.networking.k8s.io", "crd.projectcalico.org", "cilium.io", "crd.antrea.io")
 
@@ -20,7 +20,7 @@ def restricted(api: Instance) -> list[str]:
 def digest(client: Client) -> str:
     """Return a text that changes with the policies that may apply to the test pod. Raises FormulaError."""
     versions = sorted(f"{policy['uid']} {policy.get('generation')}" for policy in _listed(client, drain.TEST_NAMESPACE))
-    return hashlib.sha256("\n".join(versions).encode()).hexdigest()[:16]
+    return hashlib.sha256("\n".join(versions).encode()).hexdigest()[:16] if versions else NO_POLICIES
 
 
 def _listed(client: Client, namespace: str) -> Iterator[Object]:

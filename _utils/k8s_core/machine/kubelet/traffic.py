@@ -7,29 +7,29 @@ import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.machine.kubelet import layout, peers, sandboxes
-from k8s_core.machine.kubelet.sandboxes import RunningPod
+from k8s_core.machine.kubelet import layout, peers, pod_namespaces
+from k8s_core.machine.kubelet.pod_namespaces import RunningPod
 from k8s_core.model.nodes import drain
 from k8s_core.model.nodes.node_health import LARGE_PACKETS, NAMES, OTHER_FAMILY, POD_TRAFFIC, SERVICES
 from k8s_core.model.nodes.node_reports import Trip
-from k8s_core.model.nodes.traffic import NAME, Peer, TrafficOrder
+from k8s_core.model.nodes.traffic import NAME, NO_SUCH_NAME, Peer, TrafficOrder
 from k8s_core.model.util.job import Job
 from k8s_core.system import confined, lookup, observations, packets, run, salt_minion, waiting
 from k8s_core.system.waiting import Deadline
 
 # Each attempt is a new connection, which a Service may pass to another endpoint. A new pod may wait for its network's agent.
-TIMEOUTS_S = (0.3, 0.7, 1.0, 1.0)
+TIMEOUT_S, PATIENCE_S = 0.4, 2  # of the first attempt, and until no further one begins
 LIMIT_S = 7  # for the running pods, so that an API server that hangs does not make the node seem silent
 HTTPS, DISCARD = 443, 9  # hardly any pod listens on the second
 SMALL = 64  # bytes
-MAX_SENDERS = 4
+MAX_SENDERS, MAX_LOOKUPS = 4, 128  # at a time
 DROPPING = re.compile(r"^table (\w+ \S+)|chain (\S+) \{\s*type filter hook forward [^}]*policy drop", re.M)
 Probe = Callable[[], Trip | None]
 
 
 def of_test_pod(job: Job, order: TrafficOrder) -> list[Trip]:
     """Return the trips of the gate's test pod; none if it does not run here."""
-    pod = sandboxes.running().get(order["pod"])
+    pod = pod_namespaces.running().get(order["pod"])
     if not (pod and pod.is_plain):
         return []
     pod = pod._replace(namespace=drain.TEST_NAMESPACE)
@@ -52,7 +52,7 @@ def of_running_pods(job: Job) -> Callable[[], list[Trip]]:
 
 def _of_running_pods(job: Job) -> list[Trip]:
     senders: dict[str, RunningPod] = {}
-    for pod in sorted(sandboxes.running().values(), key=lambda pod: pod.namespace != drain.TEST_NAMESPACE):
+    for pod in sorted(pod_namespaces.running().values(), key=lambda pod: pod.namespace != drain.TEST_NAMESPACE):
         if len(senders) < MAX_SENDERS and pod.namespace and pod.namespace not in senders and pod.is_plain:
             senders[pod.namespace] = pod
     if not senders:
@@ -64,7 +64,7 @@ def _of_running_pods(job: Job) -> list[Trip]:
 def lookups(servers: Sequence[str], names: Sequence[str]) -> dict[str, dict[str, str]]:
     """Return by server and name why this machine gets no address for it; "" if it gets one."""
     pairs = [(server, name) for server in servers for name in names]
-    errors = observations.parallel(lambda pair: _patiently(lookup.error, pair[0], [pair[1]]), pairs, len(pairs) or 1)
+    errors = observations.parallel(lambda pair: _patiently(lookup.error, pair[0], [pair[1]]), pairs, MAX_LOOKUPS)
     return {server: {name: errors[server, name] for name in names} for server in servers}
 
 
@@ -103,14 +103,16 @@ def _probes(
         # A network that lets no echo pass says nothing about sizes.
         size = packets.full_size(address)
         error = _patiently(packets.echo_error, address, size, own_addresses)
-        if error and packets.echo_error(address, SMALL, own_addresses, TIMEOUTS_S[1]):
+        if error and packets.echo_error(address, SMALL, own_addresses, TIMEOUT_S):
             return None
         return trip(LARGE_PACKETS, error and f"{size} bytes to {address} on {peer['node']} ({error})", peer)
 
     def by_name() -> Trip:
         names = [f"{NAME}.{domain}" for domain in resolver.domains] or [NAME]
-        error = _patiently(lookup.error, resolver.servers[0], names) if resolver.servers else "it has no DNS server"
-        return trip(NAMES, error and f"{NAME} ({error})")
+        if not resolver.servers:
+            return trip(NAMES, "they are given no DNS server")
+        error = _patiently(lookup.error, resolver.servers[0], names)
+        return trip(NAMES, error and f"{NAME} at the DNS server {resolver.servers[0]} ({error})")
 
     resolver = pod.resolver()
     yield to_service
@@ -123,13 +125,11 @@ def _probes(
 
 
 def _patiently(probe: Callable[..., str], *arguments: object) -> str:
-    """Repeat a probe, whose last argument is its timeout, until it has no error. Return the last error."""
+    """Repeat a probe, whose last argument is its timeout, until its outcome is final. Return the last error."""
     error = ""
-    for timeout_s in TIMEOUTS_S:
-        deadline = Deadline(timeout_s)
-        if not (error := probe(*arguments, timeout_s)):
+    for attempt in waiting.attempts(PATIENCE_S, 0.2):
+        if (error := probe(*arguments, TIMEOUT_S * (attempt + 1))) in ("", NO_SUCH_NAME):
             break
-        waiting.pause(deadline.left_s)
     return error
 
 

@@ -174,9 +174,11 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
             run.stop_if_requested()
         if (error := verdicts[pending[0].name].error) and is_due():
             run.say(f"Waiting for {pending[0].name}: {error}")
-    for name, verdict in verdicts.items():
+    for turn in turns:
+        name, verdict, baseline = turn.name, verdicts[turn.name], turn.trial["baseline"]
         if verdict.losses and verdict.losses.keys() <= verdict.excuses.keys():
             run.warnings += [f"{name}: not checked: {check} ({verdict.excuses[check]})." for check in verdict.losses]
+            baseline["checks"] = [check for check in baseline["checks"] if check not in verdict.losses]
             verdict.losses = {}
         if verdict.losses and name in ignored:
             run.warnings.append(f"{name}: {verdict.error}. That is ignored, as requested.")

@@ -1,4 +1,4 @@
-"""This module sets the labels and taints of Nodes, and lets pods onto a new Node once a test pod has started there."""
+"""This module sets the labels and taints of Nodes, and lets pods onto a new Node once a test pod has worked there."""
 
 import collections
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,7 +11,7 @@ from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import Marks
-from k8s_core.model.nodes import node_gate, node_health, node_reports
+from k8s_core.model.nodes import node_gate, node_health, node_reports, traffic
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Observation
 from k8s_core.model.nodes.node_health import CHECKS, Impact
@@ -118,7 +118,10 @@ class Admit(Step):
                 for name, report in reports.items()
                 if not _stale(run.nodes[name], report["pod_ranges"]) or clearings[name] >= CLEARINGS
             ]
-            observations = gate.observe(run, reports, testing, deadline.left_s, {})
+            observations = gate.observe(run, reports, testing, deadline.left_s, {}, sends=True)
+            passed = {check for node in run.nodes for check in node.testimony.passed}
+            for observation in observations.values():
+                observation["checks"] = traffic.of_new_node(observation["checks"], passed, observation["policies"])
             obstacles = {name: _obstacle(observation) for name, observation in observations.items()}
             for name, report in gate.vitals(run, members).items():  # the test pod itself may have got a former address
                 if (ranges := _stale(run.nodes[name], report["pod_ranges"])) and clearings[name] < CLEARINGS:

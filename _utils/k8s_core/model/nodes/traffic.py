@@ -11,7 +11,9 @@ from k8s_core.model.nodes.node_health import INBOUND, LARGE_PACKETS, NAMES, OF_T
 from k8s_core.model.nodes.node_reports import Trip
 
 ALL_NAMESPACES = "*"  # among the restricted ones: a policy applies to the whole cluster
+NO_POLICIES = "none"  # in place of a digest of policies
 NAME = "kubernetes.default"  # the short name of the one Service that every cluster has
+NO_SUCH_NAME = "no such name"  # the outcome of a lookup to which a working server has no address
 BETWEEN_PODS = (POD_TRAFFIC, INBOUND, LARGE_PACKETS, OTHER_FAMILY)
 MAX_ERROR = 300  # characters, as a worker is not trusted
 SUMMARIES = {
@@ -100,16 +102,22 @@ def excuses(own: Mapping[str, str], witnesses: Sequence[tuple[Collection[str], M
 
     ``witnesses`` has for each unchanged node at the other end the checks that it has passed earlier, and its present results.
     """
-
-    def have_lost(check: str) -> bool:
-        return bool(witnesses) and all(check in passed and present.get(check) for passed, present in witnesses)
-
-    if have_lost(SERVICES) and own.get(SERVICES) == "":
-        return dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
-    return {NAMES: "pods on unchanged nodes no longer resolve names either"} if have_lost(NAMES) else {}
+    if witnesses and own.get(SERVICES) == "":
+        if all(SERVICES in passed and present.get(SERVICES) for passed, present in witnesses):
+            return dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
+        if all(present.get(NAMES) and not present.get(SERVICES) for _, present in witnesses):
+            return {NAMES: "pods on unchanged nodes resolve no names either"}
+    return {}
 
 
 def excused_by_policy(before: str | None, after: str | None) -> dict[str, str]:
     """Return an excuse for each check if the policies that may apply to the test pod have changed since the baseline."""
     has_changed = before and after and before != after
     return dict.fromkeys(OF_TRAFFIC, "a NetworkPolicy has changed in the meantime") if has_changed else {}
+
+
+def of_new_node(checks: Mapping[str, str], passed_elsewhere: Collection[str], policies: str | None) -> dict[str, str]:
+    """Return a new node's checks without the failures of traffic that may be normal in this cluster. It has no baseline."""
+    is_comparable = policies == NO_POLICIES and SERVICES in passed_elsewhere
+    required = {POD_TRAFFIC, INBOUND, SERVICES, *({NAMES} & {*passed_elsewhere})} if is_comparable else set()
+    return {check: error for check, error in checks.items() if check in required or check not in OF_TRAFFIC}

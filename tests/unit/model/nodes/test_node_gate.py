@@ -26,9 +26,7 @@ def pod(kind="ReplicaSet", uid="1", container="a", spec=None, metadata=None, **s
 def observation(*pods, boot="1", ready=3, desired=3, generation=1):
     workload = {"ready": ready, "desired": desired, "generation": generation}
     return {
-        "node": node_reports.summarize({"metadata": {}}) | {"reports": True, "boot_id": boot},
-        "checks": {},
-        "skipped": {},
+        **node_gate.blank(node_reports.summarize({"metadata": {}}) | {"reports": True, "boot_id": boot}),
         "pods": {node_gate.pod_key(own): facts for own in pods if (facts := node_gate.summarize(own, 0))},
         "workloads": {f"shop/{kind}/web": workload for kind in ("ReplicaSet", "StatefulSet", "DaemonSet")},
     }

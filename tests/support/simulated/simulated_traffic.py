@@ -1,0 +1,44 @@
+"""The packets of pods in the simulated cluster. They prove nothing about real ones."""
+
+from k8s_core.model.nodes import drain
+from k8s_core.model.nodes.node_health import LARGE_PACKETS, NAMES, POD_TRAFFIC, SERVICES
+
+HARMS = ("drops-traffic", "wrong-mtu", "wrong-dns")
+LATE_HARM = "drops-later"
+
+
+def trips(nodes, name, namespace, peers):
+    """Return what a pod on the minion ``name`` achieves. ``peers`` has the Nodes of the other pods, in the same namespace."""
+    cluster = nodes.cluster
+    minions = {machine.kubelet.name or minion: minion for minion, machine in cluster.machines.items()}
+
+    def is_cut_off(minion):
+        own = nodes.kubelet(minion)
+        is_dropped = "drops-traffic" in own.harms or nodes.shows(minion, LATE_HARM) or own.facts.get("disabled")
+        return bool(is_dropped or namespace in cluster.policies or not cluster.machines[minion].is_on)
+
+    def trip(check, fails, peer=""):
+        error = "10.0.0.1 (no response)" if fails else ""
+        return {"check": check, "namespace": namespace, "peer": peer, "peer_namespace": peer and namespace, "error": error}
+
+    harms = nodes.kubelet(name).harms
+    has_services = not (is_cut_off(name) or "idle-proxy" in harms or nodes.kubelet(name).has_lost_table)
+    result = [trip(SERVICES, not has_services), trip(NAMES, not (has_services and cluster.dns["ready"]) or "wrong-dns" in harms)]
+    for peer in peers:
+        result.append(trip(POD_TRAFFIC, is_lost := is_cut_off(name) or is_cut_off(minions[peer]), peer))
+        if not is_lost:
+            result.append(trip(LARGE_PACKETS, "wrong-mtu" in harms | nodes.kubelet(minions[peer]).harms, peer))
+    return result
+
+
+def of_test_pod(nodes, name, order):
+    return trips(nodes, name, drain.TEST_NAMESPACE, [peer["node"] for peer in order["peers"]])
+
+
+def of_running_pods(nodes, name):
+    """Return the trips of the node's pod in the namespace ``shop`` to those on the next three nodes."""
+    names = [other for other in nodes.cluster.machines if nodes.kubelet(other).has_pods and nodes.reports(other)]
+    if name not in names:
+        return []
+    ring = [*names[names.index(name) + 1 :], *names[: names.index(name)]][:3]
+    return trips(nodes, name, "shop", [nodes.kubelet(other).name or other for other in ring])
