@@ -7,9 +7,9 @@ import struct
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from k8s_core.errors import describe
 from k8s_core.model.nodes.traffic import NO_SUCH_NAME
 from k8s_core.model.util import net
+from k8s_core.system import packets
 
 PORT, A, AAAA, INTERNET, RECURSION_DESIRED = 53, 1, 28, 1, 0x100
 HEADER = struct.Struct("!6H")  # ID, flags, and the sizes of the four sections
@@ -44,10 +44,8 @@ def error(server: str, names: Sequence[str], timeout_s: float, port: int = PORT)
                     outcome = _ask(connection, name, AAAA)
                 if not outcome:
                     break
-    except TimeoutError:
-        return "no response"
     except OSError as exc:
-        return describe(exc)
+        return packets.explain(exc)
     return outcome
 
 

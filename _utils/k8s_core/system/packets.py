@@ -38,6 +38,10 @@ def _family(address: str) -> Family:
     return IPV6 if ":" in address else IPV4
 
 
+def explain(error: OSError) -> str:
+    return NO_RESPONSE if isinstance(error, TimeoutError) else describe(error)
+
+
 def connection_error(address: str, port: int, timeout_s: float, may_be_closed: bool = False) -> str:
     """
     Return why no TCP connection can be made; "" if it can.
@@ -50,12 +54,10 @@ def connection_error(address: str, port: int, timeout_s: float, may_be_closed: b
         connection.setsockopt(family.level, family.receive_errors, 1)
         try:
             connection.connect((address, port))
-        except TimeoutError:
-            return NO_RESPONSE
         except OSError as exc:
             sender = _error_sender(connection, family)
             if not (may_be_closed and exc.errno == errno.ECONNREFUSED and not sender):
-                return f"{describe(exc)}, says {sender}" if sender else describe(exc)
+                return f"{explain(exc)}, says {sender}" if sender else explain(exc)
     return ""
 
 
@@ -94,7 +96,7 @@ def echo_error(address: str, size: int, own_addresses: Collection[str], timeout_
                     return ""
         except OSError as exc:
             if exc.errno != errno.EMSGSIZE:
-                return NO_RESPONSE if isinstance(exc, TimeoutError) else describe(exc)
+                return explain(exc)
             sender = _error_sender(connection, family)
             return "" if sender and sender not in own_addresses else "its own node cannot forward so much"
     return NO_RESPONSE

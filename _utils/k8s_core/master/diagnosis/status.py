@@ -187,7 +187,7 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
-        overview["notes"] += [*node_findings.notes(run.nodes, dns), *pod_network.notes(run)]
+        overview["notes"] += [*node_findings.notes(run.nodes, dns), *pod_network.notes(run, restricted or [])]
         if unjudged:
             overview["notes"].append(
                 f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."

@@ -29,8 +29,10 @@ def errors(run: Run, changes: Sequence[KubeletChange]) -> Errors:
         yield from _of_other_network(run, joining, is_allowed)
 
 
-def notes(run: Run) -> Iterator[str]:
-    """Yield a note about the Nodes that get no flanneld, although it is the cluster's pod network."""
+def notes(run: Run, restricted: Sequence[str]) -> Iterator[str]:
+    """Yield what Flannel does not do for this cluster. ``restricted`` has the namespaces with network policies."""
+    if run.config["flannel"]["managed"] and restricted:
+        yield f"Flannel enforces no NetworkPolicy, so those in {some(restricted)} protect nothing ({GUIDE})."
     if run.config["flannel"]["managed"] and (names := _undeclared(run.nodes, is_ready=False)):
         yield f"{some(names)}: has no pod network, as only the nodes in `workers` get flanneld. Declare it there ({GUIDE})."
 

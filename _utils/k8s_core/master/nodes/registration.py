@@ -118,7 +118,8 @@ class Admit(Step):
                 for name, report in reports.items()
                 if not _stale(run.nodes[name], report["pod_ranges"]) or clearings[name] >= CLEARINGS
             ]
-            observations = gate.observe(run, reports, testing, deadline.left_s, {}, sends=True)
+            sends = not all(ignores(run, "node-gate", node) for node in members)
+            observations = gate.observe(run, reports, testing, deadline.left_s, {}, sends)
             passed = {check for node in run.nodes for check in node.testimony.passed}
             for observation in observations.values():
                 observation["checks"] = traffic.of_new_node(observation["checks"], passed, observation["policies"])

@@ -65,7 +65,7 @@ class NodeCheck(NamedTuple):
 
 
 RUNNING = (KUBELET, RUNTIME, READY)
-FORWARDS = (*RUNNING, ADDRESS, FORWARDING, NETWORK)
+FORWARDS = (*RUNNING, ADDRESS, FORWARDING, NETWORK, FLANNEL)
 CHECKS = {  # causes come before their symptoms
     DISK: NodeCheck(Impact.UNFIT, Cause.NODE_DISK_FULL),
     RUNTIME: NodeCheck(Impact.DOWN, Cause.KUBELET, "containerd"),
