@@ -11,6 +11,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import canary, conditions, eviction, nodes, policies, probes, workloads
+from k8s_core.machine.cluster import manifests as manifest_files
 from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, traffic, verification, vitals
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
@@ -28,6 +29,7 @@ from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
 from k8s_core.model.nodes.outlook import Outlook
 from k8s_core.model.nodes.traffic import TrafficOrder
 from k8s_core.model.nodes.waves import WaveOrder
+from k8s_core.model.objects.outcome import FileReport, Task
 from k8s_core.system import files, salt_minion, synced
 from k8s_core.system.loader import JOB, __salt__
 
@@ -346,6 +348,12 @@ def delete(name: str) -> dict[str, Any]:
     """Internal. On a controller: delete a Node."""
     nodes.delete(_api(), name)
     return {}
+
+
+def manifests(task: Task, wait_s: float = 0) -> dict[str, FileReport]:
+    """Internal. On a controller: ``read``, ``compare`` or ``apply`` the files of ``objects``, and return the report of each."""
+    api, config = _api(), __salt__["k8s_config.load"]()
+    return manifest_files.converge(JOB, api, config["manifests"], config["objects"], task, wait_s)
 
 
 def _api() -> Component:

@@ -10,9 +10,10 @@ k8s_core.renew(__file__)
 from k8s_core.errors import suppress
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import cluster_info as discovery
-from k8s_core.machine.cluster import objects
+from k8s_core.machine.cluster import manifests, objects
 from k8s_core.machine.generation import difference
 from k8s_core.model.config.types import Instance
+from k8s_core.model.objects import outcome
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, Outcome, state
 
@@ -45,6 +46,39 @@ def applied(name: str, api: Instance, document: dict[str, Any]) -> Outcome:
     except (CommandExecutionError, OSError) as exc:
         return _failure(subject, exc)
     return {"changes": changes, "comment": f"{subject} {'would be' if JOB.test else 'was'} applied."}
+
+
+@state()
+def files_applied(name: str, api: Instance) -> Outcome:
+    """
+    Ensure that the cluster has the objects in the files of the pillar key ``objects``, through this controller's API server.
+
+    name
+        The ID of the state; not used.
+    api
+        The entry of kube-apiserver in the configuration's ``components``.
+
+    .. code-block:: yaml
+
+        The files of manifests are applied:
+          k8s_object.files_applied:
+            - api: {{ cfg.components["kube-apiserver"] | json }}
+    """
+    config = pillar.valid(JOB)
+    task: outcome.Task = "compare" if JOB.test else "apply"
+    try:
+        reports = manifests.converge(JOB, api, config["manifests"], config["objects"], task, None)
+    except (CommandExecutionError, OSError) as exc:
+        return _failure(", ".join(config["manifests"]), exc)
+    errors = [line for report in reports.values() for line in outcome.errors(report)]
+    headlines = [*filter(None, (outcome.headline(key, report, JOB.test) for key, report in reports.items()))]
+    warnings = [text for report in reports.values() for text in report["warnings"]]
+    return {
+        "changes": {key: "\n".join(lines) for key, report in reports.items() if (lines := outcome.listing(report))},
+        "comment": "\n".join([*headlines, *errors]) or "No object has to change.",
+        **({"result": False} if errors else {}),
+        **({"warnings": warnings} if warnings else {}),
+    }
 
 
 @state()

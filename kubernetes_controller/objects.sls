@@ -24,6 +24,17 @@ include:
     - require:
       - k8s_component: kube-apiserver runs as declared
 {% endfor %}
+{# In the master's runs, a phase of the deploy applies the files. There, a failure cannot hold up the control plane. #}
+{% if cfg.manifests and cfg.rollout.mode == "automatic" and "manifests" not in cfg.rollout.ignore
+    and "kubernetes_controller_overrides" not in pillar %}
+
+The files of manifests are applied:
+  k8s_object.files_applied:
+    - api: {{ quoted(cfg.components["kube-apiserver"].api) }}
+    - order: last
+    - require:
+      - k8s_component: kube-apiserver runs as declared
+{% endif %}
 {% if not cfg.objects.values() | selectattr("metadata.name", "equalto", "cluster-info") | list %}
 
 The ConfigMap kube-public/cluster-info has the current CA:

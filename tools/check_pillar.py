@@ -28,6 +28,7 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency, predictions
+from k8s_core.model.objects import documents
 from k8s_core.system import mirror, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 
@@ -64,7 +65,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except ConfigError as exc:
         findings.errors += exc.errors
     else:
-        check(pillar, options.files, findings)
+        check(pillar, options.files, findings, options.file_root)
     counts = []
     for kind, sentences in (("note", dict.fromkeys(findings.notes)), ("error", dict.fromkeys(findings.errors))):
         for sentence in sentences:
@@ -85,6 +86,14 @@ def _parser() -> argparse.ArgumentParser:
         type=_directory,
         metavar="DIR",
         help=f"a pillar root, for includes and imports (default: the nearest directory with {TOP}, or else the first file's)",
+    )
+    parser.add_argument(
+        "--file-root",
+        action="append",
+        default=[],
+        type=_directory,
+        metavar="DIR",
+        help="a directory that Salt serves as salt://, to check the files of `objects` too",
     )
     parser.add_argument("--id", default="salt_master", help="the minion id to render for (default: %(default)s)")
     parser.add_argument("--grain", action="append", default=[], type=_grain, metavar="NAME=VALUE", help="a grain; VALUE is YAML")
@@ -159,7 +168,7 @@ def _sls_name(path: Path, roots: Sequence[Path], own_root: Path, links: dict[Pat
     return stem.replace("/", ".")
 
 
-def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings) -> None:
+def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings, served: Sequence[Path] = ()) -> None:
     """Add the errors and notes of each cluster in a rendered pillar to ``findings``."""
     defaults = salt.utils.yaml.safe_load(DEFAULTS.read_text(encoding="utf-8"))
     findings.errors += (misspellings := [*_misspellings(pillar, files)])
@@ -184,20 +193,21 @@ def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings) 
         prefix = f"cluster {name}: " if name else ""
         try:
             with understood():
-                cluster = _check_cluster(defaults, clusters.declared(pillar, name), clusters.pillar_of(pillar, name))
+                cluster = _check_cluster(defaults, clusters.declared(pillar, name), clusters.pillar_of(pillar, name), served)
         except ConfigError as exc:
             cluster = Findings(exc.errors)
         findings.errors += [prefix + error for error in cluster.errors]
         findings.notes += [prefix + note for note in cluster.notes]
 
 
-def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str, Any]) -> Findings:
+def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str, Any], served: Sequence[Path]) -> Findings:
     """Check the master, with Salt's default settings, and each controller as a new machine. Raises ConfigError."""
     cfg = resolve.resolve(defaults, declared)
     findings = Findings(schedules.errors(cfg) + consistency.served(cfg, FILE_ROOTS), [*_absent_keys(cfg, pillar)])
     pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
     _check_nodes(cfg, arch, pillar, findings)
+    _check_manifests(cfg, pillar, served, findings)
     for minion, address in cfg["controllers"].items():
         node = {"id": minion, "arch": arch, "interfaces": {cfg["interface"]: [address]}}
         own = resolve.resolve(defaults, declared, node)
@@ -236,6 +246,26 @@ def _check_nodes(cfg: Config, arch: str, pillar: Mapping[str, Any], findings: Fi
                 findings.errors.append(f"{key}: {error}")
         notes = registry_advice.authorities(settings, secrets)
         findings.notes += unaccepted(cfg, (f"{workers.key(cfg, pool, *path)}: {note}" for path, note in notes))
+
+
+def _check_manifests(cfg: Config, pillar: Mapping[str, Any], served: Sequence[Path], findings: Findings) -> None:
+    """Add the errors in the files of ``objects``, as far as they are at hand."""
+    contents: dict[str, object] = {}
+    for name, entry in cfg["manifests"].items():
+        if "source" in entry and served:
+            paths = [root / entry["source"].removeprefix("salt://").partition("?")[0].lstrip("/") for root in served]
+            contents[name] = next((path.read_bytes() for path in paths if os.path.isfile(path)), None)
+        elif "source" in entry:
+            findings.notes.append(f"{documents.subject(name, entry)} was not checked. Name its root with --file-root.")
+        elif (text := salt.utils.data.traverse_dict_and_list(pillar, entry["pillar"])) is None:
+            findings.notes.append(
+                f"{PILLAR}:objects:{name}:pillar: these files have no such key. Each controller's pillar needs it."
+            )
+        elif not str(text).lstrip().startswith(ENCRYPTED):
+            contents[name] = text
+    findings.errors += documents.read_all({name: cfg["manifests"][name] for name in contents}, contents, cfg["objects"])[
+        1
+    ].values()
 
 
 def _absent_keys(cfg: Config, pillar: Mapping[str, Any]) -> Iterator[str]:

@@ -70,6 +70,11 @@ ENTRIES = {  # by heading: the kind, the type, and the introduction
         sections.WaveCondition,
         "Each entry of `worker:between_waves` is a condition that must hold before each wave. See [the recipes](storage.md).",
     ),
+    "A file in `objects`": (
+        sections.OBJECT,
+        sections.ManifestFile,
+        "An entry of `objects` is either a Kubernetes object, or [a file of manifests](add-ons.md#apply-a-file-of-manifests).",
+    ),
 }
 HEADER = """\
 # Pillar keys
@@ -130,6 +135,7 @@ def documented(kind: ValueKind, hint: Any) -> ValueKind:
         return dataclasses.replace(kind, entry=documented(kind.entry, item))
     if not isinstance(kind, Section):
         return kind
+    hint = sections.ManifestFile if kind is sections.OBJECT else hint  # the configuration has these entries under another key
     hints, texts = (get_type_hints(hint), comments(hint.__name__)) if is_typeddict(hint) else ({}, {})
     keys = {
         key: dataclasses.replace(documented(child, hints.get(key, item)), doc=texts.get(key, child.doc))

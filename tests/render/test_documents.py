@@ -134,7 +134,8 @@ def test_formula_accepts_each_pillar_of_the_docs(document, resolve):
         declared = (pillar or {}).get("kubernetes_controller")
         if declared:
             layer = {key: value for key, value in declared.items() if key not in ("controllers", "interface")}
-            lost = values_without_effect(renamed(layer), resolve(layer))  # resolve raises if it refuses the pillar
+            config = resolve(layer)  # which raises if it refuses the pillar
+            lost = values_without_effect(renamed(layer), config | {"objects": config["objects"] | config["manifests"]})
             # The configuration leaves out the options of remotes, which have credentials.
             assert [path for path in lost if path[:2] != ("backups", "remotes")] == []
 

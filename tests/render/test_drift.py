@@ -34,7 +34,7 @@ BACKUPS = {"schedule": "daily", "recipients": [RECIPIENT], "destination": "offsi
 CLUSTER_INFO = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cluster-info", "namespace": "kube-public"}}
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
 PILLARS = {name: cluster["pillar"] for name, cluster in CLUSTERS.items()} | {
-    "everything": {**SHARED_ADDRESS, "backups": BACKUPS},
+    "everything": {**SHARED_ADDRESS, "backups": BACKUPS, "objects": {"cilium": "salt://cilium.yaml"}},
     "manual mode": {**SHARED_ADDRESS, "backups": BACKUPS, "rollout": {"mode": "manual"}},
     "local backups": {"backups": {"schedule": "daily"}},
     "own cluster-info": {"objects": {"cluster-info": CLUSTER_INFO}},
@@ -49,6 +49,7 @@ EXEMPT = {
     ("k8s_component.renewed", "*"): "it runs only after a component has failed",
     ("k8s_health.ready", "The shared address responds"): "the state of health.sls checks the same, and more",
     ("service.dead", "kubernetes-haproxy.service"): "it is removed together with keepalived",
+    ("k8s_object.files_applied", "*"): "the master's runs leave it out, and a phase of the deploy asks this",
     ("k8s_sls.flushed", "*"): "it changes nothing",
     ("test.succeed_without_changes", "*"): "it changes nothing",
 }

@@ -25,6 +25,7 @@ ROOMS = {
         "formats",
         "pki",
         "config",
+        "objects",
         "keys",
         "etcd",
         "backups",

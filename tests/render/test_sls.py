@@ -440,6 +440,17 @@ def test_names_and_directories_of_the_pillar_stay_text(rendering):
     assert {("file", "/var/log/a:"), ("user", "no"), ("group", "null")} <= {*by_name}
 
 
+@pytest.mark.parametrize(
+    ("rollout", "of_master", "is_applied"),
+    [({}, False, True), ({}, True, False), ({"mode": "manual"}, False, False), ({"ignore": ["manifests"]}, False, False)],
+)
+def test_files_of_manifests_are_left_to_the_deploy_in_its_state_runs(rendering, resolve, rollout, of_master, is_applied):
+    minion, config = rendering(), resolve({"objects": {"add-on": "salt://a.yaml"}, "rollout": rollout})
+    minion.reset({"kubernetes_controller_overrides" if of_master else "site": {"rollout": {}}})
+    minion.fake("k8s_config.load", return_value=config)
+    assert ("The files of manifests are applied" in minion.render("kubernetes_controller.objects")[1]) is is_applied
+
+
 @pytest.mark.parametrize("text", AWKWARD, ids=range(len(AWKWARD)))
 def test_any_error_of_the_pillar_is_shown(rendering, text):
     minion = rendering()

@@ -56,6 +56,22 @@ def test_exactly_the_strings_that_go_would_misread_are_written_differently(read)
 def test_any_text_survives_as_key_and_value(read, compact, texts):
     data = {"pairs": {text: text for text in texts}, "list": texts, "ratio": 0.00001}
     assert read(go_yaml.dump({"data": data}, compact=compact)) == data
+    assert read(f"data: {go_yaml.flow(texts)}") == texts
+
+
+def test_documents_are_read_as_go_reads_them(read):
+    scalars = [*LOOKALIKES, *("".join(chars) for size in range(5) for chars in itertools.product("018_.+-eboX", repeat=size))]
+    scalars += ["on", "oN", "NO", "Null", "0644", "2026-01-02T03:04:05Z", "!!str 1", '!!int "1"', "!!binary YQ==", "!a 1", "'y'"]
+    text = "data:\n- &a {on: 1, 0644: 2, x: 3, x: 4}\n- {x: 0, <<: [*a, {x: 5, z: 6}], z: 7}\n"
+    text += "".join(f"- {scalar}\n" for scalar in scalars)
+    ((_, document),) = go_yaml.load_all(text)
+    # Go has no integers above 2**63 in an object, and writes them as floats.
+    assert [(ours, theirs) for ours, theirs in zip(document["data"], read(text), strict=True) if not is_same(ours, theirs)] == []
+
+
+def is_same(ours, theirs):
+    is_large = isinstance(ours, int | float) and abs(ours) >= 2**53
+    return float(ours) == float(theirs) if is_large else (type(ours), ours) == (type(theirs), theirs)
 
 
 def test_names_survive_in_a_kubeconfig_and_in_the_files_of_a_worker(read, resolve):

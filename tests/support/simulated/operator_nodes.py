@@ -21,7 +21,7 @@ from k8s_core.model.config.derive import workers
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support import objects
-from tests.support.simulated import operator_machine, simulated_leftovers
+from tests.support.simulated import operator_machine, simulated_leftovers, simulated_manifests
 from tests.support.simulated.operator_machine import DAY_S, MONTH_S, Operator, next_commands, parse, tree
 from tests.support.simulated.simulated_nodes import HARMS, LATE_HARMS, SUBTLE_HARMS
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
@@ -250,6 +250,27 @@ class NodeOperator(Operator):
             assert is_bad or kubelets[0].good_plugins == version, "the CNI plugins were not updated"
             for kubelet in kubelets:
                 kubelet.packaged_plugins = kubelet.plugins
+
+    @rule(
+        trouble=st.sampled_from(simulated_manifests.TROUBLES),
+        interruption=st.none() | operator_machine.interruptions(["ApplyFiles", "Apply"], always=True),
+    )
+    def add_on_fails(self, trouble, interruption):
+        """The file stays broken during a renewal and a change of the nodes, and is applied once it is mended."""
+        if not self._settle():
+            return
+        cluster, add_on = self.cluster, self.cluster.add_on
+        cluster.declare(objects={"add-on": simulated_manifests.ENTRY})
+        add_on.declared, add_on.trouble = add_on.applied + 1, trouble
+        assert self.run("renew", force=True).errors == [], "a file of manifests has failed a renewal"
+        word = self._declare_patch(drains=False)
+        assert self.run("deploy").errors, "a deploy hides that a file is not applied"
+        patched = [kubelet.has(word) for kubelet in self._kubelets().values()]
+        assert not any(patched) if trouble == "fault" else all(patched), "an unreadable file is found late, or another blocks"
+        add_on.trouble = ""
+        self.run("deploy", interruption)
+        self.power_cycle()
+        assert self._settle() and add_on.applied == add_on.declared, "a mended file was not applied"
 
     @rule(pause_s=st.sampled_from([0, MONTH_S]))
     def mistype_a_field(self, pause_s):

@@ -41,7 +41,7 @@ from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignor
 from k8s_core.model.util import messages
 from k8s_core.system.pki import fingerprints
 from tests.support import ROOT
-from tests.support.simulated import simulated_data, simulated_leftovers, simulated_nodes
+from tests.support.simulated import simulated_data, simulated_leftovers, simulated_manifests, simulated_nodes
 from tests.support.simulated.simulated_data import Etcd
 from tests.support.simulated.simulated_nodes import Kubelet, public_keys
 
@@ -202,6 +202,7 @@ class Cluster:
         self.policies = []  # the namespaces in which a NetworkPolicy denies all traffic
         self.dns, self.test_pod_error, self.denied = simulated_nodes.DNS, "", []  # the last has minions with a denied key
         self.network_installers = []  # DaemonSets
+        self.add_on = simulated_manifests.AddOn()
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
@@ -262,6 +263,7 @@ class Cluster:
         shutil.copytree(self.state, other.state)
         for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
+        other.add_on = copy.copy(self.add_on)
         other.declare()
         return other
 
@@ -437,6 +439,7 @@ class Cluster:
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
+            "k8s_node.manifests": functools.partial(simulated_manifests.converge, self),
             "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(),
             "k8s_adoption.inspect": self._inspect,
             "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},

@@ -56,6 +56,14 @@ def check(write, capsys, monkeypatch):
     return check_
 
 
+def test_files_of_manifests_are_checked_if_their_root_is_named(check):
+    files = {"p.sls": f"{GOOD}  objects: {{add-on: 'salt://k8s/a.yaml'}}\n", "salt/k8s/a.yaml": "kind: Secret\ndata: s3cret"}
+    status, output = check(files)
+    assert status == 0 and "salt://k8s/a.yaml was not checked" in output
+    status, output = check(files, "p.sls", "--file-root", "salt")
+    assert status == 1 and "objects:add-on: salt://k8s/a.yaml, document 1 (line 1): has no apiVersion." in output
+
+
 @pytest.fixture
 def stored(write, tmp_path):
     """Return a function: the pillar that the runners get from these files, of which the top file names p.sls."""

@@ -1,6 +1,5 @@
 """Compare and apply the few objects that a cluster needs from its installer, through this controller's API server."""
 
-import json
 import urllib.parse
 from typing import Any
 
@@ -16,11 +15,11 @@ BOOKKEEPING = ("managedFields", "resourceVersion", "generation")
 
 def differences(api: Instance, document: Object) -> dict[str, Any]:
     """Return old and new of each field in which the cluster's object differs. Fields that ``document`` lacks do not count."""
-    document = _declared(document)
+    document = declared(document)
     with Client(api) as client:
         if (present := client.find(path := _path(client, document))) is None:
             return {"object": {"old": None, "new": f"{document['kind']} {document['metadata']['name']}"}}
-        changed = [key for key, value in document.items() if not _covers(present.get(key), value)]
+        changed = [key for key, value in document.items() if not covers(present.get(key), value)]
         # The API server drops empty values, and rewrites others. It is asked only now, as a dry run passes admission webhooks.
         if changed and (result := _dry_run(client, path, document)):
             changed = [key for key in changed if _stored(result, key) != _stored(present, key)]
@@ -32,25 +31,24 @@ def differences(api: Instance, document: Object) -> dict[str, Any]:
 def apply(api: Instance, document: dict[str, Any]) -> None:
     """Apply ``document`` by server-side apply (https://kubernetes.io/docs/reference/using-api/server-side-apply/)."""
     with Client(api) as client:
-        _patch(client, _path(client, document), _declared(document))
+        patch(client, _path(client, document), declared(document))
 
 
-def _declared(document: dict[str, Any]) -> dict[str, Any]:
+def declared(document: dict[str, Any]) -> dict[str, Any]:
     """Return what the formula manages of a manifest. The rules of an aggregated role belong to the controller manager."""
     is_aggregated = document["kind"] == "ClusterRole" and document.get("aggregationRule")
     return {key: value for key, value in document.items() if not (is_aggregated and key == "rules")}
 
 
-def _patch(client: Client, path: str, document: Object, options: str = "") -> Object:
-    # Not JSON: the API server reads this as YAML, which refuses the surrogate pairs that JSON writes for an emoji.
-    body = go_yaml.dump(json.loads(json.dumps(document)))
-    path = f"{path}?fieldManager={schema.FORMULA}&force=true{options}"
-    return client.call(path, "PATCH", body, content_type="application/apply-patch+yaml")
+def patch(client: Client, path: str, document: Object, is_dry_run: bool = False) -> Object:
+    """Apply a document, and return the object that the API server has made of it. Raises ApiError."""
+    path = f"{path}?fieldManager={schema.FORMULA}&force=true{'&dryRun=All' if is_dry_run else ''}"
+    return client.call(path, "PATCH", go_yaml.flow(document), content_type="application/apply-patch+yaml")
 
 
 def _dry_run(client: Client, path: str, document: Object) -> Object | None:
     try:
-        return _patch(client, path, document, "&dryRun=All")
+        return patch(client, path, document, is_dry_run=True)
     except ApiError as exc:
         if exc.status == apiserver.NO_ANSWER:
             raise
@@ -66,21 +64,32 @@ def _stored(document: dict[str, Any], field: str) -> object:
 
 
 def _path(client: Client, document: Object) -> str:
-    """Return the API path of an object; the plural of its kind is asked of the API server."""
-    version = document["apiVersion"]
-    root = f"/apis/{version}" if "/" in version else f"/api/{version}"
-    kinds = client.call(root).get("resources", [])
-    plural = next((kind["name"] for kind in kinds if kind["kind"] == document["kind"] and "/" not in kind["name"]), None)
-    if plural is None:
-        raise FormulaError(f"the API server knows no {document['kind']} in {version}")
+    if not (kind := kinds(client, document["apiVersion"]).get(document["kind"])):
+        raise FormulaError(f"the API server knows no {document['kind']} in {document['apiVersion']}")
+    return path_of(document, kind)
+
+
+def kinds(client: Client, version: str) -> dict[str, Object]:
+    """Return what the API server says of each kind that it serves in an ``apiVersion``."""
+    resources = (client.find(_root(version)) or {}).get("resources", [])
+    return {resource["kind"]: resource for resource in resources if "/" not in resource["name"]}
+
+
+def _root(version: str) -> str:
+    return f"/apis/{version}" if "/" in version else f"/api/{version}"
+
+
+def path_of(document: Object, kind: Object) -> str:
+    """Return the API path of an object. ``kind`` is from ``kinds``."""
     name, namespace = (urllib.parse.quote(str(document["metadata"].get(key) or ""), safe=":") for key in ("name", "namespace"))
     scope = f"namespaces/{namespace}/" if namespace else ""
-    return f"{root}/{scope}{plural}/{name}"
+    return f"{_root(document['apiVersion'])}/{scope}{kind['name']}/{name}"
 
 
-def _covers(present: object, wanted: object) -> bool:
+def covers(present: object, wanted: object) -> bool:
+    """Tell whether a value of the cluster has all that is declared. It may have more."""
     if isinstance(wanted, dict):
-        return isinstance(present, dict) and all(_covers(present.get(key), value) for key, value in wanted.items())
+        return isinstance(present, dict) and all(covers(present.get(key), value) for key, value in wanted.items())
     if isinstance(wanted, list):  # the API server completes items, too
-        return isinstance(present, list) and len(present) == len(wanted) and all(map(_covers, present, wanted))
+        return isinstance(present, list) and len(present) == len(wanted) and all(map(covers, present, wanted))
     return present == wanted

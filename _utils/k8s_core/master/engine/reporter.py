@@ -230,7 +230,7 @@ def _ending(result: Result) -> str:
         return "would change" if result.outcome is Outcome.PLANNED else "changed" if result.affected_minions else "ok"
     if result.summary or result.message in result.warnings:
         return "would change" if result.outcome is Outcome.PLANNED else "done"
-    return result.message
+    return result.message.partition("\n")[0] if result.outcome is Outcome.PLANNED else result.message
 
 
 def master_certificates(root: str) -> dict[str, Any]:

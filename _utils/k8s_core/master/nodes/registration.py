@@ -15,7 +15,7 @@ from k8s_core.model.nodes import node_gate, node_health, node_reports, traffic
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Observation
 from k8s_core.model.nodes.node_health import CHECKS, Impact
-from k8s_core.model.runs.request import command
+from k8s_core.model.runs.request import Workflow, command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import net
 from k8s_core.system.waiting import Deadline
@@ -86,7 +86,8 @@ class Admit(Step):
         ignored = {name: obstacles.pop(name) for name in [*obstacles] if ignores(run, "node-gate", run.nodes[name])}
         run.warnings += by_reason({name: f"{error}. That is ignored, as requested." for name, error in ignored.items()})
         mark(run, declared(members), obstacles)
-        if waiting := [node.name for node in members if node.api and node_reports.lacks_only_network(node.api)]:
+        waiting = [node.name for node in members if node.api and node_reports.lacks_only_network(node.api)]
+        if waiting and not (run.config["manifests"] and run.request.workflow is Workflow.DEPLOY):  # a file may yet bring one
             run.warnings.append(f"{some(waiting)}: NotReady until a pod network runs there. See docs/workers.md.")
         if not obstacles:
             return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))

@@ -36,11 +36,16 @@ def text(record: Record, took: dict[str, float], deploy: str = DEPLOY) -> str:
         heading = f"{change.component}: {change.process}  [{', '.join(change.machines)}]"
         blocks.append("\n".join([heading, *(f"  {line}" for line in change.diff)]))
     if others := summary.grouped(record["others"]):
-        blocks.append("\n".join(f"{comment or state}  [{', '.join(machines)}]" for state, comment, machines in others))
+        blocks.append("\n".join(_with_machines(comment or state, machines) for state, comment, machines in others))
     blocks += map(summary.section, [*summary.headed(record, "unknown"), *summary.headed(record, "failures")])
     if order := [*_order(record["rows"], took)]:
         blocks.append("\n".join(["In this order:", *order]))
     return "\n\n".join([*blocks, *record.get("warnings", []), _verdict(record, deploy)])
+
+
+def _with_machines(text: str, machines: Iterable[str]) -> str:
+    first, *rest = text.split("\n")
+    return "\n".join([f"{first}  [{', '.join(machines)}]", *rest])
 
 
 def _order(rows: Iterable[TableRow], took: dict[str, float]) -> Iterable[str]:

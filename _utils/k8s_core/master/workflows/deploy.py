@@ -5,8 +5,8 @@ from k8s_core.master.backup import phases as backups
 from k8s_core.master.controllers import fallback
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
+from k8s_core.master.nodes import manifests, rescue
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.nodes import rescue
 from k8s_core.master.preflight import refusals
 
 RENEW_AFTER_FAILURE = set_fallback(
@@ -19,6 +19,7 @@ DEPLOY = (
     controllers.survey,
     nodes.check_declaration,
     refusals.refuse_unsafe_change,
+    manifests.check,
     controllers.issue_certificates,
     nodes.preflight,
     controllers.announce_plan,
@@ -51,6 +52,9 @@ DEPLOY = (
         nodes.recheck,
         nodes.remove,
         backups.refresh_keys_of_nodes,
+    ),
+    manifests.apply,
+    When(nodes.are_deployed, "Update the nodes").then(
         nodes.update_cni_plugins,  # last, or a bad package would block every change of the pillar
         nodes.report_gaps,
     ),
@@ -58,11 +62,13 @@ DEPLOY = (
     controllers.remind_of_migration,
     When(leftovers.is_renewal).then(leftovers.report),
     nodes.verdict,
+    manifests.verdict,
 )
 
 # Other workflows end with a rollout, where a refusal would leave the cluster half changed. They have their own summary, too.
 CHECKS = (nodes.check_declaration, refusals.refuse_unsafe_change, nodes.preflight)
-ONLY_IN_DEPLOY = (*CHECKS, RENEW_AFTER_FAILURE, controllers.end_change, controllers.remind_of_migration, nodes.verdict)
+FILES = (manifests.check, manifests.apply, manifests.verdict)
+ONLY_IN_DEPLOY = (*CHECKS, *FILES, RENEW_AFTER_FAILURE, controllers.end_change, controllers.remind_of_migration, nodes.verdict)
 ROLLOUT = tuple(phase for phase in DEPLOY if phase not in ONLY_IN_DEPLOY)
 
 # After a restore or a replacement of keys, nodes may be cut off.

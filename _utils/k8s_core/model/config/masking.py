@@ -23,7 +23,7 @@ UNIT_OPTION = r"(Limit|Memory|CPU|IO|OOM|Tasks|Timeout|Restart|Protect|Private|R
 # for each level of keys.
 PUBLIC = (
     ("release|controllers|interface|cluster|endpoint|conf_dir|bin_dir|release_dir|log_dir|binaries|rollout|encryption",),
-    ("pki|admin|phases|unsaid",),
+    ("pki|admin|phases|unsaid|manifests",),
     ("backups", "schedule|directory|keep|recipients|timeout_s|max_age_h|max_proven_age_h|sets"),
     ("backups", "remotes", ".*", "type|provider"),
     (COMPONENT, r"(\w+_)?(port|dir)|user|group|servers|release|mirror|checksums|pairs|directories|probe"),
@@ -31,7 +31,7 @@ PUBLIC = (
     (COMPONENT, "files", ".*", "pki|pillar|kubeconfig|mode|fits"),
     (COMPONENT, "unit", ".*", UNIT_OPTION),
     ("unit", ".*", UNIT_OPTION),
-    ("objects", ".*", "apiVersion|kind"),
+    ("objects", ".*", "apiVersion|kind|apply|pillar|timeout_s"),
     ("objects", ".*", "metadata", "name|namespace"),
 )
 # Each match is masked, except for its first group. All repetitions that can backtrack are bounded: a journal has long lines.

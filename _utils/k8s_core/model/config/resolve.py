@@ -10,9 +10,10 @@ from k8s_core.errors import ConfigError
 from k8s_core.model.config import components
 from k8s_core.model.config.advice import notes
 from k8s_core.model.config.derive import certificates, downloads, flannel, releases, schedule
+from k8s_core.model.config.grammar import object_values
 from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.config.sections import Declared, PkiSettings, Shared
+from k8s_core.model.config.sections import Declared, ManifestFile, PkiSettings, Shared
 from k8s_core.model.config.types import Admin, Components, Config, ControllerConfig, ControllerFacts, OperatorNotes, Pki, PkiRun
 from k8s_core.model.config.validate import consistency
 from k8s_core.model.formats import systemd
@@ -50,6 +51,8 @@ def resolve(
     cfg, incomplete = merge.over(defaults, pillar)
     if facts and "interface" not in pillar:
         cfg["interface"] = _interface(cfg, facts)
+    files = [name for name, entry in cfg["objects"].items() if object_values.is_file(entry)]
+    cfg["manifests"] = {name: cast(ManifestFile, cfg["objects"].pop(name)) for name in files}
     later = consistency.of_keys(cfg) + certificates.misnamed(cfg)
     if facts and cfg["controllers"]:
         later += consistency.of_controller(cfg, facts, "interface" in pillar)

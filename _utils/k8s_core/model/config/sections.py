@@ -9,7 +9,7 @@ in ``consistency``. The values are plain dictionaries, because they pass through
 
 from typing import Annotated, Any, Literal, TypedDict, get_args
 
-from k8s_core.model.config.grammar import compounds, condition_values, kinds, node_values, values
+from k8s_core.model.config.grammar import compounds, condition_values, kinds, node_values, object_values, values
 from k8s_core.model.config.grammar.flags import Flags
 from k8s_core.model.config.grammar.kinds import Many, Section, Table, TableEntry
 from k8s_core.model.config.grammar.recipients import recipients
@@ -23,7 +23,7 @@ Override = Literal[
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
     "unmanaged-pods", "drain", "nodes", "node-gate", "last-worker", "displaced-pods", "foreign-nodes", "workloads", "connections",
-    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves", "pod-network",
+    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves", "pod-network", "manifests",
 ]  # fmt: skip
 # An entry of ``rollout:ignore`` can limit these to some nodes, as CHECK:NODE.
 NODE_OVERRIDES: tuple[Override, ...] = (
@@ -545,6 +545,22 @@ CONDITION = section(
 )
 
 
+class ManifestFile(TypedDict, total=False):
+    #: The file on Salt's file server, which every minion can read. It is not rendered. Write either this key or `pillar`.
+    source: Annotated[str, object_values.source]
+    pillar: Annotated[str, values.word]  #: The key of the controllers' pillar whose text is the file. Use this for Secrets.
+    #: `always`: each deploy applies what differs. `once`: only the first deploy applies the file, so that another tool can take
+    #: over. Default: `always`.
+    apply: Literal["always", "once"]
+    #: The namespace of the objects that name none. It is created if it is missing. Default: `default`.
+    namespace: Annotated[str, condition_values.namespace]
+    #: How long a deploy waits for a CRD or a webhook that an object needs, and then for a new pod network. Default: 300.
+    timeout_s: Annotated[float, timeout]
+
+
+OBJECT = section(ManifestFile, object_values.ObjectEntry, sources=("source", "pillar"))
+
+
 class WorkerSettings(NodeSettings):
     #: `true`: each controller also runs a kubelet and kube-proxy, so that API servers can reach Services. A taint keeps ordinary
     #: pods off these Nodes.
@@ -675,13 +691,15 @@ class Shared(TypedDict):
     #: pods keep running.
     flannel: Flannel
     #: Kubernetes objects that the formula maintains in the cluster by server-side apply, each under a name that you choose.
-    #: Fields that you do not declare are left alone, but declare a list with all its items. If you set an entry to `null`, the
-    #: formula stops maintaining the object, but does not delete it.
-    objects: Annotated[dict[str, dict[str, Any]], Table(compounds.kubernetes_object)]
+    #: An entry is either one object, or a file of manifests such as `{source: salt://k8s/cilium.yaml}` (docs/add-ons.md). Fields
+    #: that you do not declare are left alone, but declare a list with all its items. If you set an entry to `null`, the formula
+    #: stops maintaining its objects, but does not delete them.
+    objects: Annotated[dict[str, dict[str, Any]], Table(OBJECT)]
     #: Pillar keys, such as `cluster:pod_cidr`, for which commands no longer print notes about a valid but unusual value. The
     #: pillar that an adoption generates lists the keys for which the cluster already has such a value.
     accepted_notes: Annotated[list[str], Many(values.word, optional=True), []]
     unsaid: list[str]  # the release keys that the pillar does not set
+    manifests: dict[str, ManifestFile]  # the entries of ``objects`` that are files; in the configuration, ``objects`` lacks them
 
 
 class Declared(Shared):
@@ -693,7 +711,7 @@ class Declared(Shared):
     admin: DeclaredAdmin  #: The admin kubeconfig, which is written on the master with mode 0600 (docs/access.md).
 
 
-TABLE = section(Declared, without=["unsaid"])
+TABLE = section(Declared, without=["unsaid", "manifests"])
 
 
 def homes(cfg: Shared) -> dict[ComponentKey, str]:

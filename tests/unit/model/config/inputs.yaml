@@ -72,6 +72,13 @@
   same: "objects: {ports: {apiVersion: v1, kind: ConfigMap, metadata: {name: p}, data: {'9000': a, other: b}}}"
 - {typed: "apiserver: {settings: {service-cluster-ip-range: 10.96.0.1/12}}", error: ["settings:service-cluster-ip-range: "]}
 - {typed: "rollout: {replace: [{controller-2: 10.8.0.102}]}", error: ["rollout:replace: expected the ID of a minion"]}
+- {typed: "objects: {a: 'salt://a.yaml'}", same: "objects: {a: {source: 'salt://a.yaml'}}"}
+- {typed: "objects: {a: {source: 'https://example.com/a.yaml'}}", error: ["objects:a:source: ", "salt://k8s/cilium.yaml"]}
+- {typed: "objects: {a: {source: 'salt://a.yaml', aply: once}}", error: ["objects:a:aply: no such key (nearest: apply)"]}
+- {typed: "objects: {a: {source: 'salt://a.yaml', apply: true}}", error: ["objects:a:apply: ", "always or once"]}
+- {typed: "objects: {a: {source: 'salt://a.yaml', pillar: b}}", error: ["objects:a: has source and pillar"]}
+- {typed: "objects: {a: {apply: once}}", error: ["objects:a: expected exactly one of source, pillar"]}
+- {typed: "objects: {cert_manager: 'salt://a.yaml'}", error: ["objects:cert_manager: ", "small letters, digits and -"]}
 - {typed: "objects: {x: {apiVersion: v1, kind: [a], metadata: {name: p}}}", error: ["objects:x: expected an object"]}
 - {typed: "binaries: {mirror: 'https://[mirror'}", error: ["is not the URL of a mirror"]}
 # One meaning.

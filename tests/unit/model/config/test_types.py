@@ -47,6 +47,7 @@ def mismatches(value, annotation, path=""):
 def test_defaults_match_their_type(defaults):
     assert sorted(mismatches(defaults, sections.Declared)) == [
         ":apiserver:files:encryption.yaml:encryption",  # true, until a row has the rules in its place
+        ":manifests",
         ":unsaid",
         ":version",
     ]

@@ -187,11 +187,6 @@ def _remote(value: Any) -> None:
             raise Invalid(f"{name}: contains %(…)s, which rclone would replace by another option. Use a value without it")
 
 
-def _object(value: Any) -> None:
-    if not isinstance(value, Mapping):
-        raise Invalid(f"expected an object with apiVersion, kind and metadata:name, found {outline(value)}")
-
-
 resource = kinds.Scalar("a resource such as secrets or deployments.apps", _resource, values.STRING)
 resources, providers = Many(resource, required=True), Many(Provider(), separator="", required=True)
 unit = Section(
@@ -209,4 +204,3 @@ checksum = kinds.Scalar(
 yaml = kinds.Document("YAML", _not_text, {"type": ["object", "array"]})
 content = kinds.Document("a text, or a dictionary that becomes YAML", _content, {"type": ["string", "object"]})
 remote = kinds.Document("the options of an rclone remote", _remote, {"type": "object", "required": ["type"]})
-kubernetes_object = kinds.Document("a Kubernetes object", _object, {"type": "object"})

@@ -4,7 +4,7 @@ import copy
 from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
-from k8s_core.model.config.grammar import compounds, kinds
+from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.grammar.kinds import Error, Path, Place, Table, TableEntry, ValueKind
 from k8s_core.model.config.node_schema import FLANNEL_FILES
 from k8s_core.model.config.parse import fields, limits, placeholders
@@ -63,15 +63,7 @@ def _laid(default: Any, given: Any, kind: ValueKind, place: Place) -> Any:
             place.errors[count:] = [error._replace(meant=(place / key).path) for error in place.errors[count:]]
     if isinstance(kind, TableEntry):
         kind.check(merged, place)
-    elif kind is compounds.kubernetes_object and not _is_object(merged):
-        place.fail("expected an object with apiVersion, kind and metadata:name, as strings")
     return merged
-
-
-def _is_object(document: Mapping[str, Any]) -> bool:
-    metadata = document["metadata"] if isinstance(document.get("metadata"), dict) else {}
-    names = (document.get("apiVersion"), document.get("kind"), metadata.get("name"), metadata.get("namespace", ""))
-    return all(isinstance(name, str) for name in names)
 
 
 def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterator[str]:

@@ -1,0 +1,183 @@
+"""
+This module has the phases of a deploy that apply the files of ``objects``.
+
+They are applied after the nodes are installed, because an operator or a webhook needs a node, and before the nodes are judged,
+because a file may be their pod network. No other command applies them, and a failure is kept for the end of the run.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.master.controllers import phases as controllers
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.engine.step import Report, Run, Step, phase, refusal, warning
+from k8s_core.master.nodes import drain, jobs, registration
+from k8s_core.master.nodes.wording import override, some
+from k8s_core.model.config.grammar.object_values import TIMEOUT_S
+from k8s_core.model.nodes import node_reports
+from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.objects import outcome
+from k8s_core.model.objects.outcome import FileReport
+from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.system import waiting
+
+CHECK, APPLY, NETWORK = "Check the files of manifests", "Apply the files of manifests", "Wait for the pod network"
+JOB_S = 20  # how long one job waits for objects. A request to stop is noticed between two jobs
+SAY_S = 60
+
+
+@dataclass
+class FileReports:
+    """Holds the latest report of each file."""
+
+    by_name: dict[str, FileReport] = field(default_factory=dict)
+    is_compared: bool = False  # with the cluster
+    error: str = ""  # why no controller has reported
+
+    @property
+    def errors(self) -> list[str]:
+        return [*filter(None, [self.error]), *(line for report in self.by_name.values() for line in outcome.errors(report))]
+
+
+def are_applied(run: Run) -> bool:
+    """Tell whether this run applies files. A dry run cannot ask controllers that lack the formula's code."""
+    is_wanted = run.request.workflow is Workflow.DEPLOY and "manifests" not in run.config["rollout"]["ignore"]
+    return bool(run.config["manifests"]) and is_wanted and controllers.is_automatic(run) and not run.cluster.unsynced
+
+
+@phase(CHECK, when=are_applied)
+def check(run: Run) -> Iterator[Step]:
+    """Refuse a broken file before anything is touched, unless the deploy is also a repair, or has nobody to correct it."""
+    plan, reports = controllers.plan_of(run), run.keep(FileReports())
+    if plan.installed and not (plan.serving and planning.is_healthy(run.cluster)):
+        return
+    try:
+        reports.by_name = jobs.ask(run, "manifests", "compare" if plan.installed else "read")
+        reports.is_compared = plan.installed
+    except FormulaError as exc:  # the rollout may be what mends the API
+        log_ignored(exc)
+    faults = [report["fault"] for report in reports.by_name.values() if report["fault"]]
+    if faults and not run.request.scheduled:
+        yield refusal(CHECK, "\n".join([*faults, f"Nothing was changed. {override(run, 'manifests')}"]))
+
+
+@phase(APPLY, when=are_applied)
+def apply(run: Run) -> Iterator[Step]:
+    """Apply what is due, and admit the nodes that have got their pod network by that."""
+    reports = run.kept(FileReports)
+    if run.test and not reports.is_compared:
+        text = f"Not known yet: the objects of {some(run.config['manifests'])} can be compared only while the API is healthy."
+        yield Report(APPLY, Result(text, Outcome.UNKNOWN))
+    elif run.test:
+        yield from (ShowFile(APPLY, name, report) for name, report in reports.by_name.items() if report["is_due"])
+    elif not reports.is_compared or any(report["is_due"] for report in reports.by_name.values()):
+        yield ApplyFiles()
+    if reports.errors:  # in case a later step fails, too
+        run.fallback = [_failure(run, is_final=False)]
+    if not run.test and (members := _without_network(run)):
+        if any(report["has_host_pods"] for report in reports.by_name.values()):
+            yield AwaitNetwork(NETWORK, members)
+            yield from registration.admit([node for node in members if node.is_ready])
+        if names := some(node.name for node in _without_network(run)):
+            text = f"{names}: NotReady until a pod network runs there. See docs/add-ons.md."
+            yield warning(
+                NETWORK, f"{text}\n  Next: {command(run.request, 'status')}", pending=f"leaves {names} without a pod network"
+            )
+
+
+@phase("", when=are_applied)
+def verdict(run: Run) -> Iterator[Step]:
+    """Fail the deploy for what it could not apply."""
+    run.fallback = ()
+    if run.kept(FileReports).errors:
+        yield _failure(run, is_final=True)
+
+
+def _failure(run: Run, is_final: bool) -> Step:
+    advice = f"That holds up nothing else. Fix it, and run the next command.\n  Next: {command(run.request, 'deploy')}"
+    return ReportFiles(APPLY, Result("\n".join([*run.kept(FileReports).errors, advice]), Outcome.FAILED, is_final=is_final))
+
+
+def _without_network(run: Run) -> list[Node]:
+    members = [node for node in run.nodes.of(NodeKind.DECLARED) if not node.is_skipped and node.name not in run.set_aside]
+    return [node for node in members if node.api and node_reports.lacks_only_network(node.api)]
+
+
+def _result(run: Run, reports: Mapping[str, FileReport]) -> Result:
+    """Return what has changed. A preview shows each difference."""
+    lines, changes = [], {}
+    for name, report in reports.items():
+        if headline := outcome.headline(name, report, run.test):
+            changes[name] = outcome.listing(report)
+            lines += [headline, *(f"  {line}" for line in changes[name] if run.test)]
+    warnings = [text for report in reports.values() for text in report["warnings"]]
+    return Result("\n".join(lines) or "No object has changed.", run.changed if changes else Outcome.OK, changes, warnings)
+
+
+@dataclass(frozen=True)
+class ReportFiles(Report):
+    """Reports a result under the heading of objects."""
+
+    part = "objects"
+
+
+@dataclass(frozen=True)
+class ShowFile(Step):
+    """Shows what a deploy would do with a file."""
+
+    name: str
+    report: FileReport
+    part = "objects"
+
+    def execute(self, run: Run) -> Result:
+        return _result(run, {self.name: self.report})
+
+
+@dataclass(frozen=True)
+class ApplyFiles(Step):
+    """Applies the files through any controller, and waits for the objects that the cluster cannot accept yet. It never fails."""
+
+    title: str = APPLY
+    part, changes_machines = "objects", True
+
+    def execute(self, run: Run) -> Result:
+        reports, entries = run.kept(FileReports), run.config["manifests"]
+        deadlines = {name: run.deadline(entry.get("timeout_s", TIMEOUT_S)) for name, entry in entries.items()}
+        reports.by_name, wait_s, is_due = {name: outcome.blank() for name in entries}, 0.0, waiting.every(SAY_S)
+        for attempt in waiting.repeatedly(1):
+            try:
+                for name, report in jobs.ask(run, "manifests", "apply", wait_s).items():
+                    reports.by_name[name] = outcome.continued(reports.by_name.get(name, outcome.blank()), report)
+            except FormulaError as exc:
+                reports.error = str(exc)
+                break
+            awaited = [name for name in entries if reports.by_name[name]["waiting"] and not deadlines[name].is_over()]
+            if not awaited:
+                break
+            wait_s = min(JOB_S, *(deadlines[name].left_s for name in awaited))
+            if not attempt or is_due():
+                run.say(f"Waiting for {reports.by_name[awaited[0]]['waiting'][0]}")
+        return _result(run, reports.by_name)
+
+
+@dataclass(frozen=True)
+class AwaitNetwork(Step):
+    """Waits until nodes have a pod network. It never fails, because it is not certain that a file has brought one."""
+
+    members: list[Node]
+    part, changes_machines = "nodes", True
+
+    def execute(self, run: Run) -> Result:
+        reports, entries = run.kept(FileReports).by_name, run.config["manifests"]
+        complete = [name for name in entries if reports[name]["has_host_pods"] and not outcome.errors(reports[name])]
+        timeout_s = max((entries[name].get("timeout_s", TIMEOUT_S) for name in complete), default=0)
+        for _ in run.deadline(timeout_s).attempts(drain.POLL_S):
+            objects = jobs.listed(run, [node.name for node in self.members])
+            for node in self.members:
+                node.api = objects.get(node.name)
+            if not _without_network(run):
+                break
+        run.stop_if_requested()
+        return Result(f"{sum(node.is_ready for node in self.members)} of {len(self.members)} nodes have become Ready.")

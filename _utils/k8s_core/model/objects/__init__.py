@@ -1,0 +1,1 @@
+"""This package reads files of Kubernetes manifests, and describes how the cluster's objects differ from them."""

@@ -1,0 +1,208 @@
+"""This module turns files of manifests, such as the output of ``helm template``, into objects in the order to apply them."""
+
+import enum
+import functools
+import hashlib
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.sections import ManifestFile
+from k8s_core.model.formats import go_yaml
+
+CRD, HOOK = "CustomResourceDefinition", "helm.sh/hook"
+INSTALL_HOOKS = {"pre-install", "post-install", "crd-install"}  # the others would test, upgrade, roll back or uninstall a release
+WORKLOADS = ("Pod", "ReplicationController", "ReplicaSet", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob")
+WEBHOOKS = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "APIService")
+# Only for finding duplicates without an API server, which has the last word on the scope of a kind.
+CLUSTER_WIDE = re.compile(rf"Cluster\w+|\w+Class|Namespace|PersistentVolume|CSIDriver|{CRD}|{'|'.join(WEBHOOKS)}")
+# An exported object has these, but only the API server may set them.
+GENERATED = ("creationTimestamp", "generation", "managedFields", "resourceVersion", "selfLink", "uid")
+FORMS = {"apiVersion": r"([a-z0-9.-]+/)?[a-z0-9]+", "kind": r"[A-Za-z][\w-]*", "metadata.name": r"(?!\.\.?$)[^/%\0\n]+"}
+
+
+class Stage(enum.IntEnum):
+    """Lists what is applied after what."""
+
+    NAMESPACES = enum.auto()
+    DEFINITIONS = enum.auto()
+    SETTINGS = enum.auto()  # what pods need at their start, such as accounts and ConfigMaps
+    WORKLOADS = enum.auto()
+    WEBHOOKS = enum.auto()  # they may refuse everything until their own pods run
+    CUSTOM = enum.auto()
+
+
+@dataclass(frozen=True)
+class Manifest:
+    """Holds one object of a file."""
+
+    entry: str  # the file's name in ``objects``
+    place: str  # in the file; "" for a Namespace that only the entry names
+    body: dict[str, Any]
+    default_namespace: str = "default"
+
+    @property
+    def kind(self) -> str:
+        return str(self.body["kind"])
+
+    @property
+    def name(self) -> str:
+        return str(self.body["metadata"]["name"])
+
+    @property
+    def group(self) -> str:
+        return str(self.body["apiVersion"]).rpartition("/")[0]
+
+    @property
+    def namespace(self) -> str:
+        """Return the namespace that the object gets if its kind has namespaces."""
+        return str(self.body["metadata"].get("namespace") or self.default_namespace)
+
+    @property
+    def label(self) -> str:
+        has_namespace = self.body["metadata"].get("namespace") and not CLUSTER_WIDE.fullmatch(self.kind)
+        return f"{self.kind} {self.namespace}/{self.name}" if has_namespace else f"{self.kind} {self.name}"
+
+    @property
+    def identity(self) -> str:
+        return "/".join((self.group, self.kind, "" if CLUSTER_WIDE.fullmatch(self.kind) else self.namespace, self.name))
+
+    @property
+    def hooks(self) -> set[str]:
+        annotations = self.body["metadata"].get("annotations")
+        return {*re.findall(r"[\w-]+", str(annotations.get(HOOK) or "").lower())} if isinstance(annotations, dict) else set()
+
+    @property
+    def is_secret(self) -> bool:
+        return (self.group, self.kind) == ("", "Secret")
+
+    @property
+    def runs_once(self) -> bool:
+        """Tell whether the object is a task, which may be deleted when it is done and must not be repeated then."""
+        return (self.group, self.kind) == ("batch", "Job") or (self.kind == "Pod" and bool(self.hooks))
+
+    @property
+    def uses_host_network(self) -> bool:
+        """Tell whether the object's pods can start without a pod network, as those of a pod network must."""
+        value: Any = self.body
+        for key in ("spec", "template", "spec", "hostNetwork"):
+            value = value.get(key) if isinstance(value, dict) else None
+        return value is True
+
+    @property
+    def stage(self) -> Stage:
+        if "." in self.group and not self.group.endswith(".k8s.io"):
+            return Stage.CUSTOM
+        stages = {"Namespace": Stage.NAMESPACES, CRD: Stage.DEFINITIONS}
+        stages |= dict.fromkeys(WORKLOADS, Stage.WORKLOADS) | dict.fromkeys(WEBHOOKS, Stage.WEBHOOKS)
+        return stages.get(self.kind, Stage.SETTINGS)
+
+    @functools.cached_property
+    def digest(self) -> str:
+        """Return a digest of the content. That of a Secret is the same for all, or it would confirm a guessed password."""
+        return "secret" if self.is_secret else hashlib.sha256(json.dumps(self.body, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def subject(name: str, entry: ManifestFile) -> str:
+    """Return how a message names a file."""
+    return f"{PILLAR}:objects:{name}: {entry.get('source') or 'the pillar key ' + entry['pillar']}"
+
+
+def read(name: str, entry: ManifestFile, content: object) -> list[Manifest]:
+    """Return the objects of a file, without Helm's hooks for other occasions. Raises FormulaError with the first fault."""
+    if not isinstance(content, (str, bytes)):
+        raise FormulaError(f"{subject(name, entry)} is not a text. Write a | before the manifests, or use Jinja's import_text.")
+    namespace, result = entry.get("namespace") or "default", dict[str, Manifest]()
+    try:
+        documents = [(line, body) for line, body in go_yaml.load_all(content) if body is not None]
+        manifests = [
+            Manifest(name, place, _declared(item, place), namespace)
+            for number, (line, body) in enumerate(documents, 1)
+            for place, item in _items(body, f"document {number} (line {line})")
+        ]
+        for manifest in (own for own in manifests if not own.hooks or own.hooks & INSTALL_HOOKS):
+            first = result.setdefault(manifest.identity, manifest)
+            if first.hooks and not manifest.hooks:  # a chart may create an account for its hooks, and again for good
+                result[manifest.identity] = manifest
+            elif first.body != manifest.body and bool(first.hooks) is bool(manifest.hooks):
+                raise FormulaError(f"{manifest.place}: {manifest.label} is also {first.place}, with other content. Keep one")
+    except FormulaError as exc:
+        raise FormulaError(f"{subject(name, entry)}, {exc}.") from None
+    if not result:
+        raise FormulaError(f"{subject(name, entry)} has no object to apply. Check the command that has written it.")
+    implied = Manifest(name, "", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
+    if entry.get("namespace"):
+        result.setdefault(implied.identity, implied)
+    return [*result.values()]
+
+
+def _items(body: Any, place: str) -> Iterator[tuple[str, Any]]:
+    """Yield a document, or each item of a List."""
+    if (
+        isinstance(body, dict)
+        and str(body.get("kind")).endswith("List")
+        and isinstance(body.get("items", ""), (list, type(None)))
+    ):
+        implied = {"apiVersion": body.get("apiVersion"), "kind": str(body["kind"]).removesuffix("List")}  # as in a PodList
+        for number, item in enumerate(body["items"] or (), 1):
+            is_bare = implied["kind"] and isinstance(item, dict)
+            yield from _items(implied | item if is_bare else item, f"item {number} of {place}")
+    else:
+        yield place, body
+
+
+def _declared(body: Any, place: str) -> dict[str, Any]:
+    """Return what is to be applied of a document. Errors show no value, because the document may be a Secret."""
+    if not isinstance(body, dict):
+        raise FormulaError(f"{place}: expected an object, found {'a list' if isinstance(body, list) else 'a single value'}")
+    metadata = body["metadata"] if isinstance(body.get("metadata"), dict) else {}
+    given = {"apiVersion": body.get("apiVersion"), "kind": body.get("kind"), "metadata.name": metadata.get("name")}
+    for key, value in given.items():
+        if value is None:
+            advice = ". generateName would make a new object each time" if metadata.get("generateName") else ""
+            raise FormulaError(f"{place}: has no {key}{advice}")
+        if not isinstance(value, str) or not re.fullmatch(FORMS[key], value):
+            raise FormulaError(f"{place}: {key} is not valid{'' if isinstance(value, str) else '. Write it in quotes'}")
+    if not isinstance(metadata.get("namespace"), (str, type(None))):
+        raise FormulaError(f"{place}: metadata.namespace is not valid. Write it in quotes")
+    metadata = {key: value for key, value in metadata.items() if key not in GENERATED and value is not None}
+    if body["kind"] == CRD and isinstance(body.get("spec"), dict) and body["spec"].get("preserveUnknownFields") is False:
+        # The API server omits this default, so each deploy would need a dry run of each CRD to find no difference.
+        body = body | {"spec": {key: value for key, value in body["spec"].items() if key != "preserveUnknownFields"}}
+    return {key: value for key, value in body.items() if key != "status"} | {"metadata": metadata}
+
+
+def conflicts(manifests: Iterable[Manifest], inline: Mapping[str, dict[str, Any]]) -> dict[str, str]:
+    """Return an error for each file that declares an object of another entry differently, as each would undo the other."""
+    known = {own.identity: own for own in (Manifest(name, "", body) for name, body in inline.items())}
+    errors: dict[str, str] = {}
+    for manifest in (own for own in manifests if own.place):
+        first = known.setdefault(manifest.identity, manifest)
+        if first.body != manifest.body:
+            other = f"objects:{first.entry}" + (f", {first.place}" if first.place else "")
+            errors.setdefault(
+                manifest.entry, f"{manifest.place}: {manifest.label} is also in {other}, with other content. Keep one."
+            )
+    return errors
+
+
+def read_all(
+    entries: Mapping[str, ManifestFile], contents: Mapping[str, object], inline: Mapping[str, dict[str, Any]]
+) -> tuple[list[Manifest], dict[str, str]]:
+    """Return the objects of all sound files in order, and the error of each other file. A missing file's content is None."""
+    manifests, errors = list[Manifest](), dict[str, str]()
+    for name, entry in entries.items():
+        try:
+            if contents[name] is None:
+                where = "on Salt's file server" if "source" in entry else "in the controllers' pillar"
+                raise FormulaError(f"{subject(name, entry)} is not {where}. Add it there, or correct the name.")
+            manifests += read(name, entry, contents[name])
+        except FormulaError as exc:
+            errors[name] = str(exc)
+    errors |= {name: f"{subject(name, entries[name])}, {error}" for name, error in conflicts(manifests, inline).items()}
+    # A Namespace that a file declares comes before the same one that an entry only names.
+    return sorted((own for own in manifests if own.entry not in errors), key=lambda own: (own.stage, not own.place)), errors

@@ -1,0 +1,130 @@
+"""This module describes what became of a file of manifests, in a form that is short and has no secrets."""
+
+import difflib
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Literal, TypedDict
+
+from k8s_core.model.config import masking
+from k8s_core.model.objects.documents import GENERATED
+from k8s_core.model.util import messages
+
+Task = Literal["read", "compare", "apply"]  # the first needs no API server
+MAX_OBJECTS, MAX_FIELDS, MAX_ERRORS, MAX_CHARS = 40, 12, 5, 100
+# The fields that differ in each answer of the API server, and kubectl's copy of the whole object.
+NOISE = (
+    *(f"metadata.{key}" for key in GENERATED),
+    "status",
+    "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration",
+)
+HIDDEN = "(its values are not shown)"
+
+
+class FileReport(TypedDict):
+    """Holds what a controller has done with a file, or would do."""
+
+    fault: str  # why the file cannot be read
+    is_due: bool  # objects have yet to be applied, or to be recorded
+    created: list[str]
+    changed: dict[str, list[str]]  # the differences by object
+    refused: list[str]  # a sentence for each object that will not be accepted as it is
+    waiting: list[str]  # and for each that may be accepted later
+    warnings: list[str]
+    has_host_pods: bool  # of the objects that were created or changed, so the file may be a pod network
+
+
+def blank(fault: str = "") -> FileReport:
+    return FileReport(fault=fault, is_due=False, created=[], changed={}, refused=[], waiting=[], warnings=[], has_host_pods=False)
+
+
+def continued(earlier: FileReport, later: FileReport) -> FileReport:
+    """Return the report of two attempts."""
+    return {
+        **later,
+        "created": [*dict.fromkeys([*earlier["created"], *later["created"]])],
+        "changed": earlier["changed"] | later["changed"],
+        "warnings": [*dict.fromkeys([*earlier["warnings"], *later["warnings"]])],
+        "has_host_pods": earlier["has_host_pods"] or later["has_host_pods"],
+    }
+
+
+def record_name(entry: str) -> str:
+    """Return the name of the ConfigMap in kube-system that says what was applied of a file."""
+    return f"kubernetes-controller.objects.{entry}"
+
+
+def errors(report: FileReport) -> list[str]:
+    """Return the lines that say why a file is not applied completely."""
+    lines = [*filter(None, [report["fault"]]), *report["refused"], *report["waiting"]]
+    return [*lines[:MAX_ERRORS], f"And {len(lines) - MAX_ERRORS} more of its objects."] if len(lines) > MAX_ERRORS else lines
+
+
+def headline(name: str, report: FileReport, is_preview: bool) -> str:
+    """Return how many objects of a file were created and changed; "" for none."""
+    counts = {"created": len(report["created"]), "changed": len(report["changed"])}
+    parts = [f"{count} {'would be ' if is_preview else ''}{verb}" for verb, count in counts.items() if count]
+    return f"Objects of {name}: {', '.join(parts)}." if parts else ""
+
+
+def listing(report: FileReport) -> list[str]:
+    """Return the lines that name the new objects by their kinds, and show what differs in the others."""
+    kinds: dict[str, list[str]] = {}
+    for kind, _, name in (label.partition(" ") for label in report["created"]):
+        kinds.setdefault(kind, []).append(name)
+    lines = [f"+ {kind} {messages.some(names, MAX_ERRORS)}" for kind, names in kinds.items()]
+    for label, fields in [*report["changed"].items()][:MAX_OBJECTS]:
+        lines += [f"~ {label}", *(f"    {line}" for line in fields)]
+    return [*lines, f"~ and {more} more"] if (more := len(report["changed"]) - MAX_OBJECTS) > 0 else lines
+
+
+def differences(old: Mapping[str, Any], new: Mapping[str, Any], is_secret: bool) -> list[str]:
+    """Return a few lines that show how two versions of an object differ; [] if they do not."""
+    lines = [*_compare(old, new, "")]
+    if lines and is_secret:
+        return [HIDDEN]
+    shown = [f"{sign} {_short(path, 2 * MAX_CHARS)}: {_safe(path, text)}" for sign, path, text in lines[:MAX_FIELDS]]
+    return [*shown, f"and {len(lines) - MAX_FIELDS} more lines"] if len(lines) > MAX_FIELDS else shown
+
+
+def _compare(old: Any, new: Any, path: str) -> Iterator[tuple[str, str, str]]:
+    """Yield sign, path and text of each line of the difference."""
+    if old == new or path in NOISE:
+        return
+    before, after = _parts(old, path), _parts(new, path)
+    if path.endswith(".openAPIV3Schema"):  # an update changes hundreds of descriptions in it
+        yield "~", path, "differs"
+    elif before or after:
+        for key in before | after:
+            yield from _compare(before.get(key), after.get(key), key)
+        if old and new and before == after:
+            yield "~", path, "another order"
+    elif isinstance(old, str) and isinstance(new, str) and "\n" in old + new and old.splitlines() != new.splitlines():
+        lines = [*difflib.unified_diff(old.splitlines(), new.splitlines(), n=0, lineterm="")][2:]
+        is_private = masking.has_private_key([old, new])  # a single line of a key is not recognised as one
+        yield from ((line[0], path, masking.MASK if is_private else line[1:]) for line in lines if not line.startswith("@@"))
+    else:
+        yield from (
+            (sign, path, json.dumps(own, ensure_ascii=False)) for sign, own in (("-", old), ("+", new)) if own is not None
+        )
+
+
+def _parts(value: Any, path: str) -> dict[str, Any]:
+    """Return the fields of a dictionary, or the items of a list of dictionaries, by their paths."""
+    if isinstance(value, dict):
+        return {f"{path}.{key}" if path else key: item for key, item in value.items()}
+    if not (isinstance(value, list) and all(isinstance(item, dict) for item in value)):
+        return {}
+    named = {f"{path}[{item['name']}]": item for item in value if "name" in item}
+    return named if len(named) == len(value) else {f"{path}[{index}]": item for index, item in enumerate(value)}
+
+
+def _safe(path: str, text: str) -> str:
+    """Return a value unless it, or the name of its field or variable, suggests a secret."""
+    name = path.partition("data.")[2] if path.startswith("data.") else path.removesuffix(".value").rpartition(".")[2]
+    return masking.MASK if re.search(masking.SENSITIVE, name, re.I) else _short(masking.redact(text, ()), MAX_CHARS)
+
+
+def _short(text: str, limit: int) -> str:
+    """Shorten a text in its middle, because images and paths differ at their ends."""
+    return text if len(text) <= limit else f"{text[: limit // 2]}…{text[-limit // 2 :]}"

@@ -1,0 +1,123 @@
+"""Files of manifests on real nodes: one deploy brings a foreign pod network, and `once` leaves what `always` puts back."""
+
+import json
+
+import pytest
+from kclab import worker
+
+from tests.support.nodes import webhook
+from tests.support.nodes.two_workers import assert_runs_a_pod, run
+from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
+
+FILES = {
+    "network": {"source": "salt://k8s/network.yaml"},
+    "handed-over": {"source": "salt://k8s/operator.yaml", "apply": "once", "namespace": "operator"},
+}
+VERSION = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+DEFINITION = {
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "widgets.example.com"},
+    "spec": {"group": "example.com", "scope": "Cluster", "names": {"kind": "Widget", "plural": "widgets"}, "versions": [VERSION]},
+}
+# Like an operator, its pod creates the CRD. For that it needs a node, the pod network and the Service of the API.
+OPERATOR = f"""\
+apiVersion: example.com/v1
+kind: Widget
+metadata: {{name: first}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{name: definition}}
+data: {{crd.json: '{json.dumps(DEFINITION)}', rule: '{{{{ not for Salt }}}}'}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{name: operator}}
+roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}}
+subjects: [{{kind: ServiceAccount, name: default, namespace: operator}}]
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {{name: operator}}
+spec:
+  template:
+    spec:
+      restartPolicy: OnFailure
+      containers:
+        - name: operator
+          image: {worker.POD_IMAGE}
+          command: [/programs/kubectl, apply, --validate=false, -f, /definition/crd.json]
+          volumeMounts: [{{name: programs, mountPath: /programs}}, {{name: definition, mountPath: /definition}}]
+      volumes: [{{name: programs, hostPath: {{path: {worker.PROGRAMS}}}}}, {{name: definition, configMap: {{name: definition}}}}]
+"""
+NETWORK = worker.POD_NETWORK.read_text()
+
+
+def serve(cluster, name, text):
+    cluster.lab.master.write(f"/srv/salt/k8s/{name}.yaml", text)
+
+
+def exists(cluster, *what):
+    return not cluster.kubectl("get", *what, check=False).returncode
+
+
+@pytest.fixture(scope="module")
+def cluster(bare_shared):
+    lab = bare_shared.lab
+    lab.boot_with_mirror(workers=2)
+    worker.declare(lab, flannel=False, coredns=False)
+    lab.nodes[2].kill()
+    yield variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, {"objects": FILES}, controllers=1)
+    lab.pillar(None)
+    lab.boot(workers=0)
+
+
+def test_broken_file_is_refused_before_anything_is_installed(cluster):
+    serve(cluster, "network", NETWORK.replace("kind: DaemonSet", "kind: DaemonSet: x"))
+    output = run(cluster, "deploy", status=1)
+    assert "objects:network: salt://k8s/network.yaml, document 4, line 18: mapping values are not allowed" in output
+    assert "salt://k8s/operator.yaml is not on Salt's file server" in output and "ignore=plain-mirror,manifests" in output
+    assert cluster.nodes[0].exec(["systemctl", "is-active", "kube-apiserver"], check=False).returncode
+
+
+def test_one_deploy_ends_with_ready_nodes_and_the_resource_of_an_operator(cluster):
+    serve(cluster, "network", "\ufeff" + NETWORK.replace("\n", "\r\n"))
+    serve(cluster, "operator", OPERATOR)
+    output = run(cluster, "deploy")
+    assert "NotReady" not in output and "Let pods onto worker-1, worker-2" in output
+    cluster.kubectl("wait", "--for=condition=Ready", "--timeout=0", "nodes", "--all")
+    assert exists(cluster, "widget/first")
+    cluster.service = webhook.serve(cluster.kubectl)[0]
+    assert_runs_a_pod(cluster, "worker-2")
+    assert "Nothing to do." in run(cluster, "deploy")
+
+
+def test_plan_shows_what_always_puts_back_and_once_leaves(cluster):
+    cluster.kubectl("delete", "widget/first", "clusterrolebinding/pod-network")
+    serve(cluster, "network", NETWORK.replace("[list, watch]", "[list, watch, get]"))
+    plan = run(cluster, "plan", status=2)
+    assert "+ ClusterRoleBinding pod-network ~ ClusterRole pod-network" in plan and '"watch", "get"]' in plan
+    assert "Widget" not in plan
+    run(cluster, "renew")
+    assert not exists(cluster, "clusterrolebinding/pod-network")
+    assert "Objects of network: 1 created, 1 changed." in run(cluster, "deploy")
+    assert exists(cluster, "clusterrolebinding/pod-network") and not exists(cluster, "widget/first")
+
+
+def test_state_run_applies_a_file_again_whose_record_was_deleted(cluster):
+    cluster.kubectl("-n", "kube-system", "delete", "configmap", "kubernetes-controller.objects.handed-over")
+    name = cluster.nodes[0].name
+    assert "1 would be created" in str(cluster.apply("test=True")[name].comments) and not exists(cluster, "widget/first")
+    assert cluster.apply()[name].ok and exists(cluster, "widget/first")
+
+
+def test_refused_object_fails_the_deploy_but_holds_up_no_other_change(cluster):
+    serve(cluster, "network", NETWORK.replace("hostNetwork:", "hostNetwerk:"))
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}})
+    assert "hostNetwerk: field not declared in schema" in run(cluster, "plan", status=1)
+    output = run(cluster, "deploy", status=1)
+    assert "document 4 (line 17): DaemonSet kube-system/pod-network:" in output
+    assert "--v=3" in cluster.nodes[0].exec(["pgrep", "-af", "kube-scheduler"]).stdout
+    run(cluster, "renew")
+    assert "Nothing to do." in run(cluster, "deploy", "ignore=plain-mirror,manifests")

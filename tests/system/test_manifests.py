@@ -1,0 +1,285 @@
+"""Files of manifests against a real API server on the loopback. These tests need no nodes."""
+
+import contextlib
+import itertools
+import json
+import socket
+import subprocess
+
+import pytest
+import yaml
+
+from k8s_core.errors import FormulaError
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.cluster import manifests, objects
+from k8s_core.machine.generation import live
+from k8s_core.model.objects import outcome
+from k8s_core.system import pillar, waiting
+from tests.support import TIMEOUT_S
+
+API = {"name": "kube-apiserver", "address": "127.0.0.1", "port": 0}
+NUMBERS = itertools.count()
+CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {}}}\ndata: {}\n---\n"
+POD = "{metadata: {labels: {a: b}}, spec: {restartPolicy: POLICY, containers: [{name: main, image: 'IMAGE'}]}}"
+SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\nstringData: {{{}}}\n---\n"
+
+
+def workload(image="agent:1", kind="DaemonSet"):
+    template = POD.replace("IMAGE", image).replace("POLICY", "Never" if kind == "Job" else "Always")
+    version, selector = ("batch/v1", "") if kind == "Job" else ("apps/v1", "selector: {matchLabels: {a: b}}, ")
+    return f"apiVersion: {version}\nkind: {kind}\nmetadata: {{name: agent}}\nspec: {{{selector}template: {template}}}\n---\n"
+
+
+def definition(group, plural="widgets", **properties):
+    schema = {"type": "object", "properties": {name: {"type": kind} for name, kind in ({"size": "integer"} | properties).items()}}
+    versions = [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}]
+    spec = {"group": group, "scope": "Namespaced", "names": {"kind": "Widget", "plural": plural}, "versions": versions}
+    head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+    return yaml.safe_dump({**head, "metadata": {"name": f"{plural}.{group}", "creationTimestamp": None}, "spec": spec}) + "---\n"
+
+
+def widget(group, fields="size: 1"):
+    return f"apiVersion: {group}/v1\nkind: Widget\nmetadata: {{name: one}}\n{fields}\n---\n"
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+@pytest.fixture(scope="module")
+def client(real_binaries, authorities, material, tmp_path_factory):
+    """A client of the API server, which the formula takes for the live one."""
+    directory, port, etcd = tmp_path_factory.mktemp("api"), free_port(), f"http://127.0.0.1:{free_port()}"
+    serving, proxy = (
+        authorities["kubernetes"].issue("api", ["serverAuth"], ["127.0.0.1"]),
+        authorities["front-proxy"].issue("proxy"),
+    )
+    texts = {
+        "tls-cert-file": serving.crt, "tls-private-key-file": serving.key, "client-ca-file": authorities["kubernetes"].crt,
+        "proxy-client-cert-file": proxy.crt, "proxy-client-key-file": proxy.key,
+        "requestheader-client-ca-file": authorities["front-proxy"].crt,
+        "service-account-key-file": material["service-account.pub"],
+        "service-account-signing-key-file": material["service-account.key"],
+    }  # fmt: skip
+    for name, text in texts.items():
+        (directory / name).write_text(text)
+    flags = {name: str(directory / name) for name in texts} | {
+        "etcd-servers": etcd, "bind-address": "127.0.0.1", "advertise-address": "127.0.0.1", "secure-port": port,
+        "allow-privileged": "true", "endpoint-reconciler-type": "none",
+        "service-account-issuer": "https://issuer", "service-cluster-ip-range": "10.32.0.0/16",
+        "requestheader-username-headers": "X-Remote-User", "requestheader-group-headers": "X-Remote-Group",
+    }  # fmt: skip
+    of_etcd = {"data-dir": directory / "data", "listen-client-urls": etcd, "advertise-client-urls": etcd}
+    of_etcd["listen-peer-urls"] = f"http://127.0.0.1:{free_port()}"
+    with contextlib.ExitStack() as stack:
+        for program, own in {"etcd": of_etcd, "kube-apiserver": flags}.items():
+            command = [real_binaries[program], *(f"--{flag}={value}" for flag, value in own.items())]
+            stack.callback(stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL)).kill)
+        patch = stack.enter_context(pytest.MonkeyPatch.context())
+        patch.setattr(live, "flags", lambda api: flags)
+        patch.setattr(live, "authority", lambda *_: flags["client-ca-file"])
+        assert waiting.until(lambda: apiserver.is_ready(API), TIMEOUT_S, 1)
+        yield apiserver.Client(API)
+
+
+@pytest.fixture(scope="module")
+def served(new_minion, tmp_path_factory):
+    """A minion, and a directory that its file server serves."""
+    root = tmp_path_factory.mktemp("served")
+    return new_minion(file_roots=[root]), root
+
+
+class Site:
+    """One file with a name, a namespace and an API group that no other test has."""
+
+    def __init__(self, client, minion, root):
+        self.client, self.minion, self.name = client, minion, f"file-{next(NUMBERS)}"
+        self.group, self.path = f"{self.name}.example.com", root / f"{self.name}.yaml"
+        self.entry = {"source": f"salt://{self.path.name}", "namespace": self.name}
+
+    def run(self, text=None, task="apply", wait_s=0, **entry):
+        if text is not None:
+            self.path.write_text(text)
+        self.entry |= entry
+        return self.minion.run(manifests.converge, API, {self.name: self.entry}, {}, task, wait_s)[self.name]
+
+    def url(self, resource, root="/api/v1"):
+        return f"{root}/namespaces/{self.name}/{resource}"
+
+    def get(self, *place):
+        return self.client.find(self.url(*place))
+
+    def edit(self, resource, **fields):
+        self.client.call(self.url(resource), "PATCH", fields, content_type="application/merge-patch+json")
+
+    def revision(self):
+        """Return the revision of the last write to any ConfigMap or Secret."""
+        items = [item for resource in ("configmaps", "secrets") for item in self.client.items(f"/api/v1/{resource}")]
+        return max(int(item["metadata"]["resourceVersion"]) for item in items)
+
+
+@pytest.fixture
+def site(client, served):
+    yield Site(client, *served)
+    served[0].reset({"something": "else"})
+
+
+def test_one_run_applies_a_file_in_any_order_and_the_next_has_nothing_to_do(site):
+    role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: stray, namespace: nowhere}\n---\n"
+    text = widget(site.group) + workload() + role + CONFIG.format("a", "{rule: '{{ x }} 😀', sign: =, day: 2026-01-02}")
+    preview = site.run(text + definition(site.group), "compare")
+    assert outcome.errors(preview) == [] and site.client.find(f"/api/v1/namespaces/{site.name}") is None
+    report = site.run()
+    assert outcome.errors(report) == [] and report["created"] == preview["created"]
+    kinds = ["Namespace", "CustomResourceDefinition", "ClusterRole", "ConfigMap", "DaemonSet", "Widget"]
+    assert [label.split()[0] for label in report["created"]] == kinds
+    assert site.get("configmaps/a")["data"] == {"rule": "{{ x }} 😀", "sign": "=", "day": "2026-01-02"}
+    revision = site.revision()
+    assert site.run(task="compare") == site.run() == outcome.blank() and site.revision() == revision
+
+
+def test_always_shows_and_applies_what_differs_and_deletes_no_object(site):
+    site.run(CONFIG.format("a", "{kept: a, dropped: b}") + CONFIG.format("b", "{x: a}") + CONFIG.format("c", "{}") + workload())
+    site.edit("configmaps/b", data={"x": "edited", "foreign": "a"})
+    preview = site.run(CONFIG.format("a", "{kept: a}") + CONFIG.format("b", "{x: a}") + workload("agent:2"), "compare")
+    assert preview["changed"]["ConfigMap a"] == ['- data.dropped: "b"']
+    assert preview["changed"]["ConfigMap b"] == ['- data.x: "edited"', '+ data.x: "a"']
+    assert '+ spec.template.spec.containers[main].image: "agent:2"' in preview["changed"]["DaemonSet agent"]
+    assert site.run()["changed"] == preview["changed"]
+    assert (site.get("configmaps/a")["data"], site.get("configmaps/b")["data"]) == ({"kept": "a"}, {"x": "a", "foreign": "a"})
+    assert site.get("configmaps/c") and site.run(task="compare") == outcome.blank()
+
+
+def test_once_leaves_edits_and_deletions_until_its_record_is_deleted(site):
+    text = CONFIG.format("a", "{x: a}") + CONFIG.format("b", "{}")
+    site.run(text, apply="once")
+    site.edit("configmaps/a", data={"x": "edited"})
+    site.client.call(site.url("configmaps/b"), "DELETE")
+    assert site.run("not: [yaml") == outcome.blank() and site.get("configmaps/b") is None
+    site.client.call(f"{manifests.RECORDS}/{outcome.record_name(site.name)}", "DELETE")
+    report = site.run(text)
+    assert (report["created"], [*report["changed"]]) == (["ConfigMap b"], ["ConfigMap a"])
+
+
+def test_unfinished_once_is_finished_when_an_operator_has_made_the_definition(site):
+    report = site.run(CONFIG.format("a", "{x: a}") + widget(site.group), apply="once")
+    (reason,) = report["waiting"]
+    assert reason.endswith(f"document 2 (line 6): Widget one: the cluster has no kind Widget in {site.group}/v1")
+    site.edit("configmaps/a", data={"x": "edited"})
+    objects.apply(API, yaml.safe_load(definition(site.group).removesuffix("---\n")))
+    report = site.run(wait_s=TIMEOUT_S)
+    assert (report["created"], report["changed"], report["waiting"]) == (["Widget one"], {}, [])
+    assert not site.run(task="compare")["is_due"]
+
+
+def test_webhook_without_pods_holds_up_only_its_custom_resource(site):
+    rules = [
+        {"apiGroups": [group], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]} for group in (site.group, "apps")
+    ]
+    hook = {"name": site.group, "admissionReviewVersions": ["v1"], "sideEffects": "None", "rules": rules}
+    hook["clientConfig"] = {"service": {"name": "absent", "namespace": site.name}}
+    hook["namespaceSelector"] = {"matchLabels": {"kubernetes.io/metadata.name": site.name}}
+    head = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
+    text = (
+        json.dumps({**head, "metadata": {"name": site.name}, "webhooks": [hook]})
+        + "\n---\n"
+        + workload()
+        + definition(site.group)
+    )
+    assert outcome.errors(site.run(text)) == []
+    assert waiting.until(lambda: site.run(text + widget(site.group), "compare")["created"], TIMEOUT_S, 0.1)
+    assert waiting.until(lambda: site.run(text + widget(site.group, f"size: {next(NUMBERS)}"))["waiting"], TIMEOUT_S, 0.1)
+    assert "failed calling webhook" in site.run()["waiting"][0]
+    site.client.call(f"/apis/{head['apiVersion']}/validatingwebhookconfigurations/{site.name}", "DELETE")
+    assert outcome.errors(site.run(definition(site.group) + widget(site.group, "size: -1"), wait_s=TIMEOUT_S)) == []
+
+
+def test_preview_does_not_judge_a_resource_by_its_former_definition(site):
+    site.run(definition(site.group) + widget(site.group))
+    text = definition(site.group, color="string") + widget(site.group, "color: red")
+    assert outcome.errors(site.run(text, "compare")) == []
+    assert outcome.errors(site.run(wait_s=TIMEOUT_S)) == []
+    assert site.get("widgets/one", f"/apis/{site.group}/v1")["color"] == "red"
+
+
+def test_definition_that_is_never_established_is_an_error(site, monkeypatch):
+    site.run(definition(site.group))
+    monkeypatch.setattr(manifests, "ESTABLISHED_S", 2)
+    for _ in range(2):
+        assert "it is not established" in site.run(definition(site.group, "gadgets"))["refused"][0]
+
+
+@pytest.mark.parametrize("task", ["compare", "apply"])
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (CONFIG.format("a", "{x: on}"), "expected string"),
+        (CONFIG.format("a", "{}\ndatta: {}"), ".datta: field not declared in schema"),
+        ("apiVersion: apps/v1\nkind: Deploymnet\nmetadata: {name: a}", "no kind Deploymnet in apps/v1"),
+        ("apiVersion: policy/v1beta1\nkind: PodSecurityPolicy\nmetadata: {name: a}", "no kind PodSecurityPolicy"),
+    ],
+)
+def test_refused_settings_are_named_at_once_and_keep_the_workloads_as_they_are(site, task, text, reason):
+    site.run(workload())
+    report = site.run(workload("agent:2") + text, task)
+    assert f"{site.path.name}, document 2 (line 6): " in report["refused"][0] and reason in report["refused"][0]
+    assert not report["waiting"] and "agent:1" in json.dumps(site.get("daemonsets/agent", "/apis/apps/v1"))
+
+
+def test_job_runs_once_for_each_content_and_is_never_deleted(site):
+    job = site.url("jobs/agent?propagationPolicy=Background", "/apis/batch/v1")
+    site.run(workload(kind="Job"))
+    (reason,) = site.run(workload("agent:2", "Job"))["refused"]
+    assert reason.endswith(f"`kubectl -n {site.name} delete job agent`")
+    site.client.call(job, "DELETE")
+    assert site.run()["created"] == ["Job agent"]
+    site.client.call(job, "DELETE")
+    assert site.run() == outcome.blank()
+
+
+def test_secret_shows_in_no_report_and_no_record(site):
+    reports = [site.run(SECRET.format("a: hunter1")), site.run(SECRET.format("a: hunter2"), "compare"), site.run()]
+    assert reports[1]["changed"] == reports[2]["changed"] == {"Secret login": [outcome.HIDDEN]}
+    assert "every minion can read" in reports[0]["warnings"][0] and site.run() == outcome.blank()
+    reports.append(site.run(SECRET.format("a: [hunter3]")))
+    assert reports[-1]["refused"] and "hunter" not in json.dumps(reports)
+    assert f"secret /Secret/{site.name}/login" in manifests._record(site.client, site.name)["objects"]
+
+
+def test_file_from_the_pillar_shows_no_value_and_gets_no_warning(site):
+    site.entry = {"pillar": "site:login", "namespace": site.name}
+    for word in ("hunter1", "hunter2"):
+        site.minion.reset({"site": {"login": SECRET.format(f"a: {word}") + CONFIG.format("a", f"{{a: {word}}}")}})
+        report = site.run()
+    assert [*report["changed"].values()] == [[outcome.HIDDEN]] * 2 and not report["warnings"]
+
+
+def test_namespace_of_the_entry_keeps_the_labels_of_an_inline_object(site):
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": site.name, "labels": {"team": "a"}}}
+    objects.apply(API, namespace)
+    assert site.run(CONFIG.format("a", "{}"))["created"] == ["ConfigMap a"]
+    assert objects.differences(API, namespace) == {}
+
+
+def test_broken_or_missing_file_applies_nothing(site):
+    assert "is not on Salt's file server" in site.run()["fault"]
+    assert "document 2 (line 6): has no kind" in site.run(CONFIG.format("a", "{}") + "apiVersion: v1")["fault"]
+    assert site.client.find(f"/api/v1/namespaces/{site.name}") is None
+
+
+def test_silent_api_server_is_an_error_so_that_another_controller_is_asked(site, monkeypatch):
+    monkeypatch.setattr(live, "flags", lambda api: {})
+    assert site.run(CONFIG.format("a", "{}"), "read") == outcome.blank()
+    with pytest.raises(FormulaError, match="does not respond"):
+        site.run()
+
+
+def test_state_reports_the_same_changes_in_test_mode_and_none_in_a_second_run(site):
+    site.path.write_text(CONFIG.format("a", "{}"))
+    site.minion.fake(pillar.valid, return_value={"manifests": {site.name: site.entry}, "objects": {}})
+    preview, real, second = (site.minion.state("k8s_object.files_applied", "a", test, api=API) for test in (True, False, False))
+    assert (preview.result, real.result, second.result) == (None, True, True)
+    assert preview.changes == real.changes == {site.name: f"+ Namespace {site.name}\n+ ConfigMap a"} and not second.changes
+    site.path.unlink()
+    assert site.minion.state("k8s_object.files_applied", "a", api=API).result is False

@@ -1,0 +1,99 @@
+"""Only a deploy applies the files of ``objects``, and a file that fails holds up nothing else."""
+
+import pytest
+
+from k8s_core.master.nodes import manifests
+from k8s_core.model.nodes import node_reports
+from k8s_core.model.runs.result import Outcome
+from tests.support.simulated.kubelets import founded
+from tests.support.simulated.simulated_manifests import ENTRY, TROUBLES
+from tests.support.simulated.simulated_nodes import Nodes
+from tests.support.simulated.simulation import Cluster, Interruption, address
+
+FILES, JOB = {"add-on": ENTRY}, "k8s_node.manifests"
+FLAG = {"settings": {"v": 3}}
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    cluster = founded(tmp_path_factory.mktemp("files") / "pki", ["w1", "w2"], workers={own: address(own) for own in ("w1", "w2")})
+    cluster.declare(objects=FILES)
+    return cluster
+
+
+def is_rolled_out(cluster):
+    return not any(map(cluster.due, cluster.nodes))
+
+
+def test_plan_shows_the_difference_and_a_second_deploy_needs_one_job(cluster):
+    (result,) = [result for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
+    assert result.message == "Objects of add-on: 1 would be changed.\n  ~ Widget one\n      + size: 1"
+    assert cluster.add_on.applied == 0 and cluster.run("deploy").errors == [] and cluster.add_on.applied == 1
+    cluster.jobs.clear()
+    assert not any(result.changes for result in cluster.run("deploy").results) and cluster.jobs.count(JOB) == 1
+
+
+def test_first_deploy_without_nodes_applies_the_file(tmp_path):
+    cluster = Cluster(tmp_path / "pki", ["c1"], {"objects": FILES})
+    cluster.add_on.trouble = "fault"
+    assert cluster.run("deploy").errors and not cluster.serves
+    cluster.add_on.trouble = ""
+    assert cluster.run("deploy").errors == [] and cluster.add_on.applied == 1
+
+
+@pytest.mark.parametrize(("workflow", "arguments"), [("renew", {"scheduled": True}), ("rotate_ca", {"authority": ["signer"]})])
+def test_other_commands_do_not_read_the_files(cluster, workflow, arguments):
+    assert cluster.run(workflow, **arguments).errors == [] and JOB not in cluster.jobs
+
+
+def test_unreadable_file_refuses_a_deploy_unless_it_is_ignored(cluster):
+    cluster.add_on.trouble = "fault"
+    cluster.declare(scheduler=FLAG)
+    trace = cluster.run("deploy")
+    assert "has no kind" in trace.text and "ignore=manifests" in trace.text and not trace.runs[0].has_reached_machines
+    assert cluster.run("deploy", ignore=["manifests"]).errors == [] and is_rolled_out(cluster)
+
+
+def test_unreadable_file_does_not_block_a_repair(cluster):
+    cluster.add_on.trouble = "fault"
+    cluster.machines["c1"].running.discard("kube-apiserver")
+    assert "has no kind" in cluster.run("deploy").errors[0][0] and is_rolled_out(cluster)
+
+
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_failing_file_fails_the_run_only_at_its_end_and_leaves_no_hold(cluster, trouble):
+    cluster.add_on.trouble = trouble
+    cluster.declare(scheduler=FLAG)
+    trace = cluster.run("deploy", scheduled=trouble == "fault")
+    ((message, _),) = trace.errors
+    assert "document 2" in message and message.endswith("Next: salt-run k8s_rollout.deploy")
+    assert is_rolled_out(cluster) and not (cluster.state / "hold.json").exists()
+
+
+def test_failure_of_a_file_is_reported_beside_that_of_a_node(cluster):
+    cluster.add_on.trouble, cluster.machines["w2"].responds = "refused", False
+    cluster.declare(worker={"files": {"kubelet.yaml": {"maxPods": 200}}})
+    nodes, files = (message for message, _ in cluster.run("deploy").errors)
+    assert "set aside" in nodes and "Widget one" in files
+
+
+def test_deploy_waits_for_an_operator_and_a_stop_ends_the_wait(cluster):
+    cluster.add_on.trouble, cluster.add_on.mended_at = "waiting", cluster.now() + 60
+    assert cluster.run("deploy", Interruption("stop", "ApplyFiles")).outcome is Outcome.STOPPED and not cluster.add_on.applied
+    trace = cluster.run("deploy")
+    assert trace.errors == [] and cluster.add_on.applied and "Waiting for add-on.yaml" in " ".join(trace.said)
+
+
+@pytest.mark.parametrize(("has_host_pods", "after_s", "is_ready"), [(True, 30, True), (True, 1000, False), (False, 30, False)])
+def test_deploy_waits_for_the_pod_network_that_a_file_may_be(cluster, monkeypatch, has_host_pods, after_s, is_ready):
+    ready_at, listed, cluster.add_on.has_host_pods = cluster.now() + after_s, Nodes.listed, has_host_pods
+    down = {"ready": False, "message": f"container runtime network not ready: {node_reports.NO_NETWORK}"}
+
+    def without_network(*arguments):
+        return {name: node | (down if cluster.now() < ready_at else {}) for name, node in listed(*arguments).items()}
+
+    monkeypatch.setattr(Nodes, "listed", without_network)
+    trace = cluster.run("deploy")
+    titles = [step.title for step in trace.steps if step.changes_machines]
+    assert trace.errors == [] and (manifests.NETWORK in titles) is has_host_pods
+    assert ("Let pods onto w1, w2" in titles) is is_ready and ("NotReady until a pod network" in trace.text) is not is_ready
