@@ -21,7 +21,7 @@ from k8s_core.model.config.derive import workers
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support import objects
-from tests.support.simulated import operator_machine, simulated_leftovers, simulated_manifests
+from tests.support.simulated import operator_machine, simulated_leftovers, simulated_manifests, simulated_traffic
 from tests.support.simulated.operator_machine import DAY_S, MONTH_S, Operator, next_commands, parse, tree
 from tests.support.simulated.simulated_nodes import HARMS, LATE_HARMS, SUBTLE_HARMS
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
@@ -290,6 +290,32 @@ class NodeOperator(Operator):
             self._retry("deploy", interruption, pause_s)
             assert len(self._restarts().items() - before.items()) == 1, "a bad change has not reached exactly one node"
             self.cluster.declare(worker={"files": {"kubelet.yaml": {"harm": None}}})
+
+    @rule(harm=st.sampled_from(simulated_traffic.HARMS), interruption=INTERRUPTIONS, pause_s=st.sampled_from([0, MONTH_S]))
+    def cut_the_traffic(self, harm, interruption, pause_s):
+        self.bad_change(harm, interruption, pause_s)
+        if self._settle():
+            kubelet = self.cluster.machines["w3"].kubelet
+            kubelet.damage = harm
+            problems = self.run("status", test=True).results[-1].fields["problems"]
+            assert any("w3" in problem["nodes"] for problem in problems), "the status misses a loss of traffic"
+            kubelet.damage = ""
+
+    @rule(namespace=st.sampled_from(["shop", "kube-system"]), interruption=st.none() | IN_ANY_WAVE)
+    def deny_all_traffic(self, namespace, interruption):
+        """The policy comes before a roll, or while that is interrupted."""
+        if not self._settle_with_waves():
+            return
+        word = self._declare_patch(drains=False)
+        if interruption:
+            self.run("deploy", interruption)
+            self._wake()
+        self.cluster.policies = [namespace]
+        assert self.run("deploy").errors == [], "a policy has held up a patch"
+        assert all(own.has(word) for own in self._kubelets().values())
+        problems = self.run("status", test=True).results[-1].fields["problems"]
+        assert not any(problem["cause"] == "PodTrafficFailing" for problem in problems), "a policy raises an alarm"
+        self.cluster.policies = []
 
     @rule(
         harm=st.sampled_from(SUBTLE_HARMS),
