@@ -161,3 +161,15 @@ def test_runtime_of_each_pool_is_pinned(node, cluster, mirror):
     for pool, release in (("", "2.2.1"), ("new", "2.3.9")):
         checksums = [row["checksum"] for row in downloads.of_nodes(pinned, "amd64", "1.37.2", pool)]
         assert checksums == [f"sha256:{digest(text.encode())}" for text in ("kubelet", "kube-proxy", release, "runc.amd64")]
+
+
+def test_flanneld_is_pinned_by_the_mirrors_file_and_marked_as_not_verified(node, cluster, mirror):
+    for name in ("kubelet", "kube-proxy"):
+        mirror.files[f"/v1.37.2/bin/linux/amd64/{name}.sha256"] = digest(name.encode()).encode()
+    mirror.files["/v0.28.11/flanneld-amd64"] = program = b"\x7fELF flanneld"
+    base = mirror.row("x", "/")["source"].rpartition("/")[0]
+    pillar = {"workers": {"w1": "10.8.0.201"}, "flannel": {"managed": True, "mirror": base}}
+    text = commands_pins.text(node.run(commands_pins.collect, cluster(pillar), {"amd64"}, None), "Digests")
+    assert f"flanneld-0.28.11.amd64: sha256:{digest(program)} # not verified, as no checksum is published" in text
+    pinned = cluster(pillar, yaml.safe_load(text)["kubernetes_controller"])
+    assert downloads.of_nodes(pinned, "amd64", "1.37.2")[-1]["checksum"] == f"sha256:{digest(program)}"

@@ -92,16 +92,25 @@ def mtus(cluster, name):
     return [*map(int, (in_pod(cluster, name, "cat /sys/class/net/eth0/mtu"), *links.split()))]
 
 
+def booted(cluster):
+    """Return a word for the present boot of each worker whose minion responds."""
+    result = cluster.lab.salt("--out=txt", "worker-*", "cmd.run", "systemctl show -p InvocationID salt-minion", check=False)
+    return {*re.findall(r"InvocationID=(\w+)", result.stdout)}
+
+
 def follow(cluster, *arguments):
     """Run a deploy that is refused before any kubelet restarts, and yield each of its steps after running it as printed."""
     before = [started(cluster, name) for name in WORKERS]
     result = cluster.orchestrate(*arguments, sls=["k8s_rollout.deploy"])
     assert (result.returncode, [started(cluster, name) for name in WORKERS]) == (1, before)
-    steps = dict(re.findall(r"^ +(\d)\. (.*(?:\n +(?!\d\. |No |Nothing ).*[^.\n]$)*)", result.stdout, re.M))
+    steps = re.findall(r"^ +\d\. (.*)", result.stdout, re.M)
     assert steps
-    for step in (" ".join(text.split()) for text in steps.values()):
+    boots = booted(cluster)
+    for step in steps:
         if step.startswith("kubectl "):
             cluster.kubectl(*shlex.split(step)[1:])
+        elif step.startswith("Wait"):
+            cluster.wait_for("the boot", lambda: len(booted(cluster) - boots) == len(WORKERS))
         elif step.startswith("salt"):
             done = cluster.lab.master.exec(["sh", "-c", step], check=False, timeout=900)
             print(step, done.stdout[-4000:], done.stderr[-1000:])
@@ -130,6 +139,8 @@ def test_one_deploy_connects_pods(cluster):
     assert "pod network" not in cluster.first_output
     assert_connected(cluster)
     assert (mtus(cluster, "worker-1"), problems(cluster)) == ([1450] * 3, set())
+    # udev replaces only an address that the kernel has chosen, and other nodes would then send to the former one.
+    assert shell(cluster, "worker-1", "cat /sys/class/net/flannel.1/addr_assign_type") == "3"
     assert "Nothing to do" in run(cluster, "deploy")
     archive = re.search(r"Wrote (\S+)\. ", run(cluster, "support"))[1]
     assert "Wrote subnet file" in shell(cluster, "salt-master", f"tar -xOf {archive} --wildcards '*/worker-1/flanneld.log'")
@@ -200,15 +211,19 @@ def test_network_returns_after_a_power_cut_without_salt_and_with_a_late_api(clus
 
 def test_flanneld_follows_a_rotation_of_the_ca(cluster):
     with no_packet_lost(cluster):
-        run(cluster, "rotate_ca", "kubernetes")
-        run(cluster, "rotate_ca", "signer")
+        run(cluster, "rotate_ca", "signer")  # which has signed the certificate that flanneld uses
     assert problems(cluster) == set()
 
 
 def test_node_that_registers_again_gets_its_new_range(cluster):
     before = spec(cluster, "worker-2")["podCIDR"]
     cluster.kubectl("delete", "node", "worker-2")
-    run(cluster, "deploy")
+    holder = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "holder"}, "spec": {"podCIDR": before}}
+    cluster.kubectl("create", "-f", "-", input=json.dumps(holder))
+    try:
+        run(cluster, "deploy")
+    finally:
+        cluster.kubectl("delete", "node", "holder")
     assert spec(cluster, "worker-2")["podCIDR"] != before
     assert_connected(cluster)
 
@@ -241,26 +256,17 @@ def test_dual_stack_through_the_tunnel_leaves_room_for_the_larger_header(cluster
 def test_printed_steps_replace_flannel_and_bring_it_back(cluster):
     cluster.pillar(merge(dual_stack(cluster), {"flannel": {"managed": False}}))
     for step in follow(cluster):
-        if step.startswith("Install"):
-            assert (
-                shell(cluster, "worker-1", "ls /etc/cni/net.d; ip link show type vxlan; nft list tables | grep flannel ||:") == ""
-            )
+        if step.startswith("salt-run"):
+            traces = "ls /etc/cni/net.d; ip link show type vxlan; nft list tables | grep flannel || true"
+            assert shell(cluster, "worker-1", traces) == ""
+        elif step.startswith("Install"):
             worker.connect(cluster.lab)
-        elif step.startswith("Recreate"):
-            cluster.kubectl("delete", "pods", "--selector=app=page")
     assert_connected(cluster)
     cluster.pillar(dual_stack(cluster))
-    boots = [shell(cluster, name, "systemctl show --value -p InvocationID containerd") for name in WORKERS]
     for step in follow(cluster):
         if step.startswith("Uninstall"):
             assert "kube-system/pod-network" in step
             cluster.kubectl("delete", f"--filename={worker.POD_NETWORK}", "--cascade=foreground")
-        elif "system.reboot" in step:
-            command = "salt -L worker-1,worker-2 --out=txt cmd.run 'systemctl show --value -p InvocationID containerd' ||:"
-            cluster.wait_for(
-                "the boot",
-                lambda command=command: len({*re.findall(r"\b\w{32}\b", shell(cluster, "salt-master", command))} - {*boots}) == 2,
-            )
     assert_connected(cluster)
 
 

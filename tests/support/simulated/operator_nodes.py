@@ -272,6 +272,25 @@ class NodeOperator(Operator):
         self.power_cycle()
         assert self._settle() and add_on.applied == add_on.declared, "a mended file was not applied"
 
+    @rule(interruption=INTERRUPTIONS, pause_s=st.sampled_from([0, MONTH_S]))
+    def change_the_backend_of_flannel(self, interruption, pause_s):
+        """Flannel stays on afterwards, so it meets the other commands. The Nodes of other installers need the override."""
+        if self._settle():
+            cluster, before = self.cluster, self._restarts()
+            if not cluster.config["flannel"]["managed"]:
+                cluster.declare(flannel={"managed": True})
+                assert self.run("deploy").errors and self._restarts() == before, "Flannel has started beside another network"
+                assert self.run("deploy", ignore=["pod-network"]).errors == []
+            backend, before = "vxlan" if cluster.config["flannel"]["backend"] == "host-gw" else "host-gw", self._restarts()
+            cluster.declare(flannel={"backend": backend})
+            self._retry("deploy", None, pause_s)
+            assert self._restarts() == before, "a change of the backend has split the pod network unasked"
+            workflow, arguments = parse(re.search(r"1\. (salt-run .*)", self.run("deploy").text)[1])
+            self.run(workflow, interruption, **arguments)
+            self._wake()
+            assert self.run(workflow, **arguments).errors == []
+            assert all(own.transport.startswith(backend) for own in self._kubelets().values()), "the pod network stays split"
+
     @rule(pause_s=st.sampled_from([0, MONTH_S]))
     def mistype_a_field(self, pause_s):
         if self._settle():

@@ -71,6 +71,8 @@ def disconnect() -> None:
                 run.program(["ip", family, "route", "delete", route["dst"], "via", route["gateway"]])
     for table in TABLES.values():
         run.program(["nft", "delete", "table", *table.split()])
+    for program in filter(shutil.which, ("iptables", "ip6tables")):  # without EnableNFTables
+        run.program([program, "--wait=2", "--table=nat", "--flush", "FLANNEL-POSTRTG"])
 
 
 def withdraw() -> None:

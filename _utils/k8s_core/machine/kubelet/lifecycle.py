@@ -99,8 +99,8 @@ def _edits_in_use() -> dict[str, str]:
 
 
 def _has_started_with(name: str) -> bool:
-    unit = containerd.UNIT if node_schema.is_runtime_file(name) else PROXY if name.startswith(PROXY) else KUBELET
-    started = processes.of_unit(unit).started
+    unit = next((program for program in (PROXY, FLANNEL) if name.startswith(program)), KUBELET)
+    started = processes.of_unit(containerd.UNIT if node_schema.is_runtime_file(name) else unit).started
     return started is not None and os.stat(layout.place(name)).st_mtime < processes.epoch(started)
 
 

@@ -16,7 +16,7 @@ from k8s_core.model.nodes.hindsight import NodeAilments
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.request import command
 
-JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u containerd'"
+JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u flanneld -u containerd'"
 Conclude = Callable[[Run, Mapping[str, str]], dict[str, Update]]
 
 

@@ -162,7 +162,7 @@ class LookBack(Step):
         for name, verdict in verdicts.items():
             if (count := found[name].exits) and not verdict.losses:
                 verdict.losses = {
-                    KUBELET: f"kubelet, kube-proxy or containerd has exited {'once' if count == 1 else f'{count} times'}"
+                    KUBELET: f"the kubelet or a program beside it has exited {'once' if count == 1 else f'{count} times'}"
                 }
             if not verdict.losses:
                 turns[name].trial["excused"] += map(_key, found[name].pods)  # or a pod that flaps would delay every wave

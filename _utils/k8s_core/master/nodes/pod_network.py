@@ -79,8 +79,8 @@ def _of_transport(run: Run, members: Sequence[Node], wanted: str) -> Errors:
             f"{KEY} is off, but flanneld runs here, and all pods would lose their network. Turn it on again, or replace Flannel "
             "in a maintenance window:",
             _deploy(run, OVERRIDE, "node-gate"),
+            *_reboots(run, members),
             "Install the other pod network (docs/add-ons.md).",
-            f"Recreate all pods that do not use the host's network ({GUIDE}).",
         )
     present = "; ".join(sorted({*map(_transport, members)}))
     return _with_steps(
@@ -102,11 +102,7 @@ def _of_other_network(run: Run, joining: Sequence[Node], is_allowed: bool) -> Er
     if not (signs := [*signs, *(f"{name} is Ready" for name in ready)]):
         return iter(())
     paths = sorted({sign for own in traces.values() for sign in own if sign.startswith("/")})
-    minions, workers = (
-        ",".join(node.minion for node in traces),
-        [node for node in traces if node.id not in run.config["controllers"]],
-    )
-    controllers = [node.minion for node in traces if node not in workers]
+    minions = ",".join(node.minion for node in traces)
     return _with_steps(
         joining if daemon_sets or ready else [*traces],
         f"{KEY} is on, but there is another pod network ({some(signs)}). Remove that key, or replace the network in a "
@@ -114,7 +110,15 @@ def _of_other_network(run: Run, joining: Sequence[Node], is_allowed: bool) -> Er
         f"Uninstall what has installed {some(daemon_sets)}." if daemon_sets else "",
         f"Declare {some(ready)} in `workers`, as other nodes get no flanneld." if ready else "",
         f"salt -L {minions} cmd.run {shlex.quote(shlex.join(['rm', '-f', *paths]))}" if paths else "",
-        f"salt -L {','.join(node.minion for node in workers)} system.reboot" if workers else "",
-        f"Reboot {some(controllers)}, one at a time." if controllers else "",
+        *_reboots(run, [*traces]),
         _deploy(run),
     )
+
+
+def _reboots(run: Run, members: Sequence[Node]) -> Iterator[str]:
+    """Yield the steps that clear a pod network from machines. A drain would wait for pods that have no network."""
+    if workers := [node.minion for node in members if node.id not in run.config["controllers"]]:
+        yield f"salt -L {','.join(workers)} system.reboot"
+        yield "Wait until these machines are back."
+    if controllers := [node.minion for node in members if node.id in run.config["controllers"]]:
+        yield f"Reboot {some(controllers)}, one at a time."

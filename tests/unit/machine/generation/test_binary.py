@@ -145,6 +145,18 @@ def test_a_fault_names_the_pillar_key_and_changes_nothing(node, download, mirror
     assert {path: facts for path, facts in helpers.tree(tmp_path).items()} == before
 
 
+def test_file_without_any_checksum_is_installed_only_if_it_is_a_program(node, mirror, tmp_path):
+    row = mirror.row("flanneld", tmp_path / "bin") | {"sums": ""}
+    mirror.files["/flanneld"] = b"<html>Please log in</html>"
+    with pytest.raises(CommandExecutionError, match="binaries:mirror: .*/flanneld is not a program"):
+        node.run(binaries.install, row)
+    assert not (tmp_path / "bin/flanneld").exists()
+    mirror.files["/flanneld"] = b"\x7fELF and more"
+    with pytest.raises(CommandExecutionError, match="Nothing was installed"):
+        node.run(binaries.install, row | {"checksum": "0" * 64})
+    assert (node.run(binaries.install, row), node.run(binaries.missing, row)) == (["flanneld"], {})
+
+
 def test_a_dead_mirror_is_one_sentence(node, download):
     with pytest.raises(CommandExecutionError) as raised:
         node.run(binaries.install, {**download, "sums": "http://127.0.0.1:1/kubectl.sha512"})
