@@ -30,6 +30,7 @@ nav:
       - Workers: docs/workers.md
       - Pod network: docs/pod-network.md
       - Runtime and registries: docs/runtime.md
+      - DNS: docs/dns.md
       - Add-ons: docs/add-ons.md
       - User access: docs/access.md
       - Backups: docs/backup.md

@@ -10,18 +10,19 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
-from k8s_core.machine.cluster import canary, conditions, eviction, nodes, policies, probes, workloads
+from k8s_core.machine.cluster import canary, conditions, dns_server, eviction, nodes, policies, probes, workloads
 from k8s_core.machine.cluster import manifests as manifest_files
 from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, traffic, verification, vitals
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
-from k8s_core.model.config.node_schema import Marks
+from k8s_core.model.config.node_schema import DnsServer, Marks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import WaveCondition
 from k8s_core.model.config.types import Component, Download
 from k8s_core.model.nodes import node_files
 from k8s_core.model.nodes.displacement import Limits
+from k8s_core.model.nodes.dns_change import DnsPod, DnsProgress, DnsSurvey
 from k8s_core.model.nodes.drain import Floor, RemainingPod
 from k8s_core.model.nodes.node_check import Complaint
 from k8s_core.model.nodes.node_gate import Observation, WorkloadReadiness
@@ -354,6 +355,27 @@ def manifests(task: Task, wait_s: float = 0) -> dict[str, FileReport]:
     """Internal. On a controller: ``read``, ``compare`` or ``apply`` the files of ``objects``, and return the report of each."""
     api, config = _api(), __salt__["k8s_config.load"]()
     return manifest_files.converge(JOB, api, config["manifests"], config["objects"], task, wait_s)
+
+
+def dns_survey(server: DnsServer, leaving: list[str]) -> DnsSurvey:
+    """Internal. On a controller: compare the cluster's DNS with ``server``, for a cluster without the ``leaving`` nodes."""
+    return dns_server.survey(_api(), server, leaving)
+
+
+def dns_apply(documents: list[dict[str, Any]]) -> dict[str, Any]:
+    """Internal. On a controller: apply these objects of CoreDNS."""
+    dns_server.apply(_api(), documents)
+    return {}
+
+
+def dns_progress(timeout_s: float) -> DnsProgress:
+    """Internal. On a controller: return the state of the pods of CoreDNS, once they are all updated or after ``timeout_s``."""
+    return dns_server.progress(_api(), timeout_s)
+
+
+def dns_test_pod(pod: dict[str, Any] | None, timeout_s: float) -> dict[str, DnsPod]:
+    """Internal. On a controller: replace the test pod of CoreDNS by ``pod``, and return it by its name once it has started."""
+    return dns_server.replace_test_pod(_api(), pod, timeout_s)
 
 
 def _api() -> Component:

@@ -21,7 +21,7 @@ from k8s_core.model.config.derive import workers
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support import objects
-from tests.support.simulated import operator_machine, simulated_leftovers, simulated_manifests, simulated_traffic
+from tests.support.simulated import operator_machine, simulated_dns, simulated_leftovers, simulated_manifests, simulated_traffic
 from tests.support.simulated.operator_machine import DAY_S, MONTH_S, Operator, next_commands, parse, tree
 from tests.support.simulated.simulated_nodes import HARMS, LATE_HARMS, SUBTLE_HARMS
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
@@ -290,6 +290,30 @@ class NodeOperator(Operator):
             self._wake()
             assert self.run(workflow, **arguments).errors == []
             assert all(own.transport.startswith(backend) for own in self._kubelets().values()), "the pod network stays split"
+
+    @rule(
+        image=st.sampled_from(["deaf", "stuck", "missing", "new"]),
+        has_dead_zone=st.booleans(),
+        interruption=st.none() | st.builds(Interruption, KINDS, st.just("UpdateDns"), st.just("w1")),
+        pause_s=st.sampled_from([0, MONTH_S]),
+    )
+    def change_coredns(self, image, has_dead_zone, interruption, pause_s):
+        cluster, api = self.cluster, self.cluster.coredns
+        sound = {"managed": True, "image": f"coredns:{next(self.names)}", "forwarders": [simulated_dns.GOOD]}
+        if self._settle():
+            cluster.declare(coredns=sound)
+            assert self.run("deploy").errors == [] and api.serving, "CoreDNS was not installed"
+            before, word = api.serving, self._declare_patch(drains=False)
+            zones = {"corp.test": simulated_dns.DEAD if has_dead_zone else None}
+            cluster.declare(coredns={"image": f"coredns:{image}", "zones": zones})
+            self._retry("deploy", interruption, pause_s)
+            is_good = image == "new" and not has_dead_zone
+            assert (api.spec["template"] == api.serving == before) is not is_good, "a bad CoreDNS stays, or a good one is missing"
+            assert bool(self.run("deploy").errors) is not is_good, "a deploy hides that CoreDNS is not as declared"
+            assert "corp.test" not in str(api.has_served), "a CoreDNS with a dead zone got queries"
+            assert all(own.has(word) for own in self._kubelets().values()), "CoreDNS has held up a node"
+            cluster.declare(coredns=sound | {"zones": {"corp.test": None}})
+            assert self.run("deploy").errors == []
 
     @rule(pause_s=st.sampled_from([0, MONTH_S]))
     def mistype_a_field(self, pause_s):

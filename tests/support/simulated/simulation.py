@@ -41,7 +41,7 @@ from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignor
 from k8s_core.model.util import messages
 from k8s_core.system.pki import fingerprints
 from tests.support import ROOT
-from tests.support.simulated import simulated_data, simulated_leftovers, simulated_manifests, simulated_nodes
+from tests.support.simulated import simulated_data, simulated_dns, simulated_leftovers, simulated_manifests, simulated_nodes
 from tests.support.simulated.simulated_data import Etcd
 from tests.support.simulated.simulated_nodes import Kubelet, public_keys
 
@@ -203,6 +203,7 @@ class Cluster:
         self.dns, self.test_pod_error, self.denied = simulated_nodes.DNS, "", []  # the last has minions with a denied key
         self.network_installers = []  # DaemonSets
         self.add_on = simulated_manifests.AddOn()
+        self.coredns = simulated_dns.DnsApi()
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
@@ -261,7 +262,7 @@ class Cluster:
         other.directory = directory
         shutil.copytree(self.directory, directory, symlinks=True)
         shutil.copytree(self.state, other.state)
-        for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets"):
+        for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets", "coredns"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.add_on = copy.copy(self.add_on)
         other.declare()
@@ -434,6 +435,7 @@ class Cluster:
         self.jobs += [function] * bool(takers)
         handlers = {
             **simulated_leftovers.handlers(self),
+            **simulated_dns.handlers(self),
             "k8s_adoption.finish": lambda node, *_: setattr(self.machines[node], "is_adopted", False) or [],
             "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
             "service.status": lambda node, name, **_: name in self.machines[node].running,

@@ -164,9 +164,10 @@ class ShowStatus(Step):
         dns = next((report["dns"] for report in reports.values() if "dns" in report), None)
         restricted = next((report["restricted"] for report in reports.values() if "restricted" in report), None)
         unjudged = [] if restricted is None else traffic.add_to_status(run.nodes, restricted, bool(dns and dns["ready"]))
+        manages_dns = run.config["coredns"]["managed"]
         kubelets = node_findings.overview(run.nodes, servers)
         of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
-        of_nodes += [("master", finding) for finding in (node_findings.of_dns(dns) if dns else ())]
+        of_nodes += [("master", finding) for finding in (node_findings.of_dns(dns, manages_dns) if dns else ())]
         if kubelets is None and not problems and run.nodes.nodes:
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
         elif kubelets and not (problems or of_nodes):
@@ -187,7 +188,7 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
-        overview["notes"] += [*node_findings.notes(run.nodes, dns), *pod_network.notes(run, restricted or [])]
+        overview["notes"] += [*node_findings.notes(run.nodes, dns, manages_dns), *pod_network.notes(run, restricted or [])]
         if unjudged:
             overview["notes"].append(
                 f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."

@@ -11,6 +11,7 @@ from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import coredns
 from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Finding
@@ -62,19 +63,22 @@ def unprobed(inventory: Inventory) -> list[str]:
     ]
 
 
-def of_dns(dns: Dns) -> Iterator[Finding]:
+def of_dns(dns: Dns, is_managed: bool = False) -> Iterator[Finding]:
     """Yield a finding if the cluster has a DNS Service, and no pod behind it is ready."""
     if dns["name"] and not dns["ready"]:
         subject = f"pods -l {dns['selector']}" if dns["selector"] else f"service {dns['name']}"
         detail = f"The Service {dns['namespace']}/{dns['name']} at {dns['address']} has no ready endpoint."
-        yield Finding(Cause.DNS, detail, f"{subject} -n {dns['namespace']}")
+        cure = f"{causes.RUN}deploy" if is_managed else ""  # it restores the objects, or says why the pods do not serve
+        yield Finding(Cause.DNS, detail, f"{subject} -n {dns['namespace']}", command=cure)
 
 
-def notes(inventory: Inventory, dns: Dns | None) -> Iterator[str]:
+def notes(inventory: Inventory, dns: Dns | None, manages_dns: bool = False) -> Iterator[str]:
     """Yield what the operator should know about the nodes, although it is no problem."""
     declared = [(node.name, node.target, node.machine) for node in inventory if node.target and node.machine]
     if dns and not dns["name"] and any(node.is_ready for node in inventory):
-        yield f"No Service has the address {dns['address']}, so pods resolve no names. To install DNS, see docs/add-ons.md."
+        setting = "" if manages_dns else f"set {coredns.KEY}:managed (docs/dns.md), and "
+        advice = f"To install CoreDNS, {setting}run `salt-run k8s_rollout.deploy`."
+        yield f"No Service has the address {dns['address']}, so pods resolve no names. {advice}"
     if names := [name for name, target, machine in declared if target.runtime_version(machine).startswith("1.")]:
         yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
     yield from by_reason(remarks(inventory))

@@ -5,7 +5,7 @@ from k8s_core.master.backup import phases as backups
 from k8s_core.master.controllers import fallback
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
-from k8s_core.master.nodes import manifests, rescue
+from k8s_core.master.nodes import dns, manifests, rescue
 from k8s_core.master.nodes import phases as nodes
 from k8s_core.master.preflight import refusals
 
@@ -20,6 +20,7 @@ DEPLOY = (
     nodes.check_declaration,
     refusals.refuse_unsafe_change,
     manifests.check,
+    dns.check,
     controllers.issue_certificates,
     nodes.preflight,
     controllers.announce_plan,
@@ -47,6 +48,7 @@ DEPLOY = (
         nodes.check_files,
         nodes.put_into_service,
         nodes.install,
+        dns.update_early,  # a failure is reported at the end, so neither DNS nor a node holds up the other
         nodes.update_kubelets,
         nodes.update_credentials,
         nodes.recheck,
@@ -58,17 +60,19 @@ DEPLOY = (
         nodes.update_cni_plugins,  # last, or a bad package would block every change of the pillar
         nodes.report_gaps,
     ),
+    dns.update,
     nodes.check_after_member_change,
     controllers.remind_of_migration,
     When(leftovers.is_renewal).then(leftovers.report),
     nodes.verdict,
     manifests.verdict,
+    dns.verdict,
 )
 
 # Other workflows end with a rollout, where a refusal would leave the cluster half changed. They have their own summary, too.
 CHECKS = (nodes.check_declaration, refusals.refuse_unsafe_change, nodes.preflight)
-FILES = (manifests.check, manifests.apply, manifests.verdict)
-ONLY_IN_DEPLOY = (*CHECKS, *FILES, RENEW_AFTER_FAILURE, controllers.end_change, controllers.remind_of_migration, nodes.verdict)
+ADD_ONS = (manifests.check, manifests.apply, manifests.verdict, dns.check, dns.update, dns.verdict)
+ONLY_IN_DEPLOY = (*CHECKS, *ADD_ONS, RENEW_AFTER_FAILURE, controllers.end_change, controllers.remind_of_migration, nodes.verdict)
 ROLLOUT = tuple(phase for phase in DEPLOY if phase not in ONLY_IN_DEPLOY)
 
 # After a restore or a replacement of keys, nodes may be cut off.

@@ -71,6 +71,17 @@ def taint_object(text: str) -> dict[str, str]:
     return {"key": key, "value": value, "effect": effect}
 
 
+class DnsServer(TypedDict):
+    """Describes the CoreDNS that the pillar declares."""
+
+    image: str
+    corefile: str
+    replicas: int  # 0 if others decide
+    domain: str
+    address: str  # of its Service
+    is_dual_stack: bool
+
+
 class Dns(TypedDict):
     """Describes the Service at the address that kubelets give to pods as their DNS server."""
 

@@ -9,7 +9,7 @@ in ``consistency``. The values are plain dictionaries, because they pass through
 
 from typing import Annotated, Any, Literal, TypedDict, get_args
 
-from k8s_core.model.config.grammar import compounds, condition_values, kinds, node_values, object_values, values
+from k8s_core.model.config.grammar import compounds, condition_values, dns_values, kinds, node_values, object_values, values
 from k8s_core.model.config.grammar.flags import Flags
 from k8s_core.model.config.grammar.kinds import Many, Section, Table, TableEntry
 from k8s_core.model.config.grammar.recipients import recipients
@@ -23,7 +23,7 @@ Override = Literal[
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
     "unmanaged-pods", "drain", "nodes", "node-gate", "last-worker", "displaced-pods", "foreign-nodes", "workloads", "connections",
-    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves", "pod-network", "manifests",
+    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves", "pod-network", "manifests", "dns",
 ]  # fmt: skip
 # An entry of ``rollout:ignore`` can limit these to some nodes, as CHECK:NODE.
 NODE_OVERRIDES: tuple[Override, ...] = (
@@ -635,6 +635,31 @@ class Flannel(TypedDict):
     flags: Annotated[dict[str, Any], Flags(), {}]
 
 
+class DnsZone(TypedDict, total=False):
+    #: The DNS servers that know the zone, each as `ADDRESS` or `ADDRESS:PORT`. Default: the general `forwarders`.
+    forwarders: Annotated[list[str], dns_values.forwarders]
+    #: Fixed addresses, as `full name: address`, or with a list of addresses. Other names of the zone go to the forwarders.
+    hosts: Annotated[dict[str, list[str]], Table(Many(values.address, required=True), dns_values.key)]
+    #: The content of the zone's block in the Corefile, in the place of `forwarders` and `hosts`. Not for secrets.
+    text: Annotated[str, dns_values.block]
+
+
+class CoreDns(TypedDict):
+    #: `true`: a deploy installs and updates CoreDNS, at `cluster:dns_ip`. Turning this off deletes nothing.
+    managed: Annotated[bool, False]
+    #: The image of CoreDNS, with a tag or digest. Its entrypoint must be the program.
+    image: Annotated[str, node_values.image, "docker.io/coredns/coredns:1.14.7"]
+    #: The number of pods. `null`: begin with two, and leave the number to an autoscaler or to `kubectl scale`.
+    replicas: Annotated[int | str, optional(number("pods", 1, 1000)), 2]
+    #: The DNS servers for names outside of the cluster, each as `ADDRESS` or `ADDRESS:PORT`. Empty: those in the `resolv.conf` of
+    #: each pod's node.
+    forwarders: Annotated[list[str], dns_values.forwarders, []]
+    #: Further zones, by their domain. You can write just the list of a zone's `forwarders` instead of a dictionary.
+    zones: Annotated[dict[str, DnsZone], Table(section(DnsZone, node_values.ShortEntry), dns_values.key), {}]
+    #: More names to look up before and after a change. The change is undone if one of them no longer resolves.
+    check_names: Annotated[list[str], Many(dns_values.name, optional=True), []]
+
+
 class Shared(TypedDict):
     """Holds the keys that have the same type in every form of the configuration."""
 
@@ -690,6 +715,7 @@ class Shared(TypedDict):
     #: Flannel as the pod network of the declared nodes (docs/pod-network.md). A change restarts flanneld and the kubelets, and
     #: pods keep running.
     flannel: Flannel
+    coredns: CoreDns  #: The cluster's DNS server (docs/dns.md).
     #: Kubernetes objects that the formula maintains in the cluster by server-side apply, each under a name that you choose.
     #: An entry is either one object, or a file of manifests such as `{source: salt://k8s/cilium.yaml}` (docs/add-ons.md). Fields
     #: that you do not declare are left alone, but declare a list with all its items. If you set an entry to `null`, the formula

@@ -18,6 +18,19 @@
 - {at: "cluster:pod_cidr", pillar: {cluster: {pod_cidr: 10.200.1.0/16}}, says: ["has host bits set", "10.32.0.0/16"]}
 - {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: many}}, says: ["'many' is not a range"]}
 - {at: "cluster:dns_ip", pillar: {cluster: {dns_ip: coredns}}, says: ["is not an IP address"]}
+- {at: "cluster:dns_ip", pillar: {cluster: {dns_ip: 169.254.20.10}, coredns: {managed: true}}, says: ["cannot have 169.254.20.10", "clusterDNS"]}
+- {at: "coredns:replicas", pillar: {coredns: {replicas: 0}}, says: ["0, expected 1 to 1000 pods"]}
+- {at: "coredns:image", pillar: {coredns: {image: coredns}}, says: ["is not an image with a tag or digest"]}
+- {at: "coredns:forwarders", pillar: {coredns: {forwarders: [dns.example.com]}}, says: ["is not an IP address, with or without a port"]}
+- {at: "coredns:forwarders", pillar: {coredns: {forwarders: ["10.0.0.1:70000"]}}, says: ["is not an IP address"]}
+- {at: "coredns:forwarders", pillar: {coredns: {forwarders: [127.0.0.53]}}, says: ["is the pod of CoreDNS itself"]}
+- {at: "coredns:forwarders", pillar: {coredns: {managed: true, forwarders: ["10.32.0.10:53"]}}, says: ["is CoreDNS itself"]}
+- {at: "coredns:zones:a b", pillar: {coredns: {zones: {a b: 10.0.0.1}}}, says: ["not a DNS name"]}
+- {at: "coredns:zones:corp", pillar: {coredns: {managed: true, zones: {corp: []}}}, says: ["is empty"]}
+- {at: "coredns:zones:corp", pillar: {coredns: {managed: true, zones: {corp: {text: whoami, forwarders: 10.0.0.1}}}}, says: ["Remove either"]}
+- {at: "coredns:zones:corp:text", pillar: {coredns: {zones: {corp: {text: "whoami\n}\nother {"}}}}, says: ["braces that do not match"]}
+- {at: "coredns:zones:corp:hosts:db", pillar: {coredns: {managed: true, zones: {corp: {hosts: {db: 10.0.0.1}}}}}, says: ["ends in corp"]}
+- {at: "coredns:zones:svc.cluster.local", pillar: {coredns: {managed: true, zones: {svc.cluster.local: 10.0.0.1}}}, says: ["would hide"]}
 - {at: "apiserver:port", pillar: {apiserver: {port: 0}}, says: ["0 is not a port"]}
 - {at: "scheduler:port", pillar: {scheduler: {port: 65536}}, says: ["65536 is not a port"]}
 - {at: "endpoint:port", pillar: {endpoint: {port: -1}}, says: ["-1 is not a port"]}

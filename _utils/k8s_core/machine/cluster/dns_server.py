@@ -1,0 +1,145 @@
+"""Read and apply the objects of CoreDNS, and run its test pod. The master decides; see ``master/nodes/dns.py``."""
+
+import json
+import shlex
+import urllib.parse
+from collections.abc import Collection, Iterable
+
+from k8s_core.errors import suppress
+from k8s_core.machine.clients.apiserver import HEADS, ApiError, Client, Object
+from k8s_core.machine.cluster import nodes, objects
+from k8s_core.machine.cluster.nodes import TRIES
+from k8s_core.model.config.node_schema import DnsServer
+from k8s_core.model.config.schema import FORMULA
+from k8s_core.model.config.types import Instance
+from k8s_core.model.nodes import dns_change, dns_objects, drain
+from k8s_core.model.nodes.dns_change import DnsNotes, DnsPod, DnsProgress, DnsSurvey
+from k8s_core.model.nodes.dns_objects import MANAGED_BY, NAME, NAMESPACE, SERVICE, title
+from k8s_core.system import waiting
+
+PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+DEPLOYMENT = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments/{NAME}"
+
+
+def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSurvey:
+    """Compare the cluster's DNS with ``server``. Raises FormulaError."""
+    places = dns_change.places(nodes.listed(api), leaving)
+    with Client(api, TRIES) as client:
+        live = client.find(DEPLOYMENT) or {}
+        replicas = live["spec"]["replicas"] if live else 0
+        documents = [*dns_objects.access(), dns_objects.service(server), dns_objects.budget(places["count"])]
+        documents.append(dns_objects.deployment(dns_objects.template(server), replicas))
+        present = {title(document): found for document in documents if (found := client.find(_path(document)))}
+        foreign = {name: found for name, found in present.items() if _manager(found) != FORMULA}
+        for service in client.items("/api/v1/services", f"spec.clusterIP={server['address']}"):
+            namespace, name = service["metadata"]["namespace"], service["metadata"]["name"]
+            if (namespace, name) != (NAMESPACE, SERVICE):
+                foreign[f"{namespace} service/{name}"] = service
+        if places["awaits_network"]:
+            places["awaits_network"] = any(client.items("/apis/apps/v1/daemonsets", limit=1, accept=HEADS))
+        state = _progress(client, live)
+    compared = [document for document in documents if title(document) in present and not foreign]
+    template, spec = live["spec"]["template"] if live else {}, present.get(f"service/{SERVICE}", {}).get("spec", {})
+    return {
+        "foreign": [*foreign],
+        "release": next(filter(None, map(_release, foreign.values())), ""),
+        "selector": spec.get("selector", {}),
+        "address": spec.get("clusterIP", ""),
+        "missing": [name for name in map(title, documents) if name not in present],
+        "changed": [title(document) for document in compared if objects.differences(api, document)],
+        "replicas": replicas,
+        "template": template
+        and {"image": template["spec"]["containers"][0]["image"], "annotations": template["metadata"].get("annotations", {})},
+        "notes": _notes(live),
+        "progress": state,
+        "places": places,
+    }
+
+
+def apply(api: Instance, documents: Iterable[Object]) -> None:
+    """Apply objects in their order. A Deployment without replicas keeps its number, which Kubernetes would reset to one."""
+    for document in documents:
+        if document["kind"] == "Deployment" and not document["spec"]["replicas"]:
+            live = Client(api, TRIES).find(DEPLOYMENT)
+            document["spec"]["replicas"] = live and live["spec"]["replicas"] or dns_change.FIRST_REPLICAS
+        objects.apply(api, document)
+
+
+def progress(api: Instance, timeout_s: float) -> DnsProgress:
+    """Wait until the Deployment has updated all its pods, but at most ``timeout_s``, and return how far it has come."""
+    with Client(api, TRIES) as client:
+        waiting.until(lambda: _is_complete(client.call(DEPLOYMENT)), timeout_s, 0.5)
+        return _progress(client, client.call(DEPLOYMENT))
+
+
+def replace_test_pod(api: Instance, pod: Object | None, timeout_s: float) -> dict[str, DnsPod]:
+    """Delete the test pods, also those of a run that was killed. Then start ``pod``, and return it by its name."""
+    with Client(api, TRIES) as client:
+        for former in filter(drain.is_test_pod, _pods(client)):
+            client.find(f"{PODS}/{former['metadata']['name']}?gracePeriodSeconds=0", method="DELETE")
+        if not pod:
+            return {}
+        name = client.call(PODS, "POST", pod)["metadata"]["name"]
+
+        def read() -> DnsPod:
+            return dns_change.summarize(client.call(f"{PODS}/{name}"))
+
+        waiting.until(lambda: not (state := read())["error"] or state["is_hopeless"], timeout_s, 0.5)
+        if not (state := read())["error"]:
+            waiting.pause(dns_objects.SETTLE_S)
+            return {name: read()}
+        if not state["address"]:  # only an event says why a pod has no sandbox
+            with suppress(ApiError):
+                for event in client.items(f"/api/v1/namespaces/{NAMESPACE}/events", f"involvedObject.name={name},type=Warning"):
+                    state["error"] = event.get("message", state["error"])[:500]
+        return {name: state}
+
+
+def _path(document: Object) -> str:
+    version, metadata = document["apiVersion"], document["metadata"]
+    scope = f"namespaces/{NAMESPACE}/" if "namespace" in metadata else ""
+    return f"/{'apis' if '/' in version else 'api'}/{version}/{scope}{document['kind'].lower()}s/{metadata['name']}"
+
+
+def _manager(document: Object) -> str:
+    return str(document["metadata"].get("labels", {}).get(MANAGED_BY, ""))
+
+
+def _release(document: Object) -> str:
+    name, namespace = (
+        document["metadata"].get("annotations", {}).get(f"meta.helm.sh/release-{key}") for key in ("name", "namespace")
+    )
+    return shlex.join([name, "-n", namespace]) if name and namespace else ""
+
+
+def _notes(deployment: Object) -> DnsNotes:
+    with suppress(KeyError, ValueError, TypeError):  # without notes, the pods count as untested
+        notes: DnsNotes = {**json.loads(deployment["metadata"]["annotations"][dns_objects.NOTES])}  # type: ignore[typeddict-item]
+        return notes
+    return {}
+
+
+def _pods(client: Client) -> list[Object]:
+    selector = ",".join(f"{key}={value}" for key, value in dns_objects.SELECTOR.items())
+    return client.call(f"{PODS}?{urllib.parse.urlencode({'labelSelector': selector})}").get("items") or []
+
+
+def _is_complete(deployment: Object) -> bool:
+    status, counts = deployment.get("status", {}), ("replicas", "updatedReplicas", "availableReplicas")
+    is_current = status.get("observedGeneration", 0) >= deployment["metadata"]["generation"]
+    return is_current and all(status.get(key, 0) == deployment["spec"]["replicas"] for key in counts)
+
+
+def _progress(client: Client, deployment: Object) -> DnsProgress:
+    status = deployment.get("status", {})
+    pods = [pod for pod in _pods(client) if not (drain.is_test_pod(pod) or drain.has_ended(pod))]
+    return {
+        "pods": {
+            pod["metadata"]["name"]: dns_change.summarize(pod) for pod in pods if "deletionTimestamp" not in pod["metadata"]
+        },
+        "updated": status.get("updatedReplicas", 0),
+        "is_complete": bool(deployment) and _is_complete(deployment),
+        "error": next(
+            (entry["message"][:500] for entry in status.get("conditions", ()) if entry["type"] == "ReplicaFailure"), ""
+        ),
+    }

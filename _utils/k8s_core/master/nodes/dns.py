@@ -1,0 +1,326 @@
+"""
+This module has the phases that bring CoreDNS to what the pillar declares.
+
+A change first runs in a test pod that gets no queries, then replaces the pods, and is undone if a name is lost.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import cast
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.master.controllers import phases as controllers
+from k8s_core.master.engine.step import Report, Run, Step, Stopped, error_of, phase, refusal, warning
+from k8s_core.master.nodes import jobs, removal
+from k8s_core.master.nodes.wording import override
+from k8s_core.model.config.derive import coredns
+from k8s_core.model.config.derive.coredns import KEY
+from k8s_core.model.config.node_schema import DnsServer
+from k8s_core.model.nodes import dns_change, dns_objects
+from k8s_core.model.nodes.dns_change import BUDGET, KUBECTL, Answer, DnsNotes, DnsPod, DnsProgress, DnsSurvey, Lookup
+from k8s_core.model.nodes.dns_objects import Object
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.runs.request import command
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
+
+TITLE = "Update CoreDNS"
+SAMPLE = 3  # so many nodes look names up, and so many pods are asked
+NAMES_S = 20  # how long lost names are tried again; kube-proxy needs a moment for new pods
+POLL_S = 5  # of one job that waits, so that a request to stop is noticed
+
+
+@dataclass(frozen=True)
+class DnsReport(Report):
+    part = "DNS"
+
+
+@dataclass
+class DnsWork:
+    """Holds what one phase of DNS passes on to the next."""
+
+    server: DnsServer
+    survey: DnsSurvey | None = None
+    position: int = 0  # the number of results that the run had when ``survey`` was last acted on
+    is_tried: bool = False
+    failure: DnsReport | None = None
+
+    def is_stale(self, run: Run) -> bool:
+        return not run.test and any(own.changes or own.rows or own.affected_minions for own in run.results[self.position :])
+
+    def refresh(self, run: Run) -> DnsSurvey:
+        """Survey the cluster's DNS. Raises FormulaError."""
+        leaving = [node.name for node in removal.confirmed(run)]
+        self.survey, self.position = cast(DnsSurvey, jobs.ask(run, "dns_survey", self.server, leaving)), len(run.results)
+        return self.survey
+
+    def set_failure(self, run: Run, message: str) -> None:
+        """Keep a failure for the end of the run, also if something else ends it first. "" withdraws the failure."""
+        run.undo[:] = [step for step in run.undo if step is not self.failure]
+        self.failure = DnsReport(TITLE, Result(message, Outcome.FAILED)) if message else None
+        run.undo += [self.failure] if self.failure else []
+
+
+def is_deployed(run: Run) -> bool:
+    """Tell whether this run changes CoreDNS. The rule is that for kubelets."""
+    return run.config["coredns"]["managed"] and controllers.is_own_command(run) and controllers.is_automatic(run)
+
+
+@phase("Check the cluster's DNS", when=is_deployed)
+def check(run: Run) -> Iterator[Step]:
+    """Refuse before anything is touched. Without an API there is no refusal yet, because this run may be what starts it."""
+    work = run.keep(DnsWork(coredns.server(run.config)))
+    if controllers.plan_of(run).serving:
+        with suppress(FormulaError):
+            work.refresh(run)
+    if work.survey and (message := _refusal(run, work.server, work.survey)):
+        yield refusal("Check the cluster's DNS", message)
+
+
+@phase(TITLE, when=lambda run: is_deployed(run) and not run.test)
+def update_early(run: Run) -> Iterator[Step]:
+    """Update CoreDNS before the kubelets, whose roll may stop, and whose gate may need the change."""
+    return _steps(run, is_last=False)
+
+
+@phase(TITLE, when=is_deployed)
+def update(run: Run) -> Iterator[Step]:
+    """Update CoreDNS if the nodes have changed since: they may have got their network or a registry, or have been removed."""
+    return _steps(run, is_last=True)
+
+
+@phase("", when=is_deployed)
+def verdict(run: Run) -> Iterator[Step]:
+    work = run.kept(DnsWork)
+    if failure := work.failure:
+        work.set_failure(run, "")
+        yield replace(failure, result=replace(failure.result, is_final=True))
+
+
+def _refusal(run: Run, server: DnsServer, survey: DnsSurvey) -> str:
+    return dns_change.refusal(server, survey, run.config["coredns"]["zones"], command(run.request, "deploy"))
+
+
+def _steps(run: Run, is_last: bool) -> Iterator[Step]:
+    work, deploy = run.kept(DnsWork), command(run.request, "deploy")
+    if work.is_tried and not work.is_stale(run):
+        return
+    try:
+        survey = work.survey if work.survey and not work.is_stale(run) else work.refresh(run)
+        survey = _await_network(run, work) if is_last and run.has_reached_machines and not work.is_tried else survey
+    except Stopped:
+        return
+    except FormulaError as exc:
+        if run.test:
+            yield DnsReport(TITLE, Result("Not known yet: CoreDNS, which a real run installs or updates.", Outcome.UNKNOWN))
+        else:
+            work.set_failure(run, f"CoreDNS cannot be compared with the pillar: {exc}\n  Next: {deploy}")
+        return
+    server, lines = work.server, dns_change.differences(work.server, survey)
+    if message := _refusal(run, server, survey):
+        work.set_failure(run, message)
+        return
+    # In a dry run, the nodes have not got the changes that may let them run it.
+    obstacle = "" if run.test and any(result.rows for result in run.results) else _obstacle(run, survey)
+    is_undone = (run.request.scheduled or work.is_tried) and survey["notes"].get("undone") == dns_change.digest(server)
+    if not (work.is_tried and lines and (obstacle or is_undone)):
+        work.set_failure(run, "")
+    if lines and not (obstacle or is_undone):
+        yield UpdateDns(TITLE, work, survey)
+        work.is_tried, work.survey, work.position = True, None, len(run.results)
+        return
+    if BUDGET in survey["changed"] and not run.test:  # or the last workers could not be removed
+        yield UpdateDnsBudget("Update the budget of CoreDNS", survey["places"]["count"])
+    if work.failure or not is_last:
+        return
+    if lines:
+        reason = f"it cannot run, as {obstacle}" if obstacle else "its last change was undone, and is not tried again unattended"
+        verb = f"{'would not have' if run.test else 'has not'} {'updated' if survey['template'] else 'installed'}"
+        yield warning(TITLE, f"{KEY}: {reason}.\n  Next: {deploy}", pending=f"{verb} CoreDNS")
+    elif all(pod["error"] for pod in survey["progress"]["pods"].values()):
+        text = f"CoreDNS is as declared, but pods resolve no names: {obstacle or _trouble(survey['progress'])}."
+        yield warning(TITLE, f"{text}\n  Next: {KUBECTL} describe pods -l k8s-app=kube-dns", pending="leaves DNS down")
+
+
+def _await_network(run: Run, work: DnsWork) -> DnsSurvey:
+    """Return a survey, after the wait for a pod network that this run may have applied."""
+    assert work.survey
+    for attempt in run.deadline(run.config["worker"]["ready_timeout_s"]).attempts(2):
+        survey = work.refresh(run) if attempt else work.survey
+        if not (survey["places"]["awaits_network"] and dns_change.differences(work.server, survey)):
+            break
+    run.stop_if_requested()
+    return survey
+
+
+def _senders(run: Run, survey: DnsSurvey) -> list[Node]:
+    """Return the nodes that can look names up."""
+    working = {*survey["places"]["working"]}
+    return [node for node in run.nodes if node.target and node.minion and not node.error and node.name in working]
+
+
+def _obstacle(run: Run, survey: DnsSurvey) -> str:
+    unchecked = "no declared node works and responds, so nothing could check that names resolve"
+    return survey["places"]["obstacle"] or ("" if _senders(run, survey) else unchecked)
+
+
+def _trouble(progress: DnsProgress) -> str:
+    errors = [_on_node(pod) for pod in progress["pods"].values() if pod["error"]]
+    return progress["error"] or next(iter(errors), "the controller manager does not replace the pods")
+
+
+def _on_node(pod: DnsPod) -> str:
+    return f"on {pod['node']}, {pod['error']}" if pod["node"] else pod["error"]
+
+
+@dataclass(frozen=True)
+class UpdateDnsBudget(Step):
+    node_count: int
+    part = "DNS"
+
+    def execute(self, run: Run) -> Result:
+        jobs.ask(run, "dns_apply", [dns_objects.budget(self.node_count)])
+        return Result("changed", changes={BUDGET: "changed"})
+
+
+@dataclass(frozen=True)
+class UpdateDns(Step):
+    """Tests, applies and proves a change. A failure is left in ``work``, so that it holds up no node."""
+
+    work: DnsWork
+    survey: DnsSurvey
+    part, activity, changes_machines = "DNS", "update CoreDNS", True
+
+    def execute(self, run: Run) -> Result:
+        lines = dns_change.differences(self.work.server, self.survey)
+        changes, verb = {"coredns": "\n".join(lines)}, "updated" if self.survey["template"] else "installed"
+        if run.test:
+            return Result("\n".join([*lines, f"CoreDNS would be {verb}."]), Outcome.PLANNED, changes)
+        change = _Change(run, self.work.server, self.survey)
+        try:
+            change.perform()
+        except Stopped:
+            raise
+        except FormulaError as exc:
+            advice = f"Correct {KEY}, or what the error names. If one node is at fault, cordon it. {change.advice}".rstrip()
+            lines = [f"{str(exc).rstrip('.')}.", change.undo(), advice, f"  Next: {command(run.request, 'deploy')}"]
+            self.work.set_failure(run, "\n".join(lines))
+            return Result("failed, for the reason at the end of this run")
+        return Result(f"CoreDNS is {verb}.", changes=changes)
+
+
+class _Change:
+    """Takes one change of CoreDNS from the test pod to the proof. Its methods raise FormulaError."""
+
+    def __init__(self, run: Run, server: DnsServer, survey: DnsSurvey) -> None:
+        self.run, self.server, self.survey = run, server, survey
+        self.template, self.timeout_s = dns_objects.template(server), run.config["worker"]["ready_timeout_s"]
+        self.questions = dns_change.questions(run.config, server)
+        self.notes: DnsNotes = {**survey["notes"]}  # as the Deployment has them
+        self.advice = ""
+
+    def perform(self) -> None:
+        server, survey = self.server, self.survey
+        due, budget = {*survey["missing"], *survey["changed"]}, dns_objects.budget(survey["places"]["count"])
+        is_new, is_scaled = dns_change.is_new_template(server, survey), dns_change.replicas(server, survey) != survey["replicas"]
+        self._apply(*dns_objects.access(), *([budget] if survey["template"] else []))
+        if not (is_new or is_scaled or due - {BUDGET}):
+            return
+        expected = self._expect()
+        if is_new:
+            expected = self._test(expected)
+        self.run.stop_if_requested()
+        self._apply(dns_objects.service(server), budget)
+        # Noted first, because the request may have its effect although its response is lost.
+        self.notes = {"replicas": survey["replicas"], **self.notes, "expected": expected}
+        self._apply(dns_objects.deployment(self.template, server["replicas"], self.notes))
+        pods = self._await_pods("The new pods of CoreDNS do not become ready")
+        results = self._prove([*pods.values()][:SAMPLE], expected, server["address"])
+        if errors := [*dns_change.losses(expected, results)]:
+            raise self._loss("With the new pods of CoreDNS", errors)
+        self._apply(dns_objects.deployment(self.template, server["replicas"], {"good": self.template}))
+        if silent := [name for name, lookup in results.items() if lookup.answer is Answer.NONE]:
+            self.run.warnings.append(
+                f"CoreDNS has no answer for {messages.some(silent, SAMPLE)} ({results[silent[0]].error}). Check that pods reach "
+                f"the servers in {KEY}:forwarders and zones, or else those in the nodes' resolv.conf."
+            )
+
+    def undo(self) -> str:
+        """Bring the last good pods back if others have been asked for, and return a sentence that says how that went."""
+        if "expected" not in self.notes:
+            return "The pods of CoreDNS were not changed." if self.survey["template"] else "CoreDNS was not installed."
+        if "good" not in self.notes:
+            return "There is no earlier CoreDNS to go back to."
+        replicas = self.notes.get("replicas", 0) if self.server["replicas"] else 0
+        notes: DnsNotes = {"good": self.notes["good"], "undone": dns_change.digest(self.server)}
+        try:
+            self._apply(dns_objects.deployment(notes["good"], replicas, notes))
+            self._await_pods("the former pods do not become ready")
+            expected = {dns_change.own_name(self.server): self.notes["expected"].get(dns_change.own_name(self.server), 0)}
+            errors = [*dns_change.losses(expected, self._prove([], expected, self.server["address"]))]
+        except FormulaError as exc:
+            return f"Undoing the change has not finished: {str(exc).rstrip('.') or 'the run was stopped'}."
+        return f"The change was undone, but still {errors[0]}." if errors else "The change was undone."
+
+    def _apply(self, *documents: Object) -> None:
+        jobs.ask(self.run, "dns_apply", [*documents])
+
+    def _expect(self) -> dict[str, int]:
+        if "dns" in self.run.config["rollout"]["ignore"]:
+            return {}
+        pods = [pod for pod in self.survey["progress"]["pods"].values() if not pod["error"]][:SAMPLE]
+        before = self._look_up([self.server["address"]], pods) if pods and self.survey["address"] else {}
+        return dns_change.expectations(self.server, self.survey, self.questions, before)
+
+    def _test(self, expected: dict[str, int]) -> dict[str, int]:
+        """Try the change in a test pod, and return what the later pods must resolve."""
+        document = dns_objects.test_pod(self.template, self.timeout_s + 5 * jobs.QUESTION_S)
+        try:
+            (pod,) = cast(dict[str, DnsPod], jobs.ask(self.run, "dns_test_pod", document, self.timeout_s)).values()
+            if pod["error"]:
+                raise FormulaError(f"A test pod with the declared CoreDNS does not start: {_on_node(pod)}")
+            results = self._prove([pod], expected)
+            if any(dns_change.losses(expected, results)):
+                expected = self._expect()  # a forwarder may have failed meanwhile, for the present pods too
+        finally:
+            try:
+                jobs.ask(self.run, "dns_test_pod", None, 0)
+            except FormulaError as exc:  # it ends by itself
+                log_ignored(exc)
+        if errors := [*dns_change.losses(expected, results)]:
+            raise self._loss(f"In a test pod with the declared CoreDNS on {pod['node']}", errors)
+        return expected
+
+    def _await_pods(self, failure: str) -> dict[str, DnsPod]:
+        deadline, updated = self.run.deadline(self.timeout_s), 0
+        for _ in deadline.attempts(0.5):
+            progress = cast(DnsProgress, jobs.ask(self.run, "dns_progress", POLL_S))
+            if progress["is_complete"]:
+                return progress["pods"]
+            if progress["updated"] > updated:
+                updated = progress["updated"]
+                deadline.restart()
+        self.run.stop_if_requested()
+        raise FormulaError(f"{failure} within {self.timeout_s:g} s: {_trouble(progress)}")
+
+    def _prove(self, pods: Sequence[DnsPod], expected: Mapping[str, int], *addresses: str) -> dict[str, Lookup]:
+        """Ask these pods and addresses until they lose no name, or the time is over. Returns the last results."""
+        for _ in self.run.deadline(NAMES_S).attempts(1):
+            results = self._look_up([*addresses, *(pod["address"] for pod in pods)], pods)
+            if not any(dns_change.losses(expected, results)):
+                return results
+        self.run.stop_if_requested()
+        return results
+
+    def _look_up(self, servers: Sequence[str], pods: Sequence[DnsPod]) -> dict[str, Lookup]:
+        """Return by name the worst result among the servers. The nodes of ``pods`` ask, as no NetworkPolicy stops those."""
+        hosts = {pod["node"] for pod in pods}
+        senders = sorted(_senders(self.run, self.survey), key=lambda node: node.name not in hosts)[:SAMPLE]
+        responses = jobs.call(self.run, senders, jobs.QUESTION_S, "resolve", [*servers], [*self.questions])
+        if not (tables := [response for response in responses.values() if isinstance(response, dict)]):
+            raise FormulaError(f"No node has looked the names up. {senders[0].name}: {error_of(responses[senders[0].name])}")
+        return {name: min(dns_change.best(tables, server, name) for server in servers) for name in self.questions}
+
+    def _loss(self, place: str, errors: Sequence[str]) -> FormulaError:
+        self.advice = override(self.run, "dns")
+        return FormulaError(f"{place}, {messages.some([*errors], SAMPLE)}")

@@ -1,0 +1,258 @@
+"""This module decides about a change of CoreDNS: whether it may begin, what it changes, and which names it must keep."""
+
+import difflib
+import enum
+import hashlib
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple, TypedDict
+
+from k8s_core.model.config.derive.coredns import KEY
+from k8s_core.model.config.grammar.dns_values import canonical
+from k8s_core.model.config.node_schema import DnsServer, taint_object
+from k8s_core.model.config.schema import FORMULA, PILLAR
+from k8s_core.model.config.sections import Shared
+from k8s_core.model.nodes import dns_objects, drain, node_gate, node_health, node_reports
+from k8s_core.model.nodes.dns_objects import COREFILE, DOMAIN, MANAGED_BY, NAME, NAMESPACE, SERVICE, Object
+from k8s_core.model.nodes.node_health import Impact
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.nodes.traffic import MAX_ERROR, NO_SUCH_NAME
+from k8s_core.model.util import messages
+
+DEPLOYMENT, BUDGET = f"deployment/{NAME}", f"poddisruptionbudget/{NAME}"
+KUBECTL = f"kubectl -n {NAMESPACE}"
+OUTSIDE = "example.com"  # IANA keeps it resolvable. Where it does not resolve, a forwarder still shows that it responds
+FIRST_REPLICAS = 2
+MOST_NAMES = 3  # of a zone's hosts, and of nodes in a message
+HOPELESS = ("ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName", "CreateContainerConfigError")
+
+
+class Answer(enum.IntEnum):
+    """Ranks the results of a lookup."""
+
+    NONE = 0  # an error, or silence
+    NEGATIVE = 1  # a server says that the name has no address
+    ADDRESS = 2
+
+
+class DnsNotes(TypedDict, total=False):
+    """Holds what the formula remembers, in an annotation of the Deployment. A backup thus has the notes that fit its pods."""
+
+    good: Object  # the last template that has passed
+    replicas: int  # and its number of pods
+    expected: dict[str, int]  # only while a change has not passed: the ``Answer`` that each name must get
+    undone: str  # the digest of the last declaration that was undone
+
+
+class DnsPod(TypedDict):
+    """Describes a pod of CoreDNS."""
+
+    node: str
+    address: str
+    error: str  # why it does not serve
+    is_hopeless: bool  # waiting will not help
+
+
+class DnsProgress(TypedDict):
+    """Says how far the Deployment has come."""
+
+    pods: dict[str, DnsPod]
+    updated: int
+    is_complete: bool  # all its pods have the present template, and are ready
+    error: str  # why it cannot create a pod
+
+
+class DnsPlaces(TypedDict):
+    """Says where pods of CoreDNS can run."""
+
+    count: int  # the nodes whose taints allow them
+    working: list[str]  # the nodes that work, even if they take no such pod
+    obstacle: str  # why no node can take one now
+    awaits_network: bool  # that may pass, as a DaemonSet may be starting the pod network
+
+
+class DnsSurvey(TypedDict):
+    """Compares the cluster's DNS with the declared one."""
+
+    foreign: list[str]  # the objects in the way, as kubectl names them. One of another namespace has that before a space
+    release: str  # NAME -n NAMESPACE, if Helm has installed one of them
+    selector: dict[str, str]  # of the Service kube-dns
+    address: str  # likewise; "" if there is none
+    missing: list[str]
+    changed: list[str]  # without regard to the number of pods
+    replicas: int
+    template: Object  # of the live template, only the image and the annotations; {} without a Deployment
+    notes: DnsNotes
+    progress: DnsProgress
+    places: DnsPlaces
+
+
+class Lookup(NamedTuple):
+    answer: Answer
+    error: str
+
+
+def summarize(pod: drain.Pod) -> DnsPod:
+    """Describe a pod. Of the test pod, only the container counts, because that pod as a whole is never ready."""
+    status = pod.get("status", {})
+    container: Mapping[str, Any] = next(iter(status.get("containerStatuses") or ()), {})
+    state = container.get("state", {})
+    if container.get("ready"):
+        error = "" if drain.is_test_pod(pod) or node_gate.is_ready(pod) else "its kubelet does not report it as ready"
+    elif ending := state.get("terminated") or container.get("lastState", {}).get("terminated"):
+        error = " ".join(["CoreDNS exits:", *(ending.get("message") or ending.get("reason", "")).strip().splitlines()[-2:]])[:500]
+    elif "running" in state:
+        error = "CoreDNS runs, but does not become ready, as when it cannot reach the API"
+    else:
+        error = node_gate.condition(pod, "PodScheduled").get("message", "")[:500] or node_gate.why_not_ready(pod)
+    return {
+        "node": pod["spec"].get("nodeName", ""),
+        "address": status.get("podIP", ""),
+        "error": error.rstrip("."),
+        "is_hopeless": drain.has_ended(pod) or state.get("waiting", {}).get("reason") in HOPELESS,
+    }
+
+
+def places(nodes: Mapping[str, NodeObject], leaving: Collection[str]) -> DnsPlaces:
+    """Return where pods of CoreDNS can run once the ``leaving`` nodes are gone."""
+    staying = {name: node for name, node in nodes.items() if name not in leaving}
+    allowed = {
+        name: node
+        for name, node in staying.items()
+        if all(taint_object(taint)["key"] == dns_objects.TOLERATED for taint in node_reports.dedication(node))
+    }
+    working = [name for name, node in nodes.items() if node_health.impact(node_health.of_object(node)) < Impact.UNFIT]
+    lacks_network = any(map(node_reports.lacks_only_network, allowed.values()))
+    if any(not allowed[name]["cordon"] for name in allowed.keys() & working):
+        obstacle = ""
+    elif not staying:
+        obstacle = f"the cluster has no node. Add one to {PILLAR}:workers"
+    elif not allowed:
+        obstacle = f"all nodes have taints, and it tolerates only {dns_objects.TOLERATED}. Add a worker without another taint"
+    elif lacks_network:
+        obstacle = f"there is no pod network. Set {PILLAR}:flannel:managed, or install another one (docs/add-ons.md)"
+    else:
+        obstacle = f"each node that could run it is cordoned or does not work: {messages.some([*allowed], MOST_NAMES)}"
+    return {"count": len(allowed), "working": working, "obstacle": obstacle, "awaits_network": bool(obstacle) and lacks_network}
+
+
+def refusal(server: DnsServer, survey: DnsSurvey, zones: Collection[str], deploy: str) -> str:
+    """Return why a deploy must not begin, with the steps that lead on; "" if it may."""
+    if survey["foreign"]:
+        return _beside_another(server, survey, deploy)
+    if survey["address"] not in ("", server["address"]):
+        return (
+            f"{PILLAR}:cluster:dns_ip: is {server['address']}, but the Service {NAMESPACE}/{SERVICE} has {survey['address']}, "
+            "which running pods ask for names. Write that address. Or move the Service, and afterwards restart all pods, which "
+            f"resolve no names until then.\n  Next: {KUBECTL} delete service/{SERVICE} && {deploy}"
+        )
+    former = survey["notes"].get("good", {}).get("metadata", {}).get("annotations", {}).get(DOMAIN, server["domain"])
+    if former != server["domain"] and former not in map(canonical, zones):
+        return (
+            f"{PILLAR}:cluster:domain: is {server['domain']}, but running pods look for Services in {former}. Until all pods "
+            f"have been restarted, keep that domain as a zone: add `{former}: {{text: kubernetes}}` to {KEY}:zones.\n"
+            f"  Next: {deploy}"
+        )
+    return ""
+
+
+def _beside_another(server: DnsServer, survey: DnsSurvey, deploy: str) -> str:
+    foreign = survey["foreign"]
+    local = [title for title in foreign if " " not in title]
+    if survey["release"]:
+        advice = "uninstall its Helm release, and deploy. No name resolves in between"
+        commands = [f"helm uninstall {survey['release']}", deploy]
+    elif (survey["address"], survey["selector"], foreign) == (server["address"], dns_objects.SELECTOR, local):
+        advice = "hand its objects over, and deploy. Its pods serve until the new ones are ready"
+        kept = " ".join(title for title in local if title != DEPLOYMENT)
+        commands = [f"{KUBECTL} label --overwrite {kept} {MANAGED_BY}={FORMULA}"] if kept else []
+        commands += [f"{KUBECTL} delete --cascade=orphan {DEPLOYMENT}", deploy] if DEPLOYMENT in local else [deploy]
+    else:
+        advice = "delete these objects, and deploy. No name resolves in between"
+        commands = [f"kubectl -n {title.replace(' ', ' delete ')}" for title in foreign if title not in local]
+        commands += [f"{KUBECTL} delete {' '.join(local)}", deploy] if local else [deploy]
+    names = ", ".join(title if title in local else " in ".join(reversed(title.split())) for title in foreign)
+    return (
+        f"{KEY}:managed: the cluster has another DNS server ({names}). Nothing was changed. To keep that server, remove this "
+        f"key. To replace it, copy its forwarders and zones into the pillar (docs/dns.md), {advice}.\n"
+        f"  Next: {' && '.join(commands)}"
+    )
+
+
+def replicas(server: DnsServer, survey: DnsSurvey) -> int:
+    return server["replicas"] or survey["replicas"] or FIRST_REPLICAS
+
+
+def digest(server: DnsServer) -> str:
+    return hashlib.sha256(json.dumps([dns_objects.template(server), server["replicas"]], sort_keys=True).encode()).hexdigest()[
+        :16
+    ]
+
+
+def is_new_template(server: DnsServer, survey: DnsSurvey) -> bool:
+    """Tell whether the declared pods have yet to pass, or to take the place of others."""
+    notes = survey["notes"]
+    return DEPLOYMENT in survey["changed"] or "expected" in notes or notes.get("good") != dns_objects.template(server)
+
+
+def differences(server: DnsServer, survey: DnsSurvey) -> list[str]:
+    """Return the lines that describe what a deploy changes; [] if it changes nothing."""
+    lines = [f"+ {title}" for title in survey["missing"]]
+    if live := survey["template"]:
+        for key, old, new in (
+            ("image", live["image"], server["image"]),
+            ("replicas", survey["replicas"], replicas(server, survey)),
+        ):
+            lines += [f"- {key}: {old}", f"+ {key}: {new}"] if old != new else []
+        before, after = live["annotations"].get(COREFILE, "").splitlines(), server["corefile"].splitlines()
+        if diff := [*difflib.unified_diff(before, after, lineterm="", n=1)][3:]:
+            lines += ["  Corefile:", *("  …" if line.startswith("@@") else f"{line[0]} {line[1:]}" for line in diff)]
+    lines += [f"  {title} differs" for title in survey["changed"] if title != DEPLOYMENT or not lines]
+    return lines or (["  its last change has not passed the check of names"] if is_new_template(server, survey) else [])
+
+
+def own_name(server: DnsServer) -> str:
+    """Return the name that resolves in each cluster."""
+    return f"kubernetes.default.svc.{server['domain']}"
+
+
+def questions(cfg: Shared, server: DnsServer) -> dict[str, Answer]:
+    """Return the names to look up, each with the best answer that can be demanded of it."""
+    names = dict.fromkeys([own_name(server), OUTSIDE, *cfg["coredns"]["check_names"]], Answer.ADDRESS)
+    for domain, zone in cfg["coredns"]["zones"].items():
+        names |= dict.fromkeys(sorted(zone.get("hosts", ()))[:MOST_NAMES], Answer.ADDRESS)
+        # The domain shows whether the zone's servers respond. They may know it otherwise than the former servers did.
+        if zone.get("forwarders") or re.search(r"^\s*forward\s", zone.get("text", ""), re.M):
+            names.setdefault(domain, Answer.NEGATIVE)
+    return {canonical(name): answer for name, answer in names.items()}
+
+
+def best(tables: Iterable[Mapping[str, Mapping[str, str]]], server: str, name: str) -> Lookup:
+    """Return the best result that any node has got, so that one node's own trouble does not count against the server."""
+    ranks = {"": Answer.ADDRESS, NO_SUCH_NAME: Answer.NEGATIVE}
+    errors = [str(table.get(server, {}).get(name, "it was not looked up"))[:MAX_ERROR] for table in tables]
+    return max(Lookup(ranks.get(error, Answer.NONE), error) for error in errors)
+
+
+def expectations(
+    server: DnsServer, survey: DnsSurvey, asked: Mapping[str, Answer], before: Mapping[str, Lookup]
+) -> dict[str, int]:
+    """
+    Return the answer that each name must get after a change: as good a one as ``before``, or before an interrupted change.
+
+    The cluster's own name must resolve in any case, unless it fails although Service and pods are in place.
+    """
+    earlier = survey["notes"].get("expected", {})
+    answers = {name: max(before[name].answer if name in before else 0, earlier.get(name, 0)) for name in asked}
+    is_in_place = survey["address"] and any(not pod["error"] for pod in survey["progress"]["pods"].values())
+    if not is_in_place or before[own_name(server)].answer > Answer.NONE or survey["missing"]:
+        answers[own_name(server)] = Answer.ADDRESS
+    return {name: int(min(answer, asked[name])) for name, answer in answers.items()}
+
+
+def losses(expected: Mapping[str, int], results: Mapping[str, Lookup]) -> Iterator[str]:
+    """Yield a phrase for each name that gets a worse answer than is expected."""
+    for name, lookup in results.items():
+        if lookup.answer < expected.get(name, 0):
+            yield f"{name} {'does not resolve' if expected[name] == Answer.ADDRESS else 'gets no answer'} ({lookup.error})"
