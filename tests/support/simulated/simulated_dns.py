@@ -34,7 +34,6 @@ class DnsApi:
     applied: list = field(default_factory=list)
     has_served: list = field(default_factory=list)  # each template that got queries
     dead: set = field(default_factory=lambda: {DEAD})
-    has_daemon_set: bool = False
 
     def __enter__(self):
         return self
@@ -81,8 +80,6 @@ class DnsApi:
         return self.find(path)
 
     def items(self, path, selector="", **_):
-        if path.endswith("daemonsets"):
-            return [{"metadata": {}}] if self.has_daemon_set else []
         services = [own for own in self.objects.values() if own["kind"] == "Service"]
         return [own for own in services if selector == f"spec.clusterIP={own['spec']['clusterIP']}"]
 

@@ -6,7 +6,7 @@ import urllib.parse
 from collections.abc import Collection, Iterable
 
 from k8s_core.errors import suppress
-from k8s_core.machine.clients.apiserver import HEADS, ApiError, Client, Object
+from k8s_core.machine.clients.apiserver import ApiError, Client, Object
 from k8s_core.machine.cluster import nodes, objects
 from k8s_core.machine.cluster.nodes import TRIES
 from k8s_core.model.config.node_schema import DnsServer
@@ -35,8 +35,6 @@ def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSur
             namespace, name = service["metadata"]["namespace"], service["metadata"]["name"]
             if (namespace, name) != (NAMESPACE, SERVICE):
                 foreign[f"{namespace} service/{name}"] = service
-        if places["awaits_network"]:
-            places["awaits_network"] = any(client.items("/apis/apps/v1/daemonsets", limit=1, accept=HEADS))
         state = _progress(client, live)
     compared = [document for document in documents if title(document) in present and not foreign]
     template, spec = live["spec"]["template"] if live else {}, present.get(f"service/{SERVICE}", {}).get("spec", {})

@@ -46,6 +46,8 @@ class DnsWork:
     failure: DnsReport | None = None
 
     def is_stale(self, run: Run) -> bool:
+        if run.has_reached_machines and self.survey and self.survey["places"]["obstacle"]:  # a node may have become Ready
+            return True
         return not run.test and any(own.changes or own.rows or own.affected_minions for own in run.results[self.position :])
 
     def refresh(self, run: Run) -> DnsSurvey:
@@ -107,9 +109,6 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         return
     try:
         survey = work.survey if work.survey and not work.is_stale(run) else work.refresh(run)
-        survey = _await_network(run, work) if is_last and run.has_reached_machines and not work.is_tried else survey
-    except Stopped:
-        return
     except FormulaError as exc:
         if run.test:
             yield DnsReport(TITLE, Result("Not known yet: CoreDNS, which a real run installs or updates.", Outcome.UNKNOWN))
@@ -140,17 +139,6 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
     elif all(pod["error"] for pod in survey["progress"]["pods"].values()):
         text = f"CoreDNS is as declared, but pods resolve no names: {obstacle or _trouble(survey['progress'])}."
         yield warning(TITLE, f"{text}\n  Next: {KUBECTL} describe pods -l k8s-app=kube-dns", pending="leaves DNS down")
-
-
-def _await_network(run: Run, work: DnsWork) -> DnsSurvey:
-    """Return a survey, after the wait for a pod network that this run may have applied."""
-    assert work.survey
-    for attempt in run.deadline(run.config["worker"]["ready_timeout_s"]).attempts(2):
-        survey = work.refresh(run) if attempt else work.survey
-        if not (survey["places"]["awaits_network"] and dns_change.differences(work.server, survey)):
-            break
-    run.stop_if_requested()
-    return survey
 
 
 def _senders(run: Run, survey: DnsSurvey) -> list[Node]:

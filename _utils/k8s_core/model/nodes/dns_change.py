@@ -69,7 +69,6 @@ class DnsPlaces(TypedDict):
     count: int  # the nodes whose taints allow them
     working: list[str]  # the nodes that work, even if they take no such pod
     obstacle: str  # why no node can take one now
-    awaits_network: bool  # that may pass, as a DaemonSet may be starting the pod network
 
 
 class DnsSurvey(TypedDict):
@@ -123,18 +122,17 @@ def places(nodes: Mapping[str, NodeObject], leaving: Collection[str]) -> DnsPlac
         if all(taint_object(taint)["key"] == dns_objects.TOLERATED for taint in node_reports.dedication(node))
     }
     working = [name for name, node in nodes.items() if node_health.impact(node_health.of_object(node)) < Impact.UNFIT]
-    lacks_network = any(map(node_reports.lacks_only_network, allowed.values()))
     if any(not allowed[name]["cordon"] for name in allowed.keys() & working):
         obstacle = ""
     elif not staying:
         obstacle = f"the cluster has no node. Add one to {PILLAR}:workers"
     elif not allowed:
         obstacle = f"all nodes have taints, and it tolerates only {dns_objects.TOLERATED}. Add a worker without another taint"
-    elif lacks_network:
+    elif any(map(node_reports.lacks_only_network, allowed.values())):
         obstacle = f"there is no pod network. Set {PILLAR}:flannel:managed, or install another one (docs/add-ons.md)"
     else:
         obstacle = f"each node that could run it is cordoned or does not work: {messages.some([*allowed], MOST_NAMES)}"
-    return {"count": len(allowed), "working": working, "obstacle": obstacle, "awaits_network": bool(obstacle) and lacks_network}
+    return {"count": len(allowed), "working": working, "obstacle": obstacle}
 
 
 def refusal(server: DnsServer, survey: DnsSurvey, zones: Collection[str], deploy: str) -> str:
