@@ -93,10 +93,9 @@ def _up(lab, words):
 
     options = _options("up", words, nodes=int, workers=int, name=str, disk=str, kubelets=None)
     lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"), options.get("kubelets"))
-    if not (lab.workers or lab.record.get("kubelets")):
-        return deploy(lab) or farewell(lab)
-    worker.declare(lab)
-    return deploy(lab) or worker.connect(lab) or farewell(lab)
+    if lab.workers or lab.record.get("kubelets"):
+        worker.declare(lab)
+    return deploy(lab) or farewell(lab)
 
 
 def _boot(lab, words):

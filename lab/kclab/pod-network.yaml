@@ -1,4 +1,4 @@
-# The lab's pod network. As Flannel's host-gw does, it gives each node a bridge, and a route to the pods of every other node.
+# For tests that need a pod network other than the formula's. It gives each node a bridge, and a route to every other node's pods.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: pod-network, namespace: kube-system}

@@ -1,4 +1,4 @@
-"""Nodes that may run pods. The formula installs their software; the lab stands in for a kernel, a registry and a pod network."""
+"""Nodes that may run pods. The formula installs their software; the lab stands in for a kernel and a registry."""
 
 import functools
 import hashlib
@@ -84,7 +84,7 @@ def ensure(base):
     image.once(base.parent / CACHED_IMAGES, functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
 
 
-def declare(lab, ipv6=False, flannel=False, coredns=False):
+def declare(lab, ipv6=False, flannel=True, coredns=True):
     """Put the lab's workers into its pillar, its controllers if they may run pods, and the formula's pod network and DNS."""
     packages.offer(lab, PACKAGES)
     runtime = {"plugins": {"io.containerd.grpc.v1.cri": CONTAINERD}}
@@ -105,7 +105,7 @@ def flannel_pin(release=addons.FLANNEL):
 
 
 def connect(lab):
-    """Install the pod network after a rollout, as an operator does, and wait until all nodes are ready."""
+    """Install a pod network that is not the formula's, after a rollout without Flannel, and wait until all nodes are ready."""
     say(f"kubectl apply -f {POD_NETWORK.name}")
     lab.kubectl("apply", f"--filename={POD_NETWORK}")
     lab.kubectl("wait", "--for=condition=Ready", "--timeout=180s", "nodes", "--all")

@@ -31,7 +31,7 @@ def cluster(contender, options):
         bench.boot(1)
         lab.boot_with_mirror(workers=1)
         bench.install(contender)
-        worker.declare(lab)
+        worker.declare(lab, flannel=False, coredns=False)  # as releases without them need it
         lab.salt_run("k8s_rollout.deploy", timeout=speed.TIMEOUT_S)
         worker.connect(lab)
         yield bench

@@ -1,7 +1,8 @@
 """
 A worker with the unchanged defaults on a kernel that really boots, with cgroup v2 and AppArmor. The tests run in order.
 
-Only the worker is emulated. Its salt-master and its controller are containers of a lab.
+Only the worker is emulated. Its salt-master and its controller are containers of a lab. Flannel's tunnel leads from the
+worker to that controller.
 """
 
 import json
@@ -12,19 +13,28 @@ from pathlib import Path
 
 import pytest
 import yaml
-from kclab import binaries, host, master, packages, worker
+from kclab import binaries, host, master, worker
 from kclab.lab import Lab
 from kclab.node import Node
 
 from tests.support.machine import Machine, session, wait_until
+from tests.support.nodes.variants import UNREHEARSED, merge
 
 pytestmark = pytest.mark.system
 
 NAME, ADDRESS = "worker-1", "10.8.0.201"
-PILLAR = "srv/pillar/kubernetes_controller.sls"
+PILLARS = ["srv/pillar/kubernetes_controller.sls", "srv/pillar/workers.sls"]
 PROFILE = "cri-containerd.apparmor.d (enforce)"
 LIMIT_MIB, COMMAND_S = 64, 3000
 SERVER = "mkdir /www; echo ok >/www/index.html; trap exit TERM; httpd -f -p 8080 -h /www & wait"
+# This stands in for the registry.
+IMPORT = f"""\
+[ ! -e /images/imported ] || exit 0
+for file in /images/*.tar; do ctr --namespace k8s.io images import $file; done
+sandbox=$(containerd config dump | sed -nE "s/^ *sandbox(_image)? = .(.+).$/\\2/p")
+ctr --namespace k8s.io images tag --force {worker.POD_IMAGE} $sandbox
+touch /images/imported
+"""
 
 
 @pytest.fixture(scope="module")
@@ -35,8 +45,7 @@ def lab():
         lab.down()
     try:
         lab.fill_mirror(workers=1)
-        lab.boot(1)
-        packages.offer(lab, worker.PACKAGES)
+        lab.boot(1, kubelets=True)
         declare(lab)
         yield lab
     finally:
@@ -54,7 +63,12 @@ def machine(lab):
     node.write("/etc/salt/minion.d/emulated.conf", "loop_interval: 60\n")  # even its idle loop is costly under emulation
     node.write("/etc/apt/sources.list", (lab.master.root / "etc/apt/sources.list").read_text())
     worker.ensure(Path(lab.record["image"]))
-    shutil.copyfile(binaries.default_cache() / worker.CACHED_IMAGES / "busybox.tar", node.root / "busybox.tar")
+    shutil.copytree(binaries.default_cache() / worker.CACHED_IMAGES, node.root / "images", dirs_exist_ok=True)
+    node.write("/images/import", IMPORT)
+    node.write(
+        "/etc/systemd/system/containerd.service.d/images.conf",
+        "[Service]\nTimeoutStartSec=600\nExecStartPost=/bin/sh -e /images/import\n",
+    )
     with session(Machine(NAME, ADDRESS, lab.netns), node.root) as machine:
         wait_until(lambda: machine.succeeds("grep 'Minion is ready' /var/log/salt/minion"), "the minion")
         yield machine
@@ -62,11 +76,14 @@ def machine(lab):
 
 
 def declare(lab: Lab) -> None:
-    """Declare the worker, and replace all that the lab sets for workers in containers by a longer timeout."""
-    pillar = yaml.safe_load((lab.master.root / PILLAR).read_text())
-    pillar["kubernetes_controller"] |= {"workers": {NAME: ADDRESS}, "worker": {"ready_timeout_s": 600}}
-    pillar["kubernetes_controller"]["rollout"]["rehearsal"] = {"enabled": False}
-    lab.master.write(PILLAR, f"#!yaml\n{yaml.safe_dump(pillar)}")
+    """Declare the worker with a longer timeout. What the lab sets for nodes in containers applies only to the controller."""
+    master.write_pillar(lab.master, lab.nodes)
+    worker.declare(lab)
+    declared = merge(*(yaml.safe_load((lab.master.root / path).read_text())["kubernetes_controller"] for path in PILLARS))
+    container = {key: declared["worker"].pop(key) for key in ("files", "containerd")}
+    own = {"workers": {NAME: ADDRESS}, "worker": {"ready_timeout_s": 600}, "pools": {"controllers": container}}
+    lab.master.write(PILLARS[0], f"#!yaml\n{yaml.safe_dump({'kubernetes_controller': merge(declared, own, UNREHEARSED)})}")
+    master.declare_workers(lab.master, None)
     lab.master.write("/etc/salt/master.d/emulated.conf", "timeout: 360\ngather_job_timeout: 540\n")
 
 
@@ -109,7 +126,8 @@ def read_in_pod(lab: Lab, path: str) -> str:
 def assert_service_answers(lab: Lab, machine: Machine) -> None:
     url, port = f"http://{field(lab, 'service/web', '.spec.clusterIP')}/", field(lab, "service/web", ".spec.ports[0].nodePort")
     wait_until(lambda: machine.succeeds(f"curl -fs -m 10 {url}"), "the Service")
-    assert run_pod(lab, "client", f"timeout 60 wget -qO- {url}") == ("Completed", "ok\n")
+    wait_until(lambda: not lab.nodes[0].exec(["curl", "-fs", "-m", "10", url], check=False).returncode, "the tunnel")
+    wait_until(lambda: run_pod(lab, "client", "timeout 60 wget -qO- http://web/") == ("Completed", "ok\n"), "the Service's name")
     assert lab.master.exec(["curl", "-fsS", "-m", "60", f"http://{ADDRESS}:{port}/"]).stdout == "ok\n"
 
 
@@ -120,14 +138,8 @@ def test_machine_has_cgroup_v2_and_apparmor(machine):
 
 def test_deploy_makes_a_ready_node(lab, machine):
     assert "all nodes but" not in run(lab, "deploy")
-    # An import stands in for the registry, and a bridge for the pod network.
-    (sandbox_image,) = re.findall(r"^ *sandbox(?:_image)? = [\"'](.+)[\"']$", machine.run("containerd config dump").stdout, re.M)
-    images = "ctr --namespace k8s.io images"
-    machine.run(f"{images} import /busybox.tar; {images} tag --force {worker.POD_IMAGE} {sandbox_image}")
-    addresses = {"type": "host-local", "subnet": field(lab, f"node/{NAME}", ".spec.podCIDR")}
-    bridge = {"type": "bridge", "bridge": "cni0", "isDefaultGateway": True, "ipam": addresses}
-    machine.write("/etc/cni/net.d/10-pods.conflist", json.dumps({"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]}))
-    lab.kubectl("wait", "--for=condition=Ready", "--timeout=300s", f"node/{NAME}")
+    lab.kubectl("wait", "--for=condition=Ready", "--timeout=0", f"node/{NAME}")
+    assert "vxlan" in machine.run("ip -details link show flannel.1").stdout
     settings = json.loads(lab.kubectl("get", "--raw", f"/api/v1/nodes/{NAME}/proxy/configz").stdout)["kubeletconfig"]
     assert (settings["failCgroupV1"], settings["failSwapOn"], settings["cgroupDriver"]) == (True, True, "systemd")
 
@@ -165,6 +177,18 @@ def test_reboot_brings_pod_and_service_back(lab, machine):
 def test_limits_hold_after_the_reboot(lab, machine):
     assert machine.run("sysctl --values fs.inotify.max_user_instances").stdout == "8192"
     assert re.search(r"Max open files +\d+ +1048576 ", read_in_pod(lab, "/proc/1/limits"))
+
+
+def test_network_returns_after_a_power_cut_without_salt(lab, machine):
+    lab.master.exec(["systemctl", "stop", "salt-master"])
+    try:
+        machine.cut_power()
+        machine.power_on()
+        assert_service_answers(lab, machine)
+    finally:
+        lab.master.exec(["systemctl", "start", "salt-master"])
+    machine.run("systemctl restart salt-minion")
+    master.wait_for_minions(lab.master, [*lab.nodes, machine], 900)
 
 
 def test_nothing_is_left_to_do(lab, machine):

@@ -1,7 +1,6 @@
-"""Real CoreDNS and metrics-server, with the values of docs/add-ons.md, serve through a reboot of all workers."""
+"""The real metrics-server, with the values of docs/add-ons.md, serves through a reboot of all workers."""
 
 import io
-import json
 import tarfile
 from pathlib import Path
 
@@ -13,16 +12,6 @@ from tests.support.nodes import addon_programs, webhook
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
 HERE = Path(__file__).parent
-API_SERVICE = "10.32.0.1"
-CLIENT = """
-import socket, time
-while True:
-    try:
-        print(socket.gethostbyname("kubernetes.default.svc.cluster.local."))
-    except OSError as error:
-        print(time.strftime("%T"), error)
-    time.sleep(0.1)
-"""
 
 
 @pytest.fixture(scope="session")
@@ -33,9 +22,9 @@ def lab(smaller_lab):
 @pytest.fixture(scope="module")
 def manifests(code_blocks):
     blocks = dict(code_blocks("docs/add-ons.md"))
-    dns, metrics = yaml.safe_load(blocks["yaml values=coredns"]), yaml.safe_load(blocks["yaml values=metrics-server"])
-    objects = [*coredns(dns), *metrics_server(metrics)]
-    assert (dns, metrics) == ({}, {}), "The page has values that this test does not run."
+    values = yaml.safe_load(blocks["yaml values=metrics-server"])
+    objects = metrics_server(values)
+    assert values == {}, "The page has values that this test does not run."
     return objects
 
 
@@ -51,10 +40,8 @@ def cluster(manifests, bare_shared, tmp_path_factory):
         with images.open("rb") as file:
             node.exec(["ctr", "--namespace=k8s.io", "images", "import", "--digests=false", "-"], stdin=file)
     images.unlink()
-    worker.connect(lab)
     cluster.kubectl("apply", "--filename=-", input=yaml.safe_dump_all(manifests))
-    for name in addon_programs.PROGRAMS:
-        cluster.kubectl("--namespace=kube-system", "rollout", "status", f"deployment/{name}", "--timeout=300s")
+    cluster.kubectl("--namespace=kube-system", "rollout", "status", "deployment/metrics-server", "--timeout=300s")
     yield cluster
     lab.pillar(None)
     lab.remove_kubelets()
@@ -63,11 +50,8 @@ def cluster(manifests, bare_shared, tmp_path_factory):
 def save_images(target: Path) -> None:
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w") as tar:
-        for name in addon_programs.PROGRAMS:
-            tar.add(addon_programs.ensure(name), name)
-    worker.save(
-        target, layer.getvalue(), {f"lab.local/{name}:1": {"Entrypoint": [f"/{name}"]} for name in addon_programs.PROGRAMS}
-    )
+        tar.add(addon_programs.ensure("metrics-server"), "metrics-server")
+    worker.save(target, layer.getvalue(), {"lab.local/metrics-server:1": {"Entrypoint": ["/metrics-server"]}})
 
 
 def objects_by_kind(path: Path) -> dict[str, dict]:
@@ -79,20 +63,6 @@ def budget(deployment: dict, limits: dict) -> dict:
     return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": deployment["metadata"], "spec": spec}
 
 
-def coredns(values: dict) -> list[dict]:
-    """Return the objects of CoreDNS, and remove the values that went into them."""
-    objects = objects_by_kind(HERE.parent / "soak/coredns.yaml")
-    deployment = objects["Deployment"]
-    pod = deployment["spec"]["template"]
-    assert values.pop("k8sAppLabelOverride") == pod["metadata"]["labels"]["k8s-app"]
-    assert values.pop("serviceAccount") == {"create": True}
-    objects["Service"]["spec"] |= values.pop("service")
-    deployment["spec"]["replicas"] = values.pop("replicaCount")
-    pod["spec"]["priorityClassName"] = values.pop("priorityClassName")
-    pod["spec"]["containers"][0]["readinessProbe"] |= values.pop("readinessProbe")
-    return [*objects.values(), budget(deployment, values.pop("podDisruptionBudget"))]
-
-
 def metrics_server(values: dict) -> list[dict]:
     """Return the objects of metrics-server, and remove the values that went into them."""
     objects = objects_by_kind(HERE / "metrics-server.yaml")
@@ -101,22 +71,6 @@ def metrics_server(values: dict) -> list[dict]:
     deployment["spec"]["replicas"] = values.pop("replicas")
     deployment["spec"]["template"]["spec"]["containers"][0]["args"] += values.pop("args")
     return [*objects.values(), budget(deployment, limits)]
-
-
-def start_client(cluster) -> None:
-    """Start a pod on the controller that logs the result of each lookup. It borrows the node's Python, and never retries."""
-    mounts = [{"name": name, "mountPath": target, "readOnly": True} for name, (_, target) in webhook.HOST.items()]
-    command = ["/usr/bin/python3", "-u", "-c", CLIENT]
-    spec = {
-        "nodeName": "controller-1",
-        "restartPolicy": "Never",
-        "dnsConfig": {"options": [{"name": "attempts", "value": "1"}]},
-        "containers": [{"name": "client", "image": worker.POD_IMAGE, "command": command, "volumeMounts": mounts}],
-        "volumes": [{"name": name, "hostPath": {"path": source}} for name, (source, _) in webhook.HOST.items()],
-    }
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": spec}
-    cluster.kubectl("create", "--filename=-", input=json.dumps(pod))
-    cluster.wait_for("the first lookup", lambda: API_SERVICE in cluster.kubectl("logs", "client", check=False).stdout)
 
 
 def metrics_error(cluster, name: str = "controller-1") -> str:
@@ -134,16 +88,11 @@ def boots_and_pods(cluster) -> set[str]:
     return {*boots, *cluster.kubectl("get", "pods", "-n", "kube-system", "-l", "k8s-app", "-o", "name").stdout.split()}
 
 
-def test_dns_and_metrics_serve_through_a_reboot_of_all_workers(cluster):
+def test_metrics_are_served_through_a_reboot_of_all_workers(cluster):
     wait_for_metrics(cluster)
-    start_client(cluster)
     before = boots_and_pods(cluster)
     with webhook.Requests(lambda: metrics_error(cluster), every_s=1) as requests:
         assert cluster.orchestrate("worker-1,worker-2", "confirm=True", sls=["k8s_rollout.reboot"]).returncode == 0
         wait_for_metrics(cluster)
-    lookups = cluster.kubectl("logs", "client").stdout.splitlines()
-    print(f"{len(lookups)} lookups, {requests.count} requests for metrics")
     assert before.isdisjoint(boots_and_pods(cluster))
-    assert cluster.kubectl("get", "pod", "client", "-o", "jsonpath={.status.phase}").stdout == "Running"
-    assert len(lookups) > requests.count > 10
-    assert ([line for line in lookups if line != API_SERVICE], requests.errors) == ([], [])
+    assert (requests.errors, requests.count > 10) == ([], True)

@@ -66,7 +66,6 @@ def cluster(bare_shared):
     for node in lab.nodes[1:]:
         node.kill()
     run(cluster, "deploy")
-    worker.connect(lab)
     privileged = {"containers": [{**busy.CONTAINER, "securityContext": {"privileged": True}}]}
     agents = (
         manifest("DaemonSet", "monitoring", "node-agent", {"hostNetwork": True}),

@@ -134,7 +134,6 @@ def cluster(bare_shared):
         node.kill()
     cluster.pillar({"release": PREVIOUS_RELEASE})
     run(cluster, "deploy")
-    worker.connect(lab)
     busy.create(cluster.kubectl, *admission(), busy.phantom(), *busy.mixed(range(21), {}), *busy.mixed(range(21, 85)))
     cluster.kubectl("rollout", "status", "-n", "team-0", "deployment/app-14", "--timeout=180s")
     busy.create(cluster.kubectl, *noise())

@@ -184,7 +184,7 @@ def test_a_scheduled_backup_is_taken_on_ipv6(alone):
 def test_a_worker_joins_on_ipv6(alone):
     alone.lab.boot_with_mirror(workers=1)
     (node,) = alone.lab.workers
-    worker.declare(alone.lab, ipv6=True)
+    worker.declare(alone.lab, ipv6=True, flannel=False, coredns=False)
     assert alone.orchestrate().returncode == 0
     # Its kube-proxy leads to the API servers, and these reach its kubelet.
     node.exec(["ip", "-6", "route", "replace", "default", "via", network.ipv6(network.GATEWAY)])

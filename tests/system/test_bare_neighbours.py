@@ -30,7 +30,7 @@ def cluster(bare_shared, code_blocks):
     """The lab's kubectl speaks to the new cluster."""
     lab = bare_shared.lab
     lab.boot_with_mirror(workers=1)
-    worker.declare(lab)
+    worker.declare(lab, flannel=False, coredns=False)  # release 1.1.0 reads this pillar, too
     lab.nodes[2].kill()
     (recipe,) = [yaml.safe_load(text)[KEY] for _, text in code_blocks("docs/multi-cluster.md") if "record_dir" in text]
     workers = yaml.safe_load(on_master(bare_shared, "/srv/pillar/workers.sls").read_text())[KEY]

@@ -38,7 +38,6 @@ def cluster(bare_shared):
 
 @pytest.fixture(scope="module")
 def service(cluster):
-    worker.connect(cluster.lab)
     return webhook.deploy(cluster)
 
 
@@ -70,10 +69,11 @@ def max_pods(cluster):
 
 def test_bare_machines_become_nodes(cluster):
     cluster.pillar({"release": PREVIOUS_RELEASE})
-    assert "NotReady until a pod network" in run(cluster, "deploy")
+    assert "NotReady" not in run(cluster, "deploy")
+    cluster.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=0")
     assert releases(cluster) == dict.fromkeys(NODES, PREVIOUS_RELEASE)
     for name, node in objects(cluster).items():
-        is_tainted = CONTROL_PLANE in [taint["key"] for taint in node["spec"]["taints"]]
+        is_tainted = CONTROL_PLANE in [taint["key"] for taint in node["spec"].get("taints", ())]
         assert "kubernetes-controller/uninitialized" not in str(node["spec"])
         assert is_tainted is (CONTROL_PLANE in node["metadata"]["labels"]) is (name not in WORKERS)
 
@@ -298,7 +298,7 @@ def test_undeclared_nodes_are_removed_only_on_confirmation(cluster, service):
     assert releases(cluster) == dict.fromkeys(WORKERS, RELEASE)
     assert not cluster.renewed(control_plane)
     for node in cluster.nodes:
-        assert node.exec(["pgrep", "-x", "kubelet|kube-proxy|kubectl"], check=False).stdout == ""
+        assert node.exec(["pgrep", "-x", "kubelet|kube-proxy|flanneld"], check=False).stdout == ""
         assert node.exec(["grep", "-rl", "PRIVATE KEY", "/etc/kubernetes", "/var/lib/kubelet/pki"], check=False).stdout == ""
     assert "Nothing to do" in run(cluster, "deploy")
     cluster.pillar()
@@ -325,7 +325,8 @@ def test_worker_that_was_set_up_by_hand_keeps_runtime_and_pods(cluster, service)
     lab.nodes[2].kill()
     node = lab.workers[2]
     by_hand.join(lab, [node])
-    overrides = json.dumps({"spec": {"nodeName": node.name, "terminationGracePeriodSeconds": 0}})
+    # Only declared nodes get Flannel.
+    overrides = json.dumps({"spec": {"nodeName": node.name, "hostNetwork": True, "terminationGracePeriodSeconds": 0}})
     cluster.kubectl("run", "kept", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
     cluster.kubectl("wait", "--for=condition=Ready", "pod/kept", "--timeout=60s")
     runtime = pids(cluster, [node.name], "containerd"), node.exec(["cat", "/etc/containerd/config.toml"]).stdout

@@ -108,7 +108,6 @@ def has_release_2(cluster, minion):
 
 def test_both_pools_pull_every_image(cluster):
     assert "not checked" not in deploy(cluster)
-    worker.connect(cluster.lab)
     pull_everywhere(cluster)
     first, second = map(objects(cluster).get, MINIONS)
     assert [(node["metadata"]["labels"]["pool"], node["status"]["capacity"]["pods"]) for node in (first, second)] == [

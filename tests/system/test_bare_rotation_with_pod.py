@@ -44,9 +44,6 @@ def cluster_with_worker(bare, request):
     worker.declare(bare.lab)
     cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=request.param)
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
-    worker.connect(bare.lab)
-    # Its pod would hold the rotation up, too. The node keeps its network.
-    cluster.kubectl("delete", "daemonset", "pod-network", "--namespace=kube-system")
     yield cluster
     bare.lab.remove_kubelets()
 
@@ -121,15 +118,19 @@ def test_interrupted_rotation_resumes_and_waits_for_a_pod(cluster_with_worker, t
 
         paused = cluster.orchestrate(sls=ROTATE)
         assert (paused.returncode, steps()) == (3, ["sign", "sign"])
-        assert "default/client" in paused.stdout
+        assert "default/client" in paused.stdout and "kube-system/coredns" in paused.stdout
         assert cluster_info_cas(cluster).count("BEGIN CERTIFICATE") == 2
         assert_pod_is_served(cluster)
         assert (cluster.orchestrate(sls=ROTATE).returncode, steps()) == (3, ["sign", "sign"])
     assert watch.rounds > 10
     assert watch.refused == []
 
+    cluster.kubectl("delete", "pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns", "--now")
     start_pod(cluster)
     assert (cluster.orchestrate(sls=ROTATE).returncode, steps()) == (0, [])
     assert_pod_is_served(cluster)
+    cluster.kubectl("create", "service", "clusterip", "later", "--tcp=80")  # CoreDNS has to learn of it with the new keys
+    lookup = ["exec", "client", "--", "nslookup", "-type=a", "later.default.svc.cluster.local"]
+    cluster.wait_for("the new name", lambda: not cluster.kubectl(*lookup, check=False).returncode)
     assert cluster_info_cas(cluster) == (pki / "authorities/kubernetes-ca.crt").read_text() != former_ca
     assert cluster.health()[0] == 0

@@ -84,7 +84,7 @@ def test_removed_api_is_refused_until_overridden(controller):
 
 
 def test_newer_kubelet_refuses_a_downgrade(controller):
-    worker.declare(controller.lab)
+    worker.declare(controller.lab, coredns=False)
     assert run(controller, "deploy").returncode == 0
     before = controller.processes()
     controller.pillar({"release": OLD, "rollout": {"ignore": ["downgrade", "plain-mirror"]}})

@@ -68,6 +68,7 @@ def workers(cluster):
     """Two workers that joined the cluster."""
     cluster.lab.boot_with_mirror(workers=2)
     by_hand.join(cluster.lab, cluster.lab.workers)
+    worker.connect(cluster.lab)
     yield cluster.lab.workers
     cluster.lab.boot(workers=0)
 

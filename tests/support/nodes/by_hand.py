@@ -28,4 +28,3 @@ def join(lab, nodes):
     lab.salt("-L", ",".join(node.name for node in nodes), "state.apply", "kubernetes_controller.worker", timeout=TIMEOUT_S)
     for node in nodes:
         lab.kubectl("wait", "--for=create", "--timeout=120s", f"node/{node.name}")
-    worker.connect(lab)

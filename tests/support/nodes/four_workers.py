@@ -31,12 +31,11 @@ def deploy(bare):
     """Return the running cluster. Each worker has one pod of the Service at ``cluster.service``, whose budget keeps one pod."""
     lab = bare.lab
     lab.boot_with_mirror(workers=len(WORKERS))
-    worker.declare(lab)
+    worker.declare(lab, coredns=False)  # where its pods land would decide the waves
     cluster = declare(bare)
     for spare in lab.nodes[1:]:
         spare.kill()
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
-    worker.connect(lab)
     cluster.service = webhook.serve(cluster.kubectl, replicas=len(WORKERS))[0]
     return cluster
 

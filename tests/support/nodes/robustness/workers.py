@@ -1,6 +1,5 @@
 """Two workers with a Service under load. Each reaches the API through a load balancer of its own, as kubespray's do."""
 
-import json
 import time
 
 from kclab import haproxy, packages, worker
@@ -13,7 +12,7 @@ PILLAR = {"worker": {"server": "https://127.0.0.1:6443"}}
 
 
 def declare(lab):
-    worker.declare(lab)
+    worker.declare(lab, coredns=False)  # rotations would pause for its pods, which keep a token
     packages.offer(lab, ["haproxy", *worker.PACKAGES])
     for node in lab.workers:
         node.exec(["sh", "-ec", "apt-get -qq update; apt-get -qqy --no-install-recommends install haproxy"])
@@ -22,14 +21,7 @@ def declare(lab):
 
 
 def serve(lab):
-    """Start the pod network and the Service, and return its address. No pod keeps a token, for which rotations would pause."""
-    worker.connect(lab)
-    route = "[ $NODE = {.metadata.name} ] || ip route replace {.spec.podCIDR} via {.status.addresses[0].address}; "
-    fields = f"jsonpath={{range .items[*]}}{route}{{end}}"
-    script = f"trap exit TERM; while true; do {lab.kubectl('get', 'nodes', '-o', fields).stdout} sleep 2; done"
-    pod = {"automountServiceAccountToken": False, "containers": [{"name": "routes", "command": ["sh", "-c", script]}]}
-    lab.kubectl("-n", "kube-system", "patch", "daemonset/pod-network", "-p", json.dumps({"spec": {"template": {"spec": pod}}}))
-    lab.kubectl("-n", "kube-system", "rollout", "status", "daemonset/pod-network", "--timeout=120s")
+    """Start the Service, and return its address. No pod keeps a token, for which rotations would pause."""
     lab.kubectl("patch", "serviceaccount/default", "-p", '{"automountServiceAccountToken": false}')
     for node in lab.workers:
         node.exec(["sync", "--file-system", "/etc"])
