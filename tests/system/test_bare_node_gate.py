@@ -9,7 +9,18 @@ from kclab import worker
 
 from tests.support.nodes import webhook
 from tests.support.nodes.signals import signalled
-from tests.support.nodes.two_workers import WORKERS, assert_runs_a_pod, deployed, kubelet, problems, run, shell, spec, started
+from tests.support.nodes.two_workers import (
+    WORKERS,
+    assert_runs_a_pod,
+    deployed,
+    kubelet,
+    problems,
+    run,
+    shell,
+    spec,
+    started,
+    write_patch,
+)
 from tests.support.nodes.variants import merge
 
 BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
@@ -25,10 +36,6 @@ def cluster(bare_shared):
 @pytest.fixture(autouse=True)
 def usual_pillar(cluster):
     cluster.pillar()
-
-
-def write_patch(cluster, script):
-    cluster.lab.master.write("/srv/salt/patch.sls", "#!yaml\n" + json.dumps({"patch": {"cmd.run": [{"name": script}]}}))
 
 
 def test_test_pod_is_restricted_and_a_policy_against_it_needs_an_override(cluster):

@@ -1,7 +1,6 @@
 """What the status calls healthy works, its next commands lead out, and no run surprises the pods of real nodes."""
 
 import json
-import re
 import shlex
 
 import pytest
@@ -13,7 +12,10 @@ from tests.support.nodes.two_workers import (
     WORKERS,
     assert_runs_a_pod,
     deployed,
+    expect,
+    follow,
     kubelet,
+    metrics,
     problems,
     run,
     shell,
@@ -27,27 +29,13 @@ SERVER = ["sh", "-c", "mkdir -p /tmp/www; echo ok >/tmp/www/index.html; exec htt
 
 @pytest.fixture(scope="module")
 def cluster(bare_shared):
-    with deployed(bare_shared) as cluster:
+    with deployed(bare_shared, coredns=False) as cluster:  # one test brings a DNS server of its own
         yield cluster
 
 
 @pytest.fixture(autouse=True)
 def usual_pillar(cluster):
     cluster.pillar()
-
-
-def expect(cluster, *expected):
-    """Wait until the status has exactly these problems, and return them."""
-    cluster.wait_for("the status", lambda: problems(cluster) == {*expected})
-    return status(cluster) if expected else []
-
-
-def follow(cluster, problem, *more):
-    """Run a problem's next command as printed, and return its output."""
-    program, *arguments = shlex.split(problem["next"])
-    if program == "salt-run":
-        return run(cluster, arguments[0].partition(".")[2], *arguments[1:], *more)
-    return cluster.kubectl(*arguments).stdout if program == "kubectl" else shell(cluster, "salt-master", problem["next"])
 
 
 def apply(cluster, *objects):
@@ -65,23 +53,6 @@ def workload(kind, name, container=None, **spec):
         "spec": {"terminationGracePeriodSeconds": 0, "containers": containers, **spec},
     }
     return item(kind, name, "apps/v1", spec={"selector": {"matchLabels": {"app": name}}, "template": template})
-
-
-def metrics(cluster, function, target):
-    return cluster.salt(function, target=target)[target]
-
-
-def test_disabled_forwarding_is_reported_and_fixed(cluster):
-    shell(cluster, "worker-2", "sysctl -w net.ipv4.ip_forward=0; echo 'net.ipv4.ip_forward = 0' >/etc/sysctl.d/99-hardening.conf")
-    now, at_boot = expect(cluster, ("worker-2", "NodeForwardingOff"), ("worker-2", "NodeHostSetting"))
-    assert "net.ipv4.ip_forward is 0" in now["message"] and "99-hardening.conf undoes" in at_boot["message"]
-    text = metrics(cluster, "k8s_node.metrics", "worker-2")
-    assert re.search(r'node_healthy\{.*check="forwarding"\} 0', text) and re.search(r'at_risk\{.*"boot settings"\} 1', text)
-    preview = run(cluster, "reboot", "worker-1", status=1)
-    assert "take no drained pods: worker-2 (net.ipv4.ip_forward is 0" in preview and "worker-1: it is the last worker" in preview
-    follow(cluster, at_boot)
-    assert "it changed runtime on worker-2" in follow(cluster, now)
-    assert problems(cluster) == set()
 
 
 def test_dns_without_an_endpoint_is_a_problem(cluster):

@@ -18,9 +18,10 @@ import yaml
 from kclab import master as lab_master
 from kclab import packages, worker
 
-from tests.support.nodes import new_master, saved
+from tests.support.nodes import firewall, new_master, saved
 from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, forget_formula, install
 from tests.support.nodes.stored import last_set
+from tests.support.nodes.two_workers import write_patch
 from tests.support.nodes.variants import SHORT_REHEARSAL
 
 # What the first rollout after the update may change of a component, and what it restarts on a worker. The upgrade steps in
@@ -174,7 +175,7 @@ def use_release(cluster, version):
     kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
     lab.boot_with_mirror(workers=workers)
     if workers:
-        worker.declare(lab)
+        worker.declare(lab, flannel=False, coredns=False)
     install(lab, release, cluster.nodes)
     old = SimpleNamespace(
         cluster=cluster, target=f"controller-[1-{len(cluster.nodes)}]", version=version, backup=None, metrics=set()
@@ -348,6 +349,17 @@ def test_next_change_of_the_kubelets_keeps_containerd_and_pods(old, deploy):
         salt_run(old.cluster, "k8s_rollout.deploy", *arguments)
     units = {(node.name, unit) for node in old.cluster.lab.workers for unit in ("kubelet", "kube-proxy")}
     assert restarted_on_workers(old.cluster, before) == units
+
+
+@since("k8s_rollout.rehearse")
+def test_patch_that_cuts_off_the_pods_of_a_foreign_network_reaches_one_node(old, deploy):
+    cluster, command = old.cluster, ["k8s_rollout.reboot", "worker-*", "sls=patch", "if_required=True", "confirm=True"]
+    write_patch(cluster, firewall.DROP)
+    assert "worker-1: " in salt_run(cluster, *command, statuses=(1,)).partition("FAILED")[2]
+    assert firewall.dropping(cluster) == ["worker-1"]
+    write_patch(cluster, firewall.REMOVE)
+    salt_run(cluster, *command)
+    assert firewall.dropping(cluster) == []
 
 
 def test_rotation_resumes(old, deploy):

@@ -1,30 +1,31 @@
-"""A cluster of one controller and two workers with a Service, and the commands that tests of its nodes share."""
+"""A cluster of one controller and two workers with Flannel and a Service, and the commands that tests of its nodes share."""
 
 import contextlib
 import json
+import shlex
 
 from kclab import worker
 
 from tests.support.nodes import webhook
+from tests.support.nodes.kubelets import objects
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
 WORKERS = ["worker-1", "worker-2"]
 
 
 @contextlib.contextmanager
-def deployed(bare):
+def deployed(bare, kubelets=False, coredns=True):
     lab = bare.lab
-    lab.boot_with_mirror(workers=2)
-    worker.declare(lab)
+    lab.boot_with_mirror(workers=2, kubelets=kubelets)
+    worker.declare(lab, coredns=coredns)
     limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
     cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
     lab.nodes[2].kill()
     run(cluster, "deploy")
-    worker.connect(lab)
     cluster.service = webhook.serve(cluster.kubectl)[0]
     yield cluster
     lab.pillar(None)
-    lab.boot(workers=0)
+    lab.remove_kubelets()
 
 
 def run(cluster, command, *arguments, status=0):
@@ -42,6 +43,28 @@ def status(cluster):
 
 def problems(cluster):
     return {(node, problem["cause"]) for problem in status(cluster) for node in problem["nodes"]}
+
+
+def expect(cluster, *expected):
+    """Wait until the status has exactly these problems, and return them."""
+    cluster.wait_for("the status", lambda: problems(cluster) == {*expected})
+    return status(cluster) if expected else []
+
+
+def follow(cluster, problem, *more):
+    """Run a problem's next command as printed, and return its output."""
+    program, *arguments = shlex.split(problem["next"])
+    if program == "salt-run":
+        return run(cluster, arguments[0].partition(".")[2], *arguments[1:], *more)
+    return cluster.kubectl(*arguments).stdout if program == "kubectl" else shell(cluster, "salt-master", problem["next"])
+
+
+def metrics(cluster, function, target):
+    return cluster.salt(function, target=target)[target]
+
+
+def write_patch(cluster, script):
+    cluster.lab.master.write("/srv/salt/patch.sls", "#!yaml\n" + json.dumps({"patch": {"cmd.run": [{"name": script}]}}))
 
 
 def shell(cluster, name, script):
@@ -69,3 +92,12 @@ def assert_runs_a_pod(cluster, name):
         cluster.wait_for("the Service", lambda: cluster.kubectl(*request, check=False).stdout == "ok")
     finally:
         cluster.kubectl("delete", "pod", "probe")
+
+
+def fetches_by_name(cluster, name):
+    """Tell whether a worker's pod gets the page of the Service by its name, and that of each of the Service's pods."""
+    pods = [pod for pod in objects(cluster, "pods", "--selector=app=web").values() if pod["status"].get("podIP")]
+    hosts = ["web", *(f"{pod['status']['podIP']}:8080" for pod in pods)]
+    script = "; ".join(f"timeout 3 wget -qO- http://{host}/" for host in hosts)
+    own = [pod["metadata"]["name"] for pod in pods if pod["spec"]["nodeName"] == name]
+    return own and cluster.kubectl("exec", own[0], "--", "sh", "-c", script, check=False).stdout == "ok" * (1 + len(WORKERS))
