@@ -1,18 +1,20 @@
 """
-The three ways to install, word for word from the README and docs/install.md: from accepted minions to a control plane, and on to
-the next release. The master runs as the user salt, has settings of its own, and cannot see the checkout. Root's
-umask is 077.
+The three ways to install, word for word from the README and docs/install.md: from accepted minions to a control plane, on to
+the next release, and from a clone on to pods. The master runs as the user salt, has settings of its own, and cannot see the
+checkout. Root's umask is 077.
 """
 
 import contextlib
 import json
 import shutil
 import subprocess
+import tarfile
 from types import SimpleNamespace
 
 import pytest
 import yaml
-from kclab import packages
+from kclab import binaries, network, packages, worker
+from kclab import master as lab_master
 
 from tests.support.nodes import new_master
 
@@ -70,7 +72,7 @@ def site(bare, code_blocks):
     lab, master = bare.lab, bare.lab.master
     packages.offer(lab, ["git"])
     new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install git")
-    pages = ("docs/install.md", "docs/upgrade.md")
+    pages = ("docs/install.md", "docs/upgrade.md", "README.md")
     blocks = {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
 
     def run(text, release=None):
@@ -134,7 +136,55 @@ def finish_update(site):
     assert set(site.cluster.salt("k8s_formula.stale").values()) == {False}
 
 
-def test_clone(site):
+def offer_images(lab, directory):
+    """Let each node import stand-ins for the README's images when its containerd starts."""
+    server = "mkdir /www; echo 'Welcome to the stand-in' >/www/index.html; exec httpd -f -h /www"
+    commands = {"nginx:1.29": ["sh", "-c", server], "busybox:1.37": ["sh"]}
+    images = {f"docker.io/library/{name}": {"Cmd": command, "Env": ["PATH=/bin"]} for name, command in commands.items()}
+    with tarfile.open(binaries.default_cache() / worker.CACHED_IMAGES / "busybox.tar") as tar:
+        worker.save(directory / "readme.tar", tar.extractfile("layer.tar").read(), images)
+    for node in lab.minions:
+        shutil.copy(directory / "readme.tar", node.root / "root")
+        unit = "[Service]\nExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false /root/readme.tar\n"
+        node.write("/etc/systemd/system/containerd.service.d/readme.conf", unit)
+        node.write("/etc/resolv.conf", f"nameserver {network.GATEWAY}\n")  # as real machines have one
+
+
+def run_pods(site):
+    """Do the README's "Run pods". A further pillar file has what the lab's containers and its mirror need."""
+    master, path = site.master, "/srv/pillar/kubernetes_controller.sls"
+    offline = {
+        "worker": {
+            "containerd": {"plugins": {"io.containerd.grpc.v1.cri": worker.CONTAINERD}},
+            "files": yaml.safe_load(lab_master.PILLAR.format(controllers=""))["kubernetes_controller"]["worker"]["files"],
+        },
+        "flannel": {"mirror": worker.FLANNEL_MIRROR},
+        "coredns": {"image": worker.COREDNS_IMAGE},
+    }
+    master.write("/srv/pillar/offline.sls", yaml.safe_dump({"kubernetes_controller": offline}))
+    master.write("/srv/pillar/top.sls", (master.root / "srv/pillar/top.sls").read_text() + "    - offline\n")
+    master.write(
+        path, (master.root / path[1:]).read_text() + site.blocks["pods: pillar"].removeprefix("kubernetes_controller:\n")
+    )
+    kubectl = f"export KUBECONFIG={KUBECONFIG} PATH=$PATH:/srv/mirror/v{lab_master.RELEASE}/bin/linux/{binaries.ARCH}\n"
+    *serve, fetch = site.blocks["pods: commands"].splitlines(keepends=True)
+    site.run(kubectl + "".join(serve))
+    # So the client has to run on another node than the server.
+    site.run(kubectl + "kubectl cordon $(kubectl get pods --selector=app=hello -o jsonpath={.items[0].spec.nodeName})")
+    assert "Welcome to the stand-in" in site.run(kubectl + fetch)
+
+
+@pytest.fixture
+def machines(bare, tmp_path):
+    """The lab has two workers, and its controllers may run pods."""
+    bare.lab.boot_with_mirror(workers=2, kubelets=True)
+    packages.offer(bare.lab, [*worker.PACKAGES, "haproxy", "keepalived"])
+    offer_images(bare.lab, tmp_path)
+    yield
+    bare.lab.remove_kubelets()
+
+
+def test_clone(machines, site):
     for _, text in site.readme[:2]:
         site.run(text)
     roll_out(site)
@@ -143,6 +193,7 @@ def test_clone(site):
     assert f"{release} Release {NEXT}" in site.run(site.blocks["clone: releases"])
     site.run(site.blocks["clone: update"], release)
     finish_update(site)
+    run_pods(site)
 
 
 def test_gitfs(site):
