@@ -216,7 +216,8 @@ def test_definition_that_is_never_established_is_an_error(site, monkeypatch):
     [
         (CONFIG.format("a", "{x: on}"), "expected string"),
         (CONFIG.format("a", "{}\ndatta: {}"), ".datta: field not declared in schema"),
-        ("apiVersion: apps/v1\nkind: Deploymnet\nmetadata: {name: a}", "no kind Deploymnet in apps/v1"),
+        ("apiVersion: apps/v1\nkind: Deploymnet\nmetadata: {name: a}", "no kind Deploymnet in apps/v1 (nearest: Deployment)"),
+        ("apiVersion: networking.k8s.io/v1beta1\nkind: Ingress\nmetadata: {name: a}", "no kind Ingress"),
         ("apiVersion: policy/v1beta1\nkind: PodSecurityPolicy\nmetadata: {name: a}", "no kind PodSecurityPolicy"),
     ],
 )
@@ -266,6 +267,14 @@ def test_broken_or_missing_file_applies_nothing(site):
     assert "is not on Salt's file server" in site.run()["fault"]
     assert "document 2 (line 6): has no kind" in site.run(CONFIG.format("a", "{}") + "apiVersion: v1")["fault"]
     assert site.client.find(f"/api/v1/namespaces/{site.name}") is None
+
+
+def test_pod_network_is_named_until_it_exists(site):
+    text = workload().replace(
+        "containers:", "hostNetwork: true, volumes: [{name: a, hostPath: {path: /etc/cni/net.d}}], containers:"
+    )
+    assert site.run(text, "read")["networks"] == site.run(task="compare")["networks"] == ["DaemonSet agent"]
+    assert site.run()["has_host_pods"] and site.run(task="compare") == outcome.blank()
 
 
 def test_silent_api_server_is_an_error_so_that_another_controller_is_asked(site, monkeypatch):

@@ -16,7 +16,7 @@ class AddOn:
     applied: int = 0
     trouble: str = ""  # one of TROUBLES
     mended_at: float = float("inf")  # when the trouble ends
-    has_host_pods: bool = False
+    is_network: bool = False
 
 
 def converge(cluster, node, task, wait_s=0):
@@ -32,6 +32,7 @@ def converge(cluster, node, task, wait_s=0):
         if trouble == "refused" or (trouble and task == "apply"):
             report[trouble] = [f"add-on.yaml, document 2: Widget one: {trouble}"]
         else:
-            report |= {"changed": {"Widget one": [f"+ size: {add_on.declared}"]}, "has_host_pods": add_on.has_host_pods}
+            report["changed"] = {"Widget one": [f"+ size: {add_on.declared}"]}
+            report |= {"has_host_pods": True, "networks": ["DaemonSet agent"]} if add_on.is_network else {}
             add_on.applied = add_on.declared if task == "apply" else add_on.applied
     return dict.fromkeys(cluster.config["manifests"], report)

@@ -22,7 +22,7 @@ from k8s_core.model.config.types import Instance
 from k8s_core.model.objects import documents, outcome
 from k8s_core.model.objects.documents import Manifest, Stage
 from k8s_core.model.objects.outcome import FileReport, Task
-from k8s_core.model.util import clock
+from k8s_core.model.util import clock, messages
 from k8s_core.model.util.job import Job
 from k8s_core.system import salt_minion, waiting
 
@@ -30,6 +30,7 @@ RECORDS = "/api/v1/namespaces/kube-system/configmaps"
 ESTABLISHED_S, RETRY_S = 30, 2
 PASSING = (404, 409, TOO_MANY, 502, 503, 504)  # 404: a kind or a namespace that an operator's pod may yet create
 WEBHOOK_DOWN = re.compile(r"failed calling webhook|conversion webhook for")
+REGISTERED = "kube-aggregator.kubernetes.io/automanaged"
 MAX_REASON = 400
 
 
@@ -69,6 +70,8 @@ def converge(
         manifests, faults = documents.read_all(entries, contents, inline)
         for name, fault in faults.items():
             files[name].report["fault"] = fault
+        for manifest in (own for own in manifests if task == "read" and own.installs_network):
+            files[manifest.entry].report["networks"].append(manifest.label)
         if task != "read":
             sound = {name: files[name] for name in entries if name not in faults}
             _Attempt(client, sound, task == "compare").run(manifests, wait_s)
@@ -139,7 +142,7 @@ class _Attempt:
         except ApiError as exc:
             if exc.status == NO_ANSWER:
                 raise
-            self._fail(manifest, _reason(manifest, exc), _may_pass(manifest, exc) or manifest.group in self._new_groups)
+            self._fail(manifest, _reason(manifest, exc), self._may_pass(manifest, exc))
             return False
         if not self.is_preview:
             file.digests[manifest.identity] = manifest.digest
@@ -159,13 +162,8 @@ class _Attempt:
             result = objects.patch(self.client, path, document, self.is_preview)
         except ApiError as exc:
             # Before the earlier objects exist, a dry run can judge little but the content of this one.
-            is_judged = (
-                exc.status not in (403, *PASSING) and not _may_pass(manifest, exc) and manifest.group not in self._new_groups
-            )
-            is_certain = is_judged or not (
-                "." in manifest.group or self._kinds.get(manifest.body["apiVersion"], {}).get(manifest.kind)
-            )
-            if not self.is_preview or is_certain or exc.status == NO_ANSWER:
+            is_early = exc.status == 403 or self._may_pass(manifest, exc)
+            if not (self.is_preview and is_early) or exc.status == NO_ANSWER:
                 raise
             result = {}
         self._note(manifest, file, present, result)
@@ -178,6 +176,7 @@ class _Attempt:
         report = file.report
         if not present:
             report["created"].append(manifest.label)
+            report["networks"] += [manifest.label] if manifest.installs_network else []
         elif not result:
             report["changed"][manifest.label] = ["(how is not known yet)"]
         elif lines := outcome.differences(present, result, manifest.is_secret or "pillar" in file.entry):
@@ -198,10 +197,21 @@ class _Attempt:
         if version not in self._kinds:
             self._kinds[version] = objects.kinds(self.client, version)
         if not (kind := self._kinds[version].get(manifest.kind)):
-            raise ApiError(version, 404, f"the cluster has no kind {manifest.kind} in {version}")
+            hint = messages.hint(manifest.kind, self._kinds[version])
+            status = 400 if self._is_built_in(manifest.group) else 404
+            raise ApiError(version, status, f"the cluster has no kind {manifest.kind} in {version}{hint}")
         metadata = {key: value for key, value in manifest.body["metadata"].items() if key != "namespace"}
         document = manifest.body | {"metadata": metadata | ({"namespace": manifest.namespace} if kind["namespaced"] else {})}
         return objects.path_of(document, kind), objects.declared(document)
+
+    def _is_built_in(self, group: str) -> bool:
+        """Tell whether an API group is Kubernetes' own, to which no CRD will add a kind."""
+        service = self.client.find(f"/apis/apiregistration.k8s.io/v1/apiservices/v1.{group}") or {"metadata": {}}
+        return "." not in group or service["metadata"].get("labels", {}).get(REGISTERED) == "onstart"
+
+    def _may_pass(self, manifest: Manifest, error: ApiError) -> bool:
+        """Tell whether an error may end by itself."""
+        return error.status in PASSING or bool(WEBHOOK_DOWN.search(error.reason)) or manifest.group in self._new_groups
 
     def _unestablished(self, definitions: Sequence[Manifest]) -> list[Manifest]:
         """Wait until the API serves the new CRDs, without which an operator's pod would exit, and return the others."""
@@ -244,16 +254,9 @@ class _Attempt:
             if exc.status == NO_ANSWER:
                 raise
             own = Manifest(name, "its record", record)
-            self._fail(own, _reason(own, exc), _may_pass(own, exc))
+            self._fail(own, _reason(own, exc), self._may_pass(own, exc))
         else:
             file.stored = data
-
-
-def _may_pass(manifest: Manifest, error: ApiError) -> bool:
-    """Tell whether an error may end by itself. No CRD can add a kind to a group without a dot."""
-    if error.reason.startswith("the cluster has no kind"):
-        return "." in manifest.group
-    return error.status in PASSING or bool(WEBHOOK_DOWN.search(error.reason))
 
 
 def _reason(manifest: Manifest, error: ApiError) -> str:
@@ -261,7 +264,7 @@ def _reason(manifest: Manifest, error: ApiError) -> str:
     if manifest.runs_once and "field is immutable" in error.reason:
         delete = f"kubectl -n {manifest.namespace} delete {manifest.kind.lower()} {manifest.name}"
         return f"it exists with other content, which cannot be changed. To run the new one, delete it first: `{delete}`"
-    if manifest.is_secret and not _may_pass(manifest, error):
+    if manifest.is_secret and error.status != 404 and not WEBHOOK_DOWN.search(error.reason):
         return f"the API server refuses it with status {error.status}. The reason could quote the Secret, so it is not shown."
     reason = " ".join(masking.redact(error.reason, ()).split())
     return reason if len(reason) <= MAX_REASON else f"{reason[: MAX_REASON // 2]}…{reason[-MAX_REASON // 2 :]}"

@@ -15,6 +15,7 @@ from k8s_core.master.engine.step import Report, Run, Step, phase, refusal, warni
 from k8s_core.master.nodes import drain, jobs, registration
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
+from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.objects import outcome
@@ -61,6 +62,10 @@ def check(run: Run) -> Iterator[Step]:
     faults = [report["fault"] for report in reports.by_name.values() if report["fault"]]
     if faults and not run.request.scheduled:
         yield refusal(CHECK, "\n".join([*faults, f"Nothing was changed. {override(run, 'manifests')}"]))
+    networks = [f"{label} in objects:{name}" for name, report in reports.by_name.items() for label in report["networks"]]
+    if networks and run.config["flannel"]["managed"] and "pod-network" not in run.config["rollout"]["ignore"]:
+        text = f"{PILLAR}:flannel:managed is on, but {some(networks)} would install another pod network. Keep one of them."
+        yield refusal(CHECK, f"{text}\nNothing was changed. {override(run, 'pod-network')}")
 
 
 @phase(APPLY, when=are_applied)

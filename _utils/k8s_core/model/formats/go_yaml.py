@@ -34,6 +34,7 @@ WORDS: dict[str, bool | float | None] = {
     for word in words.split(" ")
     for form in (word, word.title(), word.upper())
 }
+STRAY = "has a tab in its indentation, or a value that begins with @, % or ` and is not quoted"
 TAG = "tag:yaml.org,2002:"
 MAX_DEPTH, MAX_ALIASED = 200, 1_000_000  # the second counts values, because a few aliases of aliases can stand for billions
 
@@ -68,7 +69,8 @@ def load_all(content: str | bytes) -> Iterator[tuple[int, Any]]:
                 number += value is not None
     except yaml.MarkedYAMLError as exc:
         line = getattr(exc.problem_mark, "line", 0) + 1
-        raise FormulaError(f"document {number}, line {line}: {re.sub(r', but .*', '', str(exc.problem))}") from None
+        problem = STRAY if "cannot start any token" in str(exc.problem) else re.sub(r", but .*", "", str(exc.problem))
+        raise FormulaError(f"document {number}, line {line}: {problem}") from None
     except yaml.reader.ReaderError as exc:
         line = data.count(b"\n", 0, exc.position) + 1
         raise FormulaError(f"line {line}: has a control character, or is not text in UTF-8") from None

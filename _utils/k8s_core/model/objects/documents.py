@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.errors import FormulaError
+from k8s_core.model.config.node_schema import CNI_LISTS
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import ManifestFile
 from k8s_core.model.formats import go_yaml
@@ -22,7 +24,11 @@ WEBHOOKS = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "A
 CLUSTER_WIDE = re.compile(rf"Cluster\w+|\w+Class|Namespace|PersistentVolume|CSIDriver|{CRD}|{'|'.join(WEBHOOKS)}")
 # An exported object has these, but only the API server may set them.
 GENERATED = ("creationTimestamp", "generation", "managedFields", "resourceVersion", "selfLink", "uid")
-FORMS = {"apiVersion": r"([a-z0-9.-]+/)?[a-z0-9]+", "kind": r"[A-Za-z][\w-]*", "metadata.name": r"(?!\.\.?$)[^/%\0\n]+"}
+FORMS = {  # a pattern, and its words
+    "apiVersion": (r"([a-z0-9.-]+/)?[a-z0-9]+", "a version such as v1 or apps/v1"),
+    "kind": (r"[A-Za-z][A-Za-z0-9-]*", "a word of ASCII letters, such as Deployment"),
+    "metadata.name": (r"(?!\.\.?$)[^/%\0\n]+", "a name without / and %"),
+}
 
 
 class Stage(enum.IntEnum):
@@ -88,10 +94,14 @@ class Manifest:
     @property
     def uses_host_network(self) -> bool:
         """Tell whether the object's pods can start without a pod network, as those of a pod network must."""
-        value: Any = self.body
-        for key in ("spec", "template", "spec", "hostNetwork"):
-            value = value.get(key) if isinstance(value, dict) else None
-        return value is True
+        return value_at(self.body, "spec", "template", "spec", "hostNetwork") is True
+
+    @property
+    def installs_network(self) -> bool:
+        """Tell whether the object gives nodes a CNI list. Calico's operator creates such a DaemonSet only later."""
+        volumes = value_at(self.body, "spec", "template", "spec", "volumes") if self.kind == "DaemonSet" else None
+        paths = [str(value_at(own, "hostPath", "path")).rstrip("/") for own in volumes] if isinstance(volumes, list) else []
+        return CNI_LISTS in paths or (self.group, self.kind) == ("operator.tigera.io", "Installation")
 
     @property
     def stage(self) -> Stage:
@@ -165,10 +175,12 @@ def _declared(body: Any, place: str) -> dict[str, Any]:
         if value is None:
             advice = ". generateName would make a new object each time" if metadata.get("generateName") else ""
             raise FormulaError(f"{place}: has no {key}{advice}")
-        if not isinstance(value, str) or not re.fullmatch(FORMS[key], value):
-            raise FormulaError(f"{place}: {key} is not valid{'' if isinstance(value, str) else '. Write it in quotes'}")
+        if not isinstance(value, str) or not re.fullmatch(FORMS[key][0], value):
+            raise FormulaError(
+                f"{place}: {key} is not {FORMS[key][1] if isinstance(value, str) else 'a text. Write it in quotes'}"
+            )
     if not isinstance(metadata.get("namespace"), (str, type(None))):
-        raise FormulaError(f"{place}: metadata.namespace is not valid. Write it in quotes")
+        raise FormulaError(f"{place}: metadata.namespace is not a text. Write it in quotes")
     metadata = {key: value for key, value in metadata.items() if key not in GENERATED and value is not None}
     if body["kind"] == CRD and isinstance(body.get("spec"), dict) and body["spec"].get("preserveUnknownFields") is False:
         # The API server omits this default, so each deploy would need a dry run of each CRD to find no difference.

@@ -12,11 +12,12 @@ from k8s_core.model.util import messages
 
 Task = Literal["read", "compare", "apply"]  # the first needs no API server
 MAX_OBJECTS, MAX_FIELDS, MAX_ERRORS, MAX_CHARS = 40, 12, 5, 100
-# The fields that differ in each answer of the API server, and kubectl's copy of the whole object.
+# The fields that the API server writes by itself, and kubectl's copy of the whole object.
 NOISE = (
     *(f"metadata.{key}" for key in GENERATED),
     "status",
     "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration",
+    "metadata.annotations.deprecated.daemonset.template.generation",
 )
 HIDDEN = "(its values are not shown)"
 
@@ -31,11 +32,14 @@ class FileReport(TypedDict):
     refused: list[str]  # a sentence for each object that will not be accepted as it is
     waiting: list[str]  # and for each that may be accepted later
     warnings: list[str]
+    networks: list[str]  # the new objects that configure a pod network
     has_host_pods: bool  # of the objects that were created or changed, so the file may be a pod network
 
 
-def blank(fault: str = "") -> FileReport:
-    return FileReport(fault=fault, is_due=False, created=[], changed={}, refused=[], waiting=[], warnings=[], has_host_pods=False)
+def blank() -> FileReport:
+    return FileReport(
+        fault="", is_due=False, created=[], changed={}, refused=[], waiting=[], warnings=[], networks=[], has_host_pods=False
+    )
 
 
 def continued(earlier: FileReport, later: FileReport) -> FileReport:
@@ -115,7 +119,9 @@ def _parts(value: Any, path: str) -> dict[str, Any]:
         return {f"{path}.{key}" if path else key: item for key, item in value.items()}
     if not (isinstance(value, list) and all(isinstance(item, dict) for item in value)):
         return {}
-    named = {f"{path}[{item['name']}]": item for item in value if "name" in item}
+    named = {
+        f"{path}[{item['name']}]": {key: part for key, part in item.items() if key != "name"} for item in value if "name" in item
+    }
     return named if len(named) == len(value) else {f"{path}[{index}]": item for index, item in enumerate(value)}
 
 

@@ -54,6 +54,14 @@ def test_unreadable_file_refuses_a_deploy_unless_it_is_ignored(cluster):
     assert cluster.run("deploy", ignore=["manifests"]).errors == [] and is_rolled_out(cluster)
 
 
+def test_pod_network_of_a_file_is_refused_beside_flannel(cluster):
+    cluster.add_on.is_network = True
+    cluster.declare(flannel={"managed": True})
+    trace = cluster.run("deploy")
+    assert "DaemonSet agent in objects:add-on would install another pod network" in trace.text
+    assert "ignore=pod-network" in trace.text and not trace.runs[0].has_reached_machines
+
+
 def test_unreadable_file_does_not_block_a_repair(cluster):
     cluster.add_on.trouble = "fault"
     cluster.machines["c1"].running.discard("kube-apiserver")
@@ -86,7 +94,7 @@ def test_deploy_waits_for_an_operator_and_a_stop_ends_the_wait(cluster):
 
 @pytest.mark.parametrize(("has_host_pods", "after_s", "is_ready"), [(True, 30, True), (True, 1000, False), (False, 30, False)])
 def test_deploy_waits_for_the_pod_network_that_a_file_may_be(cluster, monkeypatch, has_host_pods, after_s, is_ready):
-    ready_at, listed, cluster.add_on.has_host_pods = cluster.now() + after_s, Nodes.listed, has_host_pods
+    ready_at, listed, cluster.add_on.is_network = cluster.now() + after_s, Nodes.listed, has_host_pods
     down = {"ready": False, "message": f"container runtime network not ready: {node_reports.NO_NETWORK}"}
 
     def without_network(*arguments):

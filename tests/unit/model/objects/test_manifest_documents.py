@@ -73,6 +73,7 @@ def test_objects_of_all_files_come_in_the_order_of_their_needs():
         ("s3cret", ", document 1 (line 1): expected an object, found a single value."),
         ("---\n---\n" + text() + "Pulled: s3cret\n", ", document 2 (line 8): has no apiVersion."),
         (text() + "a: b: s3cret", ", document 2, line 6: mapping values are not allowed"),
+        (text(rest="a:\n\tb: s3cret"), "line 5: has a tab in its indentation, or a value that begins with @, % or `"),
         (text(rest="a: *s3cret"), ", document 1, line 4: has an alias without an anchor"),
         (text(rest="a: {{ .Values.s3cret }}"), "line 4: has a key that is no text. If {{ }} is left of a template"),
         (text(rest="a: .inf"), "line 4: has a number that JSON cannot hold"),
@@ -81,10 +82,10 @@ def test_objects_of_all_files_come_in_the_order_of_their_needs():
         (text(rest="a: s3cret é").encode("latin-1"), ", line 4: has a control character, or is not text in UTF-8."),
         (PLAIN.replace("---\n", ""), ", document 1, line 6: has a second `kind`"),
         (text(name=None, generateName="a-"), "has no metadata.name. generateName"),
-        (text(name=1), "metadata.name is not valid. Write it in quotes."),
-        (text(name="../b"), "metadata.name is not valid."),
-        (text(version="v1?a"), "apiVersion is not valid."),
-        (text(namespace=1), "metadata.namespace is not valid."),
+        (text(name=1), "metadata.name is not a text. Write it in quotes."),
+        (text(name="../b"), "metadata.name is not a name without /"),
+        (text(version="v1?a"), "apiVersion is not a version such as"),
+        (text(namespace=1), "metadata.namespace is not a text."),
         ("kind: List\nitems: [s3cret]", ", item 1 of document 1 (line 1): expected an object"),
         (text() + text(namespace="default", rest="data: {a: s3cret}"), "ConfigMap default/a is also document 1 (line 1), with"),
     ],
@@ -94,6 +95,15 @@ def test_fault_names_file_and_place_and_leaves_the_other_files_usable(content, e
     manifests, errors = read(content, b=text(name="other"))
     assert errors["a"].startswith("kubernetes_controller:objects:a: salt://a.yaml") and error in errors["a"]
     assert "s3cret" not in errors["a"] and [manifest.name for manifest in manifests] == ["other"]
+
+
+@pytest.mark.parametrize(
+    ("volumes", "is_network"),
+    [("[{hostPath: {path: /etc/cni/net.d/}}]", True), ("[{hostPath: {path: /etc}}, a]", False), ("1", False)],
+)
+def test_daemon_set_that_writes_the_cni_list_is_a_pod_network(volumes, is_network):
+    (manifest,), _ = read(text("DaemonSet", version="apps/v1", rest=f"spec: {{template: {{spec: {{volumes: {volumes}}}}}}}"))
+    assert manifest.installs_network is is_network
 
 
 def test_two_entries_may_share_an_object_but_not_contradict_each_other():
@@ -109,6 +119,7 @@ def test_two_entries_may_share_an_object_but_not_contradict_each_other():
         ({"a": "x\ny\nz"}, {"a": "x\nY\nz"}, ["- a: y", "+ a: Y"]),
         ({"a": [{"name": "x"}, {"name": "y"}]}, {"a": [{"name": "y"}, {"name": "x"}]}, ["~ a: another order"]),
         ({"a": {}}, {}, ["- a: {}"]),
+        ({}, {"a": [{"name": "x", "value": 1}, {"name": "y"}]}, ["+ a[x].value: 1", "+ a[y]: {}"]),
         ({"a": {"openAPIV3Schema": {"x": 1}}}, {"a": {"openAPIV3Schema": {"x": 2}}}, ["~ a.openAPIV3Schema: differs"]),
         (
             {"env": [{"name": "DB_PASSWORD"}]},
