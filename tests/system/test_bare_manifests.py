@@ -1,10 +1,13 @@
 """Files of manifests on real nodes: one deploy brings a foreign pod network, and `once` leaves what `always` puts back."""
 
+import base64
 import json
+import re
 
 import pytest
 from kclab import worker
 
+from tests.support import ROOT
 from tests.support.nodes import webhook
 from tests.support.nodes.two_workers import assert_runs_a_pod, run
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
@@ -110,6 +113,24 @@ def test_state_run_applies_a_file_again_whose_record_was_deleted(cluster):
     name = cluster.nodes[0].name
     assert "1 would be created" in str(cluster.apply("test=True")[name].comments) and not exists(cluster, "widget/first")
     assert cluster.apply()[name].ok and exists(cluster, "widget/first")
+
+
+def test_secret_from_the_pillar_is_applied_and_shows_nowhere(cluster):
+    """The pillar is written as docs/add-ons.md shows."""
+    master, secret = (
+        cluster.lab.master,
+        "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {a: '{{ hunter2 }}'}\n",
+    )
+    master.write("/srv/pillar/k8s/example-secrets.yaml", secret)
+    (site,) = re.findall(r"^```jinja\n(.*?)^```", (ROOT / "docs/add-ons.md").read_text(), re.M | re.S)
+    objects = {"secrets": {"pillar": "site:example_secrets", "namespace": "example"}}
+    cluster.pillar({"objects": objects})
+    overlay = (master.root / "srv/pillar/overlay.sls").read_text()
+    master.write("/srv/pillar/overlay.sls", site + overlay.removeprefix("#!yaml\n"))
+    output = run(cluster, "plan", status=2) + run(cluster, "deploy")
+    assert "Objects of secrets: 2 created." in output and "hunter2" not in output
+    stored = cluster.kubectl("-n", "example", "get", "secret/login", "-o", "jsonpath={.data.a}").stdout
+    assert base64.b64decode(stored) == b"{{ hunter2 }}"
 
 
 def test_refused_object_fails_the_deploy_but_holds_up_no_other_change(cluster):

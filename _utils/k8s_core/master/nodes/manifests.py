@@ -8,7 +8,7 @@ because a file may be their pod network. No other command applies them, and a fa
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Report, Run, Step, phase, refusal, warning
@@ -57,8 +57,10 @@ def check(run: Run) -> Iterator[Step]:
     try:
         reports.by_name = jobs.ask(run, "manifests", "compare" if plan.installed else "read")
         reports.is_compared = plan.installed
-    except FormulaError as exc:  # the rollout may be what mends the API
-        log_ignored(exc)
+    except FormulaError as exc:
+        if not plan.installed:  # otherwise the rollout may be what mends the API
+            raise
+        yield warning(CHECK, f"The files of `objects` could not be checked beforehand: {exc}")
     faults = [report["fault"] for report in reports.by_name.values() if report["fault"]]
     if faults and not run.request.scheduled:
         yield refusal(CHECK, "\n".join([*faults, f"Nothing was changed. {override(run, 'manifests')}"]))

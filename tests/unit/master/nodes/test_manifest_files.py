@@ -62,6 +62,13 @@ def test_pod_network_of_a_file_is_refused_beside_flannel(cluster):
     assert "ignore=pod-network" in trace.text and not trace.runs[0].has_reached_machines
 
 
+def test_job_that_fails_is_no_pass_and_holds_up_nothing(cluster):
+    cluster.responses[JOB] = "ERROR: the API server returned 500"
+    cluster.declare(scheduler=FLAG)
+    trace = cluster.run("deploy")
+    assert "could not be checked beforehand" in trace.text and "returned 500" in trace.errors[0][0] and is_rolled_out(cluster)
+
+
 def test_unreadable_file_does_not_block_a_repair(cluster):
     cluster.add_on.trouble = "fault"
     cluster.machines["c1"].running.discard("kube-apiserver")
