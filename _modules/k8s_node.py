@@ -16,7 +16,7 @@ from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
-from k8s_core.model.config.node_schema import DnsServer, Marks
+from k8s_core.model.config.node_schema import Dns, DnsServer, Marks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import WaveCondition
 from k8s_core.model.config.types import Component, Download
@@ -254,6 +254,11 @@ def delete_test_pods() -> dict[str, Any]:
     """Internal. On a controller: delete the test pods that ``observe`` has left running."""
     canary.delete_all(_api())
     return {}
+
+
+def dns_service(address: str) -> Dns:
+    """Internal. On a controller: return the state of the Service at the address that pods ask for names."""
+    return probes.dns(_api(), address)
 
 
 def restricted() -> dict[str, list[str]]:

@@ -146,7 +146,7 @@ groups:
           run: salt-run k8s_rollout.status
 
       # A failure counts only if no network policy may explain it. `*` stands for a policy of the whole cluster. Each failure of
-      # `pod traffic` also speaks against the node at the other end.
+      # `pod traffic` also speaks against the node at the other end. A DNS server that is down has its own alert.
       - alert: WorkerTrafficFails
         expr: >-
           max by (node, check) (
@@ -162,6 +162,9 @@ groups:
           ) == 0
           unless on () kubernetes_controller_namespace_restricted{pod_namespace="*"}
           unless on (node, check) kubernetes_controller_node_traffic_passed == 1
+          unless on (check) (
+            kubernetes_controller_node_traffic_passed{check="names"} unless on () kubernetes_controller_dns_ready_endpoints > 0
+          )
         for: 10m
         labels: {severity: page}
         annotations:

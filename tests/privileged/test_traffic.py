@@ -135,7 +135,7 @@ def test_full_sized_packet_has_to_cross_the_network(chain, family, links, error)
     [
         ("search svc.cluster.local\nnameserver 10.1.3.1", "at the DNS server 10.1.3.1 ("),
         ("search svc.example.org\nnameserver 10.1.3.2", "at the DNS server 10.1.3.2 (no such name)"),
-        ("nameserver not-an-address", "they are given no DNS server"),
+        ("nameserver not-an-address\nnameserver ::1%\0", "they are given no DNS server"),
     ],
 )
 def test_wrong_resolver_settings_fail_only_the_names(chain, resolv_conf, error):
@@ -152,3 +152,17 @@ def test_node_tells_an_unknown_name_from_a_failure(chain):
     names = ["kubernetes.default.svc.cluster.local", "other.example"]
     assert [chain.inside("node", lookup.error, "10.1.3.2", [name], 5) for name in names] == ["", model.NO_SUCH_NAME]
     assert chain.inside("node", lookup.error, "127.0.0.1", names, 5) == "Connection refused"
+
+
+@pytest.mark.parametrize(("device", "is_used"), [("tunl0", True), ("tap0_kata", False)])
+def test_pod_is_used_unless_a_device_takes_its_traffic(chain, device, is_used):
+    chain.ip("pod", f"link add {device} type veth peer name other")
+    assert pod_namespaces.running()["uid"].is_plain is is_used
+
+
+def test_pod_whose_sidecar_accepts_all_connections_is_recognized(chain):
+    pod = pod_namespaces.running()["uid"]
+    assert not traffic._has_proxy(pod, "10.1.3.2")
+    chain.ip("pod", "route add local 10.1.3.2 dev lo")
+    with chain.inside("pod", socket.create_server, ("", traffic.DISCARD)):
+        assert traffic._has_proxy(pod, "10.1.3.2")

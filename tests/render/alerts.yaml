@@ -166,6 +166,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'kubernetes_controller_namespace_restricted{instance="a:9100", pod_namespace="bank"}', values: "1x30"}
+      - {series: 'kubernetes_controller_node_traffic_passed{node="w3", check="names", pod_namespace="shop"}', values: "0x30"}
       - series: >-
           kubernetes_controller_node_traffic_passed{instance="w1:9100", node="w1", check="Services",
           pod_namespace="shop", peer="", peer_namespace=""}

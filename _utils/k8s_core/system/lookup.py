@@ -28,6 +28,7 @@ def settings(text: str) -> ResolverSettings:
     """Parse a resolv.conf. A pod may have written it, so whatever is no address or domain is dropped."""
     lines = [line.split() for line in text.splitlines()]
     servers = [words[1] for words in lines if words[:1] == ["nameserver"] and net.is_ip("".join(words[1:2]))]
+    servers = [server for server in servers if "%" not in server]  # a zone may be any text
     domains = next((words[1:] for words in reversed(lines) if words[:1] == ["search"]), [])
     return ResolverSettings(servers[:3], [domain for domain in domains if NAME.fullmatch(domain)][:6])
 

@@ -447,6 +447,9 @@ class Nodes:
             machine.kubelet.keeps_test_pod = False
         return {}
 
+    def dns_service(self, _, address):
+        return self.cluster.dns
+
     def restricted(self, _):
         return {"namespaces": [*self.cluster.policies]}
 

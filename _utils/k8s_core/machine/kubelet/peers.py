@@ -9,6 +9,7 @@ from k8s_core.model.nodes import drain, node_reports
 from k8s_core.model.nodes.traffic import Peer
 
 MAX_NODES, MAX_PODS = 3, 2  # the second is for each node
+MAX_LOOKUPS = 10  # of Nodes
 # Every node asks every minute, so it reads only the beginning of each list.
 SLICES = [f"/apis/discovery.k8s.io/v1/{scope}endpointslices?limit=20" for scope in (f"namespaces/{drain.TEST_NAMESPACE}/", "")]
 
@@ -24,7 +25,8 @@ def following(name: str, is_ipv6: bool) -> list[Peer]:
     for peer in _endpoints(kind):
         by_node.setdefault(peer["node"], []).append(peer)
     ring = sorted(by_node.keys() - {name}, key=lambda other: (other < name, other))
-    return [peer for other in ring[:MAX_NODES] for peer in itertools.islice(_with_own_address(by_node[other]), MAX_PODS)]
+    usable = ([*_with_own_address(by_node[other])][:MAX_PODS] for other in ring[:MAX_LOOKUPS])
+    return [peer for own in itertools.islice(filter(None, usable), MAX_NODES) for peer in own]
 
 
 def _endpoints(kind: str) -> Iterator[Peer]:

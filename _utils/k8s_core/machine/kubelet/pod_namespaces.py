@@ -12,7 +12,7 @@ from k8s_core.system import files, lookup, namespaces
 POD = re.compile(r"kubepods.*?pod([0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12})")  # in a cgroup's path
 LOGS = "/var/log/pods"  # the default podLogsDir, with a directory NAMESPACE_NAME_UID for each pod
 START_TIME = 19  # among the fields of /proc/PID/stat that follow the command
-TAP = re.compile(r"^\s*(tap|tun|wg)\w*:", re.M)  # of a virtual machine or a VPN, which takes over the pod's traffic
+TAP = re.compile(r"^\s*(tap|tun(?!l\d)|wg)\w*:", re.M)  # of a virtual machine or a VPN. With IPIP, every pod has an idle tunl0
 
 
 class RunningPod(NamedTuple):
@@ -66,7 +66,10 @@ def running() -> dict[str, RunningPod]:
     names = [os.path.basename(path).split("_") for path in glob.glob(f"{LOGS}/*_*_*")]
     owners, pods = {name[-1]: name[0] for name in names}, {}
     for uid, own in sorted(processes.items(), key=lambda item: min(item[1]), reverse=True):
-        pod = RunningPod(owners.get(uid, ""), [pid for _, pid in sorted(own)])
-        if os.path.exists(pod.network) and not namespaces.is_same(pod.network, "/proc/self/ns/net"):
-            pods[uid] = pod
+        if pids := [pid for _, pid in sorted(own) if _has_own_network(pid)]:  # CRI-O's monitor has the node's
+            pods[uid] = RunningPod(owners.get(uid, ""), pids)
     return pods
+
+
+def _has_own_network(pid: int) -> bool:
+    return os.path.exists(path := f"/proc/{pid}/ns/net") and not namespaces.is_same(path, "/proc/self/ns/net")

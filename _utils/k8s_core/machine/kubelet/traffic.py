@@ -19,8 +19,10 @@ from k8s_core.system.waiting import Deadline
 
 # Each attempt is a new connection, which a Service may pass to another endpoint. A new pod may wait for its network's agent.
 TIMEOUT_S, PATIENCE_S = 0.4, 2  # of the first attempt, and until no further one begins
+LOCAL_S = 0.05  # for a connection that does not leave the pod
 LIMIT_S = 7  # for the running pods, so that an API server that hangs does not make the node seem silent
 HTTPS, DISCARD = 443, 9  # hardly any pod listens on the second
+DNS_NAMESPACE = "kube-system"  # whose policies may keep lookups out
 SMALL = 64  # bytes
 MAX_SENDERS, MAX_LOOKUPS = 4, 128  # at a time
 DROPPING = re.compile(r"^table (\w+ \S+)|chain (\S+) \{\s*type filter hook forward [^}]*policy drop", re.M)
@@ -51,14 +53,21 @@ def of_running_pods(job: Job) -> Callable[[], list[Trip]]:
 
 
 def _of_running_pods(job: Job) -> list[Trip]:
-    senders: dict[str, RunningPod] = {}
-    for pod in sorted(pod_namespaces.running().values(), key=lambda pod: pod.namespace != drain.TEST_NAMESPACE):
-        if len(senders) < MAX_SENDERS and pod.namespace and pod.namespace not in senders and pod.is_plain:
-            senders[pod.namespace] = pod
-    if not senders:
+    pods = sorted(pod_namespaces.running().values(), key=lambda pod: pod.namespace != drain.TEST_NAMESPACE)
+    if not (pods := [pod for pod in pods if pod.namespace and pod.is_plain]):
         return []
-    service = peers.service()
+    service, senders = peers.service(), dict[str, RunningPod]()
+    for pod in pods:
+        if len(senders) < MAX_SENDERS and pod.namespace not in senders and not _has_proxy(pod, service):
+            senders[pod.namespace] = pod
     return _send(job, [*senders.values()], service, peers.following(layout.node_name(job.minion), ":" in service))
+
+
+def _has_proxy(pod: RunningPod, service: str) -> bool:
+    """Tell whether the sidecar of a service mesh accepts each of a pod's connections, which then prove nothing."""
+    with suppress(OSError):
+        return not confined.in_network(pod.network, packets.connection_error, service, DISCARD, LOCAL_S)
+    return False
 
 
 def lookups(servers: Sequence[str], names: Sequence[str]) -> dict[str, dict[str, str]]:
@@ -112,7 +121,8 @@ def _probes(
         if not resolver.servers:
             return trip(NAMES, "they are given no DNS server")
         error = _patiently(lookup.error, resolver.servers[0], names)
-        return trip(NAMES, error and f"{NAME} at the DNS server {resolver.servers[0]} ({error})")
+        server: Peer = {"node": "", "namespace": DNS_NAMESPACE, "addresses": resolver.servers}
+        return trip(NAMES, error and f"{NAME} at the DNS server {resolver.servers[0]} ({error})", server)
 
     resolver = pod.resolver()
     yield to_service

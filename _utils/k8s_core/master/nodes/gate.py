@@ -23,15 +23,15 @@ from k8s_core.model.nodes import node_gate, node_health, node_reports
 from k8s_core.model.nodes.blame import GateVerdict
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation
-from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, Impact
+from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, SERVICES, Impact
 from k8s_core.model.nodes.node_reports import Vitals
-from k8s_core.model.nodes.traffic import excused_by_policy
 from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
 
 TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
 MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
+EXCUSED_S = 60  # how long the gate waits for a check whose failure would not be the fault of the change
 OPERATOR_S = 60  # how long a Kubernetes operator gets to create the replacement of a drained pod
 GONE = "its Node was deleted during this run."
 CHUNK = 10  # the number of nodes whose pods fit into one response
@@ -98,7 +98,7 @@ def observe(
         images |= {node.name: node.testimony.image or "" for node in witnesses}
         try:
             found = jobs.ask(run, "observe", chunk, images, owners, timeout_s, [node.name for node in witnesses])
-            traffic.send(run, found, witnesses)
+            traffic.send(run, found, witnesses, baselines)
         finally:
             with suppress(FormulaError):  # they end by themselves, and the next check deletes them
                 jobs.ask(run, "delete_test_pods")
@@ -159,7 +159,7 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
     """Wait until the nodes work as before, and return the verdict on each."""
     pending, verdicts = [*turns], {turn.name: GateVerdict() for turn in turns}
     ignored = {turn.name for turn in turns if ignores(run, "node-gate", turn.node)}
-    deadline, is_due = Deadline(timeout_s), waiting.every(drain.REPEAT_S)
+    deadline, patience, is_due = Deadline(timeout_s), Deadline(EXCUSED_S), waiting.every(drain.REPEAT_S)
     for _ in waiting.repeatedly(drain.POLL_S) if pending else ():
         _judge(run, pending, verdicts, deadline.left_s)
         pending = [
@@ -168,7 +168,9 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
             for verdict in [verdicts[turn.name]]
             if (not (deadline.is_over() or turn.name in ignored or verdict.killed) if verdict.losses else verdict.skips == 1)
         ]
-        if not pending:
+        if not all(verdicts[turn.name].is_excused for turn in pending):
+            patience.restart()
+        if not pending or patience.is_over():
             break
         if may_stop:
             run.stop_if_requested()
@@ -176,7 +178,7 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
             run.say(f"Waiting for {pending[0].name}: {error}")
     for turn in turns:
         name, verdict, baseline = turn.name, verdicts[turn.name], turn.trial["baseline"]
-        if verdict.losses and verdict.losses.keys() <= verdict.excuses.keys():
+        if verdict.is_excused:
             run.warnings += [f"{name}: not checked: {check} ({verdict.excuses[check]})." for check in verdict.losses]
             baseline["checks"] = [check for check in baseline["checks"] if check not in verdict.losses]
             verdict.losses = {}
@@ -223,9 +225,9 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
         if verdict.has_started_pod:
             after["checks"][LOGS] = ""
         untried = {*OF_TRAFFIC} & {*before["checks"]} - after["checks"].keys() if after["test_pod"] else set()
-        gaps = dict.fromkeys(untried, "no test pod on another node responds")
-        verdict.excuses = gaps | excused_by_policy(before.get("policies"), after["policies"])
-        verdict.excuses |= {check: reason for check, reason in after["skipped"].items() if check in OF_TRAFFIC}
+        reasons = {check: reason for check, reason in after["skipped"].items() if check in OF_TRAFFIC}
+        gaps = dict.fromkeys(untried, reasons.get(SERVICES) or reasons.get(POD_TRAFFIC) or "no echo request passes")
+        verdict.excuses = gaps | reasons
         after["checks"] |= gaps
         turn.trial["exits"] = reports[turn.name]["exits"]
         verdict.losses = node_gate.losses(before, after, is_drained)

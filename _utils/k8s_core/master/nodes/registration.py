@@ -121,9 +121,7 @@ class Admit(Step):
             ]
             sends = not all(ignores(run, "node-gate", node) for node in members)
             observations = gate.observe(run, reports, testing, deadline.left_s, {}, sends)
-            passed = {check for node in run.nodes for check in node.testimony.passed}
-            for observation in observations.values():
-                observation["checks"] = traffic.of_new_node(observation["checks"], passed, observation["policies"])
+            remarks = {name: _tolerate(run, observation) for name, observation in observations.items()}
             obstacles = {name: _obstacle(observation) for name, observation in observations.items()}
             for name, report in gate.vitals(run, members).items():  # the test pod itself may have got a former address
                 if (ranges := _stale(run.nodes[name], report["pod_ranges"])) and clearings[name] < CLEARINGS:
@@ -137,6 +135,7 @@ class Admit(Step):
             for name, observation in observations.items():
                 if not obstacles[name]:
                     run.warnings += [f"{name}: not checked: {text}." for text in _gaps(observation)]
+                    run.warnings += [f"{name}: {text}." for text in remarks[name]]
             members = [node for node in members if obstacles.get(node.name)]
             if not members:
                 break
@@ -177,6 +176,16 @@ class CheckReconnected(Step):
             text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
             return Result(SEE_WARNING, warnings=[text], pending=f"has not brought {some(obstacles)} back")
         return Result("Passed.")
+
+
+def _tolerate(run: Run, observation: Observation) -> list[str]:
+    """Take the failures of traffic that are no obstacle out of an observation, and return those that deserve a warning."""
+    passed = {check for node in run.nodes for check in node.testimony.passed}
+    errors = traffic.tolerated(observation["checks"], passed, observation["policies"])
+    observation["checks"] = {check: error for check, error in observation["checks"].items() if check not in errors}
+    observation["skipped"].pop(node_health.POD_TRAFFIC, None)  # the first node of a cluster has no witness
+    errors.pop(node_health.NAMES, None)  # nor a DNS server
+    return [*node_health.roots(errors).values()] if observation["policies"] == traffic.NO_POLICIES else []
 
 
 def _failing_pod(observation: Observation) -> str:

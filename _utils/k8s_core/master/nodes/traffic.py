@@ -4,6 +4,7 @@ This module lets the gate's test pods send packets to each other, and adds what 
 The other end of a test is a witness: a node that is not being changed, and gets a test pod, too.
 """
 
+import collections
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import cast
 
@@ -12,7 +13,7 @@ from k8s_core.master.nodes import jobs
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.nodes import drain, node_health, node_reports, traffic
 from k8s_core.model.nodes.inventory import Inventory, Node
-from k8s_core.model.nodes.node_gate import Observation, StartedPod
+from k8s_core.model.nodes.node_gate import Baseline, Observation, StartedPod
 from k8s_core.model.nodes.node_health import INBOUND, NAMES, POD_TRAFFIC, SERVICES
 from k8s_core.model.nodes.node_reports import Trip
 from k8s_core.model.nodes.traffic import TrafficOrder
@@ -23,42 +24,57 @@ WITNESSES = 2  # at a time, so that one with a fault of its own raises no alarm
 def candidates(run: Run, names: Collection[str]) -> list[Node]:
     """Return the nodes that can be witnesses for these nodes, the best first. Pools may have a firewall between them."""
     pools = {run.nodes[name].pool for name in names}
-    others = [
-        node
-        for node in run.nodes
-        if node.name not in names and node.machine and node.is_ready and not (node.error or node.is_broken)
-    ]
+    reachable = [node for node in run.nodes if node.minion and not node.error and node.minion not in run.transport.silent]
 
     def rank(node: Node) -> tuple[object, ...]:
         return not node.works, node.testimony.misses, bool(node.notes["trial"]), node.pool not in pools, bool(node.cordon)
 
-    return sorted((node for node in others if node.minion not in run.transport.silent), key=rank)
+    return sorted((node for node in reachable if node.name not in names and node.is_ready and not node.is_broken), key=rank)
 
 
-def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[Node]) -> None:
+def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[Node], baselines: Mapping[str, Baseline]) -> None:
     """Let the observed test pods send packets, and add the results to the checks of the nodes that are no witnesses."""
     pods = {name: pod for name, own in observations.items() if (pod := own["test_pod"])}
     helping = [node.name for node in witnesses if node.name in pods]
     if not (tested := [name for name in pods if name not in helping]):
         return
-    service = placeholders.values(run.config, None)["service_ip"]
+    addresses = placeholders.values(run.config, None)
     partners = {name: helping or [other for other in tested if other != name] for name in tested} | dict.fromkeys(helping, tested)
-    orders = {run.nodes[name].minion: _order(name, others, pods, service) for name, others in partners.items()}
+    orders = {run.nodes[name].minion: _order(name, others, pods, addresses["service_ip"]) for name, others in partners.items()}
     responses = jobs.call(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, "send", orders)
     trips = {name: cast(list[Trip], own) for name, own in responses.items() if node_reports.has_type(own, list[Trip])}
-    results = traffic.results(trips)
-    controls = [(node.testimony.passed, results.get(node.name, {})) for node in witnesses if not node.notes["trial"]]
+    results = collections.defaultdict(dict, traffic.results(trips))
+    unchanged = [node for node in witnesses if not node.notes["trial"]]
+    have_broken = bool(unchanged) and all(
+        SERVICES in node.testimony.passed and results[node.name].get(SERVICES) for node in unchanged
+    )
+    is_dns_down = any(results[name].get(NAMES) for name in tested if name in baselines) and _is_down(run, addresses["dns_ip"])
     for name in tested:
-        own = results.get(name, {})
-        if not trips.get(name):
-            reason = "its network namespace was not found" if name in trips else error_of(responses[name])
-            own = {SERVICES: f"its test pod cannot send: {reason}"}
-        observations[name]["checks"] |= own
-        observations[name]["skipped"] |= {check: text for check, text in traffic.excuses(own, controls).items() if own.get(check)}
+        own, observation = results[name], observations[name]
+        if name not in trips:
+            observation["checks"][SERVICES] = f"its test pod cannot send: {error_of(responses[name])}"
+        elif not trips[name]:
+            observation["skipped"][SERVICES] = "the network namespace of the test pod cannot be used"
+        else:
+            before = baselines[name].get("policies") if name in baselines else None
+            has_new_policy = traffic.is_new_policy(before, observation["policies"])
+            observation["checks"] |= own
+            observation["skipped"] |= traffic.excuses(
+                own, [results[other] for other in helping], have_broken, has_new_policy, is_dns_down
+            )
+            if not partners[name] and sum(bool(node.api) for node in run.nodes) > 1:
+                observation["skipped"][POD_TRAFFIC] = "no other node that Salt reaches has started a test pod"
+    is_own_fault = all(results[name].get(SERVICES) for name in tested)
     for node in witnesses:
-        own = results.get(node.name, {})
-        node.testimony.misses += not all(own.get(check) == "" for check in (POD_TRAFFIC, INBOUND))
-        node.testimony.passed |= {check for check, error in own.items() if not error}
+        has_exchanged = all(results[node.name].get(check) == "" for check in (POD_TRAFFIC, INBOUND))
+        node.testimony.misses += node.name not in helping or not (has_exchanged or is_own_fault)
+        node.testimony.passed |= {check for check, error in results[node.name].items() if not error}
+
+
+def _is_down(run: Run, address: str) -> bool:
+    """Tell whether the DNS Service has no ready endpoint. Raises FormulaError."""
+    service = jobs.ask(run, "dns_service", address)
+    return bool(service["name"]) and not service["ready"]
 
 
 def _order(name: str, others: Iterable[str], pods: Mapping[str, StartedPod], service: str) -> TrafficOrder:

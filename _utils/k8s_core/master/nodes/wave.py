@@ -15,7 +15,7 @@ from k8s_core.master.nodes.recheck import Bookkeeping
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, ignores, some, subject
 from k8s_core.model.nodes.blame import Culprit
-from k8s_core.model.nodes.node_health import SERVICES
+from k8s_core.model.nodes.node_health import POD_TRAFFIC
 from k8s_core.model.nodes.waves import Forecast
 from k8s_core.model.runs.result import Outcome, Result
 
@@ -180,7 +180,8 @@ class PassGate(Step):
         judgement.assign(run)
         judgement.carry_on(run)
         wave.has_sent = any(
-            verdict.has_started_pod and SERVICES in turns[name].trial["baseline"]["checks"] for name, verdict in verdicts.items()
+            verdict.has_started_pod and POD_TRAFFIC in turns[name].trial["baseline"]["checks"]
+            for name, verdict in verdicts.items()
         )
         seconds = time.monotonic() - began
         result = action.report(run, self.batch, {name: update | {"seconds": seconds} for name, update in outcomes.items()})

@@ -20,6 +20,11 @@ class GateVerdict:
     skips: int = 0  # how often the test pod could not be tried
 
     @property
+    def is_excused(self) -> bool:
+        """Tell whether the node has losses, but none that says anything about the change."""
+        return bool(self.losses) and self.losses.keys() <= self.excuses.keys()
+
+    @property
     def is_unfit(self) -> bool:
         """Tell whether the node must take no more pods."""
         return node_health.impact(self.losses) >= Impact.UNFIT

@@ -4,6 +4,7 @@ This module judges nodes by the packets that their pods have sent.
 A node passes a check if any one trip has succeeded, so a peer or a pod with a fault of its own raises no alarm.
 """
 
+import collections
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TypedDict
 
@@ -82,13 +83,16 @@ def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collect
     Return the ``results`` of the user's own pods, for which there is no baseline.
 
     A failure does not count if a policy may explain it. Nor does it count against a node if the node at the other end is among
-    the ``troubled``, or reaches no Service while this one does.
+    the ``troubled``, reaches no Service, or is reached by none of several nodes.
     """
     telling = {
         name: [trip for trip in own if not (trip["error"] and is_restricted(trip, restricted))] for name, own in trips.items()
     }
     verdicts = results(telling)
-    unsound = {*troubled} | {name for name, own in verdicts.items() if own.get(SERVICES)}
+    senders = collections.Counter(peer for _, peer in {(name, trip["peer"]) for name, trip in _each(telling)})
+    unsound = {*troubled} | {
+        name for name, own in verdicts.items() if own.get(SERVICES) or own.get(INBOUND) and senders[name] > 1
+    }
     between_sound = {
         name: [trip for trip in own if not (trip["error"] and trip["peer"] and {name, trip["peer"]} & unsound)]
         for name, own in telling.items()
@@ -96,28 +100,31 @@ def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collect
     return results(between_sound) | {name: verdicts[name] for name in unsound if name in verdicts}
 
 
-def excuses(own: Mapping[str, str], witnesses: Sequence[tuple[Collection[str], Mapping[str, str]]]) -> dict[str, str]:
+def excuses(
+    own: Mapping[str, str], witnesses: Sequence[Mapping[str, str]], have_broken: bool, has_new_policy: bool, is_dns_down: bool
+) -> dict[str, str]:
     """
-    Return by check why a node's failure in its results ``own`` says nothing about its change.
+    Return by check why a failure among a node's results ``own`` says nothing about its change.
 
-    ``witnesses`` has for each unchanged node at the other end the checks that it has passed earlier, and its present results.
+    ``witnesses`` has the results of the nodes at the other end. ``have_broken`` says that these have lost their Services without
+    any change. A policy treats all test pods alike, so it explains nothing that a witness still does, and it knows no sizes.
     """
-    if witnesses and own.get(SERVICES) == "":
-        if all(SERVICES in passed and present.get(SERVICES) for passed, present in witnesses):
-            return dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
-        if all(present.get(NAMES) and not present.get(SERVICES) for _, present in witnesses):
-            return {NAMES: "pods on unchanged nodes resolve no names either"}
-    return {}
+    reasons = {NAMES: "the cluster's DNS Service has no ready endpoint"} if is_dns_down else {}
+    if have_broken and own.get(SERVICES) == "":
+        reasons |= dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
+    if has_new_policy:
+        denied = [check for check in own if check != LARGE_PACKETS and all(other.get(check) != "" for other in witnesses)]
+        reasons |= dict.fromkeys(denied, "a NetworkPolicy has changed in the meantime")
+    return {check: reason for check, reason in reasons.items() if own.get(check)}
 
 
-def excused_by_policy(before: str | None, after: str | None) -> dict[str, str]:
-    """Return an excuse for each check if the policies that may apply to the test pod have changed since the baseline."""
-    has_changed = before and after and before != after
-    return dict.fromkeys(OF_TRAFFIC, "a NetworkPolicy has changed in the meantime") if has_changed else {}
+def is_new_policy(before: str | None, after: str | None) -> bool:
+    """Tell from two digests whether policies may deny the test pod what they allowed at the baseline."""
+    return bool(before and after) and after not in (before, NO_POLICIES)
 
 
-def of_new_node(checks: Mapping[str, str], passed_elsewhere: Collection[str], policies: str | None) -> dict[str, str]:
-    """Return a new node's checks without the failures of traffic that may be normal in this cluster. It has no baseline."""
+def tolerated(checks: Mapping[str, str], passed_elsewhere: Collection[str], policies: str | None) -> dict[str, str]:
+    """Return the failures of a new node's traffic that may be normal in this cluster. Such a node has no baseline."""
     is_comparable = policies == NO_POLICIES and SERVICES in passed_elsewhere
-    required = {POD_TRAFFIC, INBOUND, SERVICES, *({NAMES} & {*passed_elsewhere})} if is_comparable else set()
-    return {check: error for check, error in checks.items() if check in required or check not in OF_TRAFFIC}
+    required = {POD_TRAFFIC, INBOUND, SERVICES, *passed_elsewhere} if is_comparable else set()
+    return {check: error for check, error in checks.items() if error and check in OF_TRAFFIC and check not in required}

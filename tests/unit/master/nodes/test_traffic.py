@@ -60,7 +60,7 @@ def test_dns_server_that_fails_during_a_change_is_not_its_fault(cluster, monkeyp
     during_the_first_update(monkeypatch, lambda: setattr(cluster, "dns", DNS | {"ready": 0}))
     configure(cluster, maxPods=200)
     trace = cluster.run("deploy")
-    assert (trace.errors, changed(cluster)) == ([], WORKERS) and "w1: not checked: names (pods on unchanged" in trace.text
+    assert (trace.errors, changed(cluster)) == ([], WORKERS) and "w1: not checked: names (the cluster's DNS" in trace.text
     assert causes(cluster) == [("master", "ClusterDNSDown")]
 
 
@@ -94,3 +94,36 @@ def test_new_node_takes_no_pods_if_only_its_traffic_fails(cluster, policies):
     cluster.declare(workers={"w5": address("w5")})
     trace = cluster.run("deploy")
     assert bool(cluster.machines["w5"].kubelet.marks["taints"]) == (trace.outcome is Outcome.FAILED) == (not policies)
+
+
+def test_new_node_with_a_wrong_mtu_is_reported(cluster):
+    cluster.machines["w5"] = Machine()
+    cluster.machines["w5"].kubelet.damage = "wrong-mtu"
+    cluster.declare(workers={"w5": address("w5")})
+    assert "w5: its pods cannot send full-sized packets" in cluster.run("deploy").text
+
+
+@pytest.mark.parametrize("harm", ["drops-traffic", "wrong-mtu"])
+@pytest.mark.parametrize("command", ["deploy", "abandon"])
+def test_damaged_node_stays_cordoned_although_a_policy_has_changed(cluster, monkeypatch, harm, command):
+    cluster.run("reboot", confirm=True, reboot=RebootArguments(tuple(WORKERS), sls=(f"site.boot.{harm}",), timeout_s=0))
+    observe = Nodes.observe
+    monkeypatch.setattr(
+        Nodes, "observe", lambda *arguments: {name: own | {"policies": "other"} for name, own in observe(*arguments).items()}
+    )
+    cluster.run(command, **({"operation": "reboot", "confirm": True} if command == "abandon" else {}))
+    assert cluster.machines["w1"].kubelet.cordon == "formula"
+
+
+def test_wrong_dns_is_caught_although_the_witnesses_resolve_no_names(cluster):
+    for name in WORKERS[1:]:
+        cluster.machines[name].kubelet.damage = "wrong-dns"
+    configure(cluster, harm="wrong-dns")
+    assert (cluster.run("deploy").outcome, changed(cluster)) == (Outcome.FAILED, ["w1"])
+
+
+def test_node_without_a_witness_is_named_as_unchecked(cluster):
+    for name in WORKERS[1:]:
+        cluster.machines[name].kubelet.is_full = True
+    configure(cluster, maxPods=200)
+    assert "w1: not checked: pod traffic (no other node" in cluster.run("deploy").text
