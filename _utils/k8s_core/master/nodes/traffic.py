@@ -68,7 +68,8 @@ def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[
     for node in witnesses:
         has_exchanged = all(results[node.name].get(check) == "" for check in (POD_TRAFFIC, INBOUND))
         node.testimony.misses += node.name not in helping or not (has_exchanged or is_own_fault)
-        node.testimony.passed |= {check for check, error in results[node.name].items() if not error}
+    for name in partners:
+        run.nodes[name].testimony.passed |= {check for check, error in results[name].items() if not error}
 
 
 def _is_down(run: Run, address: str) -> bool:

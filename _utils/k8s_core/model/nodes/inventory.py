@@ -106,7 +106,7 @@ class Testimony:
 
     image: str | None = None  # for its test pod; None until the node was asked
     misses: int = 0  # how often no packets passed
-    passed: set[str] = field(default_factory=set)  # checks
+    passed: set[str] = field(default_factory=set)  # the checks of traffic, also in its own gate
 
 
 @dataclass(eq=False)

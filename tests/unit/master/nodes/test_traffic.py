@@ -6,7 +6,7 @@ from k8s_core.model.runs.request import RebootArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import WORKERS, batches, configure, problems
 from tests.support.simulated.simulated_nodes import DNS, Nodes
-from tests.support.simulated.simulation import Machine, address
+from tests.support.simulated.simulation import Cluster, Machine, address
 
 CAUSES = {"drops-traffic": "PodTrafficFailing", "wrong-mtu": "LargePacketsLost", "wrong-dns": "PodLookupsFailing"}
 
@@ -127,3 +127,12 @@ def test_node_without_a_witness_is_named_as_unchecked(cluster):
         cluster.machines[name].kubelet.is_full = True
     configure(cluster, maxPods=200)
     assert "w1: not checked: pod traffic (no other node" in cluster.run("deploy").text
+
+
+def test_first_deploy_fails_for_the_node_whose_pods_reach_nothing(tmp_path):
+    cluster = Cluster(tmp_path / "pki", ["c1"], {"workers": {name: address(name) for name in WORKERS}})
+    cluster.machines |= {name: Machine() for name in WORKERS}
+    cluster.machines["w3"].kubelet.damage = "drops-traffic"
+    trace = cluster.run("deploy")
+    assert trace.outcome is Outcome.FAILED and "w3: its pods reach no pod on another node" in trace.text
+    assert [name for name in WORKERS if cluster.machines[name].kubelet.marks["taints"]] == ["w3"]
