@@ -358,8 +358,7 @@ def delete(name: str) -> dict[str, Any]:
 
 def manifests(task: Task, wait_s: float = 0) -> dict[str, FileReport]:
     """Internal. On a controller: ``read``, ``compare`` or ``apply`` the files of ``objects``, and return the report of each."""
-    api, config = _api(), __salt__["k8s_config.load"]()
-    return manifest_files.converge(JOB, api, config["manifests"], config["objects"], task, wait_s)
+    return manifest_files.converge(JOB, _api(), __salt__["k8s_config.load"](), task, wait_s)
 
 
 def dns_survey(server: DnsServer, leaving: list[str]) -> DnsSurvey:

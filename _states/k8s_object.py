@@ -67,7 +67,7 @@ def files_applied(name: str, api: Instance) -> Outcome:
     config = pillar.valid(JOB)
     task: outcome.Task = "compare" if JOB.test else "apply"
     try:
-        reports = manifests.converge(JOB, api, config["manifests"], config["objects"], task, None)
+        reports = manifests.converge(JOB, api, config, task, None)
     except (CommandExecutionError, OSError) as exc:
         return _failure(", ".join(config["manifests"]), exc)
     errors = [line for report in reports.values() for line in outcome.errors(report)]

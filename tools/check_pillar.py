@@ -263,9 +263,8 @@ def _check_manifests(cfg: Config, pillar: Mapping[str, Any], served: Sequence[Pa
             )
         elif not str(text).lstrip().startswith(ENCRYPTED):
             contents[name] = text
-    findings.errors += documents.read_all({name: cfg["manifests"][name] for name in contents}, contents, cfg["objects"])[
-        1
-    ].values()
+    entries = {name: cfg["manifests"][name] for name in contents}
+    findings.errors += documents.read_all(entries, contents, documents.reserved(cfg))[1].values()
 
 
 def _absent_keys(cfg: Config, pillar: Mapping[str, Any]) -> Iterator[str]:

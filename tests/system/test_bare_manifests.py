@@ -69,7 +69,7 @@ def exists(cluster, *what):
 def cluster(bare_shared):
     lab = bare_shared.lab
     lab.boot_with_mirror(workers=2)
-    worker.declare(lab, flannel=False, coredns=False)
+    worker.declare(lab, flannel=False, coredns=True)
     lab.nodes[2].kill()
     yield variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, {"objects": FILES}, controllers=1)
     lab.pillar(None)
@@ -84,13 +84,14 @@ def test_broken_file_is_refused_before_anything_is_installed(cluster):
     assert cluster.nodes[0].exec(["systemctl", "is-active", "kube-apiserver"], check=False).returncode
 
 
-def test_one_deploy_ends_with_ready_nodes_and_the_resource_of_an_operator(cluster):
+def test_one_deploy_ends_with_ready_nodes_dns_and_the_resource_of_an_operator(cluster):
     serve(cluster, "network", "\ufeff" + NETWORK.replace("\n", "\r\n"))
     serve(cluster, "operator", OPERATOR)
     output = run(cluster, "deploy")
     assert "NotReady" not in output and "Let pods onto worker-1, worker-2" in output
     cluster.kubectl("wait", "--for=condition=Ready", "--timeout=0", "nodes", "--all")
     assert exists(cluster, "widget/first")
+    cluster.kubectl("-n", "kube-system", "wait", "--for=condition=Available", "--timeout=0", "deployment/coredns")
     cluster.service = webhook.serve(cluster.kubectl)[0]
     assert_runs_a_pod(cluster, "worker-2")
     assert "Nothing to do." in run(cluster, "deploy")

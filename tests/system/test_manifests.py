@@ -102,7 +102,11 @@ class Site:
         if text is not None:
             self.path.write_text(text)
         self.entry |= entry
-        return self.minion.run(manifests.converge, API, {self.name: self.entry}, {}, task, wait_s)[self.name]
+        return self.minion.run(manifests.converge, API, self.config, task, wait_s)[self.name]
+
+    @property
+    def config(self):
+        return {"manifests": {self.name: self.entry}, "objects": {}, "coredns": {"managed": False}}
 
     def url(self, resource, root="/api/v1"):
         return f"{root}/namespaces/{self.name}/{resource}"
@@ -286,7 +290,7 @@ def test_silent_api_server_is_an_error_so_that_another_controller_is_asked(site,
 
 def test_state_reports_the_same_changes_in_test_mode_and_none_in_a_second_run(site):
     site.path.write_text(CONFIG.format("a", "{}"))
-    site.minion.fake(pillar.valid, return_value={"manifests": {site.name: site.entry}, "objects": {}})
+    site.minion.fake(pillar.valid, return_value=site.config)
     preview, real, second = (site.minion.state("k8s_object.files_applied", "a", test, api=API) for test in (True, False, False))
     assert (preview.result, real.result, second.result) == (None, True, True)
     assert preview.changes == real.changes == {site.name: f"+ Namespace {site.name}\n+ ConfigMap a"} and not second.changes

@@ -8,7 +8,7 @@ done and which Jobs have run. It also reveals a field that the file has dropped,
 import pathlib
 import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import salt.utils.data
@@ -17,7 +17,7 @@ from k8s_core.machine.clients.apiserver import NO_ANSWER, TOO_MANY, ApiError, Cl
 from k8s_core.machine.cluster import objects
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
-from k8s_core.model.config.sections import ManifestFile
+from k8s_core.model.config.sections import ManifestFile, Shared
 from k8s_core.model.config.types import Instance
 from k8s_core.model.objects import documents, outcome
 from k8s_core.model.objects.documents import Manifest, Stage
@@ -48,26 +48,20 @@ class _File:
         return self.entry.get("apply") == "once"
 
 
-def converge(
-    job: Job,
-    api: Instance,
-    declared: Mapping[str, ManifestFile],
-    inline: Mapping[str, Object],
-    task: Task,
-    wait_s: float | None = 0,
-) -> dict[str, FileReport]:
+def converge(job: Job, api: Instance, config: Shared, task: Task, wait_s: float | None = 0) -> dict[str, FileReport]:
     """
     Do a task with all files, and return the report of each. Raises FormulaError if the API server does not respond.
 
     Objects that may be accepted later are tried again for ``wait_s``; with None, for the timeouts of their files.
-    ``inline`` has the other entries of ``objects``, which no file may contradict.
     """
     with Client(api, tries=3) as client:
-        files = {name: _File(entry, {} if task == "read" else _record(client, name)) for name, entry in declared.items()}
+        files = {
+            name: _File(entry, {} if task == "read" else _record(client, name)) for name, entry in config["manifests"].items()
+        }
         # The file of a finished ``once`` is not even read, so it may be gone, or have moved on with Argo CD's repository.
         entries = {name: file.entry for name, file in files.items() if not (file.is_once and file.stored.get("finished"))}
         contents = {name: _content(job, entry) for name, entry in entries.items()}
-        manifests, faults = documents.read_all(entries, contents, inline)
+        manifests, faults = documents.read_all(entries, contents, documents.reserved(config))
         for name, fault in faults.items():
             files[name].report["fault"] = fault
         for manifest in (own for own in manifests if task == "read" and own.installs_network):

@@ -13,7 +13,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model.config.node_schema import CNI_LISTS
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.config.sections import ManifestFile
+from k8s_core.model.config.sections import ManifestFile, Shared
 from k8s_core.model.formats import go_yaml
 
 CRD, HOOK = "CustomResourceDefinition", "helm.sh/hook"
@@ -188,14 +188,27 @@ def _declared(body: Any, place: str) -> dict[str, Any]:
     return {key: value for key, value in body.items() if key != "status"} | {"metadata": metadata}
 
 
-def conflicts(manifests: Iterable[Manifest], inline: Mapping[str, dict[str, Any]]) -> dict[str, str]:
+def reserved(cfg: Shared) -> list[Manifest]:
+    """Return the objects that other keys of the pillar maintain. The ``entry`` of each is that key."""
+    own = [("apps/v1", "Deployment", "coredns"), ("v1", "Service", "kube-dns")] if cfg["coredns"]["managed"] else []
+    bodies = [
+        {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "kube-system"}}
+        for version, kind, name in own
+    ]
+    return [
+        *(Manifest(f"objects:{name}", "", body) for name, body in cfg["objects"].items()),
+        *(Manifest("coredns:managed", "", body) for body in bodies),
+    ]
+
+
+def conflicts(manifests: Iterable[Manifest], others: Iterable[Manifest]) -> dict[str, str]:
     """Return an error for each file that declares an object of another entry differently, as each would undo the other."""
-    known = {own.identity: own for own in (Manifest(name, "", body) for name, body in inline.items())}
+    known = {own.identity: own for own in others}
     errors: dict[str, str] = {}
     for manifest in (own for own in manifests if own.place):
         first = known.setdefault(manifest.identity, manifest)
         if first.body != manifest.body:
-            other = f"objects:{first.entry}" + (f", {first.place}" if first.place else "")
+            other = f"objects:{first.entry}, {first.place}" if first.place else first.entry
             errors.setdefault(
                 manifest.entry, f"{manifest.place}: {manifest.label} is also in {other}, with other content. Keep one."
             )
@@ -203,7 +216,7 @@ def conflicts(manifests: Iterable[Manifest], inline: Mapping[str, dict[str, Any]
 
 
 def read_all(
-    entries: Mapping[str, ManifestFile], contents: Mapping[str, object], inline: Mapping[str, dict[str, Any]]
+    entries: Mapping[str, ManifestFile], contents: Mapping[str, object], others: Iterable[Manifest]
 ) -> tuple[list[Manifest], dict[str, str]]:
     """Return the objects of all sound files in order, and the error of each other file. A missing file's content is None."""
     manifests, errors = list[Manifest](), dict[str, str]()
@@ -215,6 +228,6 @@ def read_all(
             manifests += read(name, entry, contents[name])
         except FormulaError as exc:
             errors[name] = str(exc)
-    errors |= {name: f"{subject(name, entries[name])}, {error}" for name, error in conflicts(manifests, inline).items()}
+    errors |= {name: f"{subject(name, entries[name])}, {error}" for name, error in conflicts(manifests, others).items()}
     # A Namespace that a file declares comes before the same one that an entry only names.
     return sorted((own for own in manifests if own.entry not in errors), key=lambda own: (own.stage, not own.place)), errors

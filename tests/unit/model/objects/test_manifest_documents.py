@@ -17,9 +17,9 @@ def hook(occasion, **arguments):
     return text(annotations={"helm.sh/hook": occasion}, **arguments)
 
 
-def read(content, inline=None, **others):
-    contents = {"a": content, **others}
-    return documents.read_all(dict.fromkeys(contents, ENTRY), contents, inline or {})
+def read(content, inline=None, has_dns=False, **others):
+    contents, config = {"a": content, **others}, {"objects": inline or {}, "coredns": {"managed": has_dns}}
+    return documents.read_all(dict.fromkeys(contents, ENTRY), contents, documents.reserved(config))
 
 
 def bodies(content):
@@ -104,6 +104,11 @@ def test_fault_names_file_and_place_and_leaves_the_other_files_usable(content, e
 def test_daemon_set_that_writes_the_cni_list_is_a_pod_network(volumes, is_network):
     (manifest,), _ = read(text("DaemonSet", version="apps/v1", rest=f"spec: {{template: {{spec: {{volumes: {volumes}}}}}}}"))
     assert manifest.installs_network is is_network
+
+
+def test_file_may_bring_its_own_dns_server_only_if_the_pillar_has_none():
+    service = text("Service", "kube-dns", namespace="kube-system", rest="spec: {}")
+    assert read(service)[1] == {} and "kube-dns is also in coredns:managed," in read(service, has_dns=True)[1]["a"]
 
 
 def test_two_entries_may_share_an_object_but_not_contradict_each_other():
