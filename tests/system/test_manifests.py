@@ -258,6 +258,9 @@ def test_file_from_the_pillar_shows_no_value_and_gets_no_warning(site):
         site.minion.reset({"site": {"login": SECRET.format(f"a: {word}") + CONFIG.format("a", f"{{a: {word}}}")}})
         report = site.run()
     assert [*report["changed"].values()] == [[outcome.HIDDEN]] * 2 and not report["warnings"]
+    site.minion.reset({"site": {"login": CONFIG.format("a", "{a: [hunter3]}")}})
+    (reason,) = site.run()["refused"]
+    assert "hunter" not in reason
 
 
 def test_namespace_of_the_entry_keeps_the_labels_of_an_inline_object(site):

@@ -31,7 +31,7 @@ ESTABLISHED_S, RETRY_S = 30, 2
 PASSING = (404, 409, TOO_MANY, 502, 503, 504)  # 404: a kind or a namespace that an operator's pod may yet create
 WEBHOOK_DOWN = re.compile(r"failed calling webhook|conversion webhook for")
 REGISTERED = "kube-aggregator.kubernetes.io/automanaged"
-MAX_REASON = 400
+NO_KIND, MAX_REASON = "the cluster has no kind", 400
 
 
 @dataclass
@@ -46,6 +46,10 @@ class _File:
     @property
     def is_once(self) -> bool:
         return self.entry.get("apply") == "once"
+
+    def hides(self, manifest: Manifest) -> bool:
+        """Tell whether no value of an object may be shown."""
+        return manifest.is_secret or "pillar" in self.entry
 
 
 def converge(job: Job, api: Instance, config: Shared, task: Task, wait_s: float | None = 0) -> dict[str, FileReport]:
@@ -136,7 +140,7 @@ class _Attempt:
         except ApiError as exc:
             if exc.status == NO_ANSWER:
                 raise
-            self._fail(manifest, _reason(manifest, exc), self._may_pass(manifest, exc))
+            self._fail(manifest, _reason(manifest, exc, file.hides(manifest)), self._may_pass(manifest, exc))
             return False
         if not self.is_preview:
             file.digests[manifest.identity] = manifest.digest
@@ -173,7 +177,7 @@ class _Attempt:
             report["networks"] += [manifest.label] if manifest.installs_network else []
         elif not result:
             report["changed"][manifest.label] = ["(how is not known yet)"]
-        elif lines := outcome.differences(present, result, manifest.is_secret or "pillar" in file.entry):
+        elif lines := outcome.differences(present, result, file.hides(manifest)):
             report["changed"][manifest.label] = lines if len(report["changed"]) < outcome.MAX_OBJECTS else []
         else:
             return
@@ -193,7 +197,7 @@ class _Attempt:
         if not (kind := self._kinds[version].get(manifest.kind)):
             hint = messages.hint(manifest.kind, self._kinds[version])
             status = 400 if self._is_built_in(manifest.group) else 404
-            raise ApiError(version, status, f"the cluster has no kind {manifest.kind} in {version}{hint}")
+            raise ApiError(version, status, f"{NO_KIND} {manifest.kind} in {version}{hint}")
         metadata = {key: value for key, value in manifest.body["metadata"].items() if key != "namespace"}
         document = manifest.body | {"metadata": metadata | ({"namespace": manifest.namespace} if kind["namespaced"] else {})}
         return objects.path_of(document, kind), objects.declared(document)
@@ -248,17 +252,17 @@ class _Attempt:
             if exc.status == NO_ANSWER:
                 raise
             own = Manifest(name, "its record", record)
-            self._fail(own, _reason(own, exc), self._may_pass(own, exc))
+            self._fail(own, _reason(own, exc, is_secret=False), self._may_pass(own, exc))
         else:
             file.stored = data
 
 
-def _reason(manifest: Manifest, error: ApiError) -> str:
+def _reason(manifest: Manifest, error: ApiError, is_secret: bool) -> str:
     """Return why the API server has not accepted an object. Its message may quote the object."""
     if manifest.runs_once and "field is immutable" in error.reason:
         delete = f"kubectl -n {manifest.namespace} delete {manifest.kind.lower()} {manifest.name}"
         return f"it exists with other content, which cannot be changed. To run the new one, delete it first: `{delete}`"
-    if manifest.is_secret and error.status != 404 and not WEBHOOK_DOWN.search(error.reason):
-        return f"the API server refuses it with status {error.status}. The reason could quote the Secret, so it is not shown."
+    if is_secret and not (error.status == 404 or error.reason.startswith(NO_KIND) or WEBHOOK_DOWN.search(error.reason)):
+        return f"refused with status {error.status}. The reason may quote a secret; `kubectl apply --dry-run=server` shows it."
     reason = " ".join(masking.redact(error.reason, ()).split())
     return reason if len(reason) <= MAX_REASON else f"{reason[: MAX_REASON // 2]}…{reason[-MAX_REASON // 2 :]}"

@@ -65,7 +65,7 @@ def load_all(content: str | bytes) -> Iterator[tuple[int, Any]]:
                 first = next(events)
                 value = _DocumentReader(events).value(first, 0)
                 next(events)  # the document's end, which an error may precede
-                yield first.start_mark.line + 1, value
+                yield getattr(first.start_mark, "line", 0) + 1, value
                 number += value is not None
     except yaml.MarkedYAMLError as exc:
         line = getattr(exc.problem_mark, "line", 0) + 1
