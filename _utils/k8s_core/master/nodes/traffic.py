@@ -41,7 +41,7 @@ def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[
     addresses = placeholders.values(run.config, None)
     partners = {name: helping or [other for other in tested if other != name] for name in tested} | dict.fromkeys(helping, tested)
     orders = {run.nodes[name].minion: _order(name, others, pods, addresses["service_ip"]) for name, others in partners.items()}
-    responses = jobs.call(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, "send", orders)
+    responses = jobs.call(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, "send", orders, activity="send packets")
     trips = {name: cast(list[Trip], own) for name, own in responses.items() if node_reports.has_type(own, list[Trip])}
     results = collections.defaultdict(dict, traffic.results(trips))
     unchanged = [node for node in witnesses if not node.notes["trial"]]
