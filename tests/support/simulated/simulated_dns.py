@@ -17,7 +17,7 @@ from k8s_core.model.nodes.dns_change import DEPLOYMENT
 from k8s_core.model.nodes.traffic import NO_SUCH_NAME
 
 GOOD, DEAD, NEGATIVE = "10.8.0.53", "10.8.0.54", "10.8.0.55"  # forwarders. The last knows no name
-SERVICE = f"service/{dns_objects.SERVICE}"
+SERVICE = "service/kube-dns"
 
 
 def tag(pod):
@@ -33,6 +33,7 @@ class DnsApi:
     test_pod: dict | None = None
     applied: list = field(default_factory=list)
     has_served: list = field(default_factory=list)  # each template that got queries
+    reaches_service: bool = True  # from the nodes
     dead: set = field(default_factory=lambda: {DEAD})
 
     def __enter__(self):
@@ -80,6 +81,8 @@ class DnsApi:
         return self.find(path)
 
     def items(self, path, selector="", **_):
+        if not selector:
+            return [own for own in self.objects.values() if path.endswith(f"/{own['kind'].lower()}s")]
         services = [own for own in self.objects.values() if own["kind"] == "Service"]
         return [own for own in services if selector == f"spec.clusterIP={own['spec']['clusterIP']}"]
 
@@ -89,7 +92,7 @@ class DnsApi:
         return [self._pod(number, own) for number, own in enumerate(filter(None, [*templates, self.test_pod]))]
 
     def _pod(self, number, template):
-        metadata = {**template["metadata"], "name": f"coredns-{number}", "namespace": dns_objects.NAMESPACE}
+        metadata = {**template["metadata"], "name": f"coredns-{number}", "namespace": "kube-system"}
         starts = tag(template) != "missing" and (tag(template) != "stuck" or template is self.test_pod)
         state = {"running": {}} if starts else {"waiting": {"reason": "ImagePullBackOff", "message": "not found"}}
         status = {"podIP": f"10.200.1.{number}", "containerStatuses": [{"ready": starts, "state": state}]}
@@ -99,14 +102,14 @@ class DnsApi:
     def error(self, server, name):
         """Return what a lookup finds."""
         pods = [pod for pod in self.pods() if pod["status"]["podIP"] == server]
-        if self.serving and server == self.objects.get(SERVICE, {}).get("spec", {}).get("clusterIP"):
+        if self.serving and self.reaches_service and server == self.objects.get(SERVICE, {}).get("spec", {}).get("clusterIP"):
             pods = self.pods()
         if not pods:
             return f"{server} does not respond"
         corefile = pods[0]["metadata"]["annotations"][dns_objects.COREFILE]
         blocks = dict(re.findall(r"^(\S+):53 \{\n(.*?)^\}", corefile, re.M | re.S))
         block = blocks[max((zone for zone in blocks if f".{name}".endswith(f".{zone}")), key=len, default=".")]
-        if f" {name}\n" in block or f"kubernetes {name.removeprefix('kubernetes.default.svc.')} " in block:
+        if f" {name}\n" in block or re.search(rf"kubernetes( {name.removeprefix('kubernetes.default.svc.')} |\n)", block):
             return ""
         forwarders = {*re.search(r"forward \. ([^{\n]*)", block)[1].split()} - self.dead
         if not forwarders or (tag(pods[0]) == "deaf" and not drain.is_test_pod(pods[0])):

@@ -3,18 +3,19 @@
 import json
 import shlex
 import urllib.parse
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 
 from k8s_core.errors import suppress
 from k8s_core.machine.clients.apiserver import ApiError, Client, Object
 from k8s_core.machine.cluster import nodes, objects
 from k8s_core.machine.cluster.nodes import TRIES
+from k8s_core.model.config.derive.coredns import NAME, NAMESPACE, SERVICE
 from k8s_core.model.config.node_schema import DnsServer
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import dns_change, dns_objects, drain
 from k8s_core.model.nodes.dns_change import DnsNotes, DnsPod, DnsProgress, DnsSurvey
-from k8s_core.model.nodes.dns_objects import MANAGED_BY, NAME, NAMESPACE, SERVICE, title
+from k8s_core.model.nodes.dns_objects import MANAGED_BY, title
 from k8s_core.system import waiting
 
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
@@ -31,15 +32,20 @@ def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSur
         documents.append(dns_objects.deployment(dns_objects.template(server), replicas))
         present = {title(document): found for document in documents if (found := client.find(_path(document)))}
         foreign = {name: found for name, found in present.items() if _manager(found) != FORMULA}
+        foreign |= {title(rival): rival for rival in _rivals(client)}
+        occupant = ""
         for service in client.items("/api/v1/services", f"spec.clusterIP={server['address']}"):
             namespace, name = service["metadata"]["namespace"], service["metadata"]["name"]
-            if (namespace, name) != (NAMESPACE, SERVICE):
+            if all(port["port"] != 53 for port in service["spec"].get("ports", ())) and name != SERVICE:
+                occupant = f"{namespace}/{name}"
+            elif (namespace, name) != (NAMESPACE, SERVICE):
                 foreign[f"{namespace} service/{name}"] = service
         state = _progress(client, live)
     compared = [document for document in documents if title(document) in present and not foreign]
     template, spec = live["spec"]["template"] if live else {}, present.get(f"service/{SERVICE}", {}).get("spec", {})
     return {
         "foreign": [*foreign],
+        "occupant": occupant,
         "release": next(filter(None, map(_release, foreign.values())), ""),
         "selector": spec.get("selector", {}),
         "address": spec.get("clusterIP", ""),
@@ -97,6 +103,15 @@ def _path(document: Object) -> str:
     version, metadata = document["apiVersion"], document["metadata"]
     scope = f"namespaces/{NAMESPACE}/" if "namespace" in metadata else ""
     return f"/{'apis' if '/' in version else 'api'}/{version}/{scope}{document['kind'].lower()}s/{metadata['name']}"
+
+
+def _rivals(client: Client) -> Iterator[Object]:
+    """Yield the other workloads whose pods the Service would select."""
+    for kind in ("Deployment", "DaemonSet"):
+        for item in client.items(f"/apis/apps/v1/namespaces/{NAMESPACE}/{kind.lower()}s"):
+            is_selected = dns_objects.SELECTOR.items() <= item["spec"]["template"]["metadata"].get("labels", {}).items()
+            if is_selected and (kind, item["metadata"]["name"]) != ("Deployment", NAME):
+                yield item | {"kind": kind}
 
 
 def _manager(document: Object) -> str:

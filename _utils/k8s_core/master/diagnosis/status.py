@@ -167,7 +167,7 @@ class ShowStatus(Step):
         manages_dns = run.config["coredns"]["managed"]
         kubelets = node_findings.overview(run.nodes, servers)
         of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
-        of_nodes += [("master", finding) for finding in (node_findings.of_dns(dns, manages_dns) if dns else ())]
+        of_nodes += [("master", finding) for finding in (node_findings.of_dns(run.nodes, dns, manages_dns) if dns else ())]
         if kubelets is None and not problems and run.nodes.nodes:
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
         elif kubelets and not (problems or of_nodes):

@@ -100,7 +100,7 @@ def verdict(run: Run) -> Iterator[Step]:
 
 
 def _refusal(run: Run, server: DnsServer, survey: DnsSurvey) -> str:
-    return dns_change.refusal(server, survey, run.config["coredns"]["zones"], command(run.request, "deploy"))
+    return dns_change.refusal(run.config, server, survey, command(run.request, "deploy"))
 
 
 def _steps(run: Run, is_last: bool) -> Iterator[Step]:
@@ -122,9 +122,10 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
     # In a dry run, the nodes have not got the changes that may let them run it.
     obstacle = "" if run.test and any(result.rows for result in run.results) else _obstacle(run, survey)
     is_undone = (run.request.scheduled or work.is_tried) and survey["notes"].get("undone") == dns_change.digest(server)
-    if not (work.is_tried and lines and (obstacle or is_undone)):
+    is_due = bool(lines) and not (obstacle or is_undone)
+    if is_due or not work.is_tried:
         work.set_failure(run, "")
-    if lines and not (obstacle or is_undone):
+    if is_due:
         yield UpdateDns(TITLE, work, survey)
         work.is_tried, work.survey, work.position = True, None, len(run.results)
         return
@@ -148,8 +149,7 @@ def _senders(run: Run, survey: DnsSurvey) -> list[Node]:
 
 
 def _obstacle(run: Run, survey: DnsSurvey) -> str:
-    unchecked = "no declared node works and responds, so nothing could check that names resolve"
-    return survey["places"]["obstacle"] or ("" if _senders(run, survey) else unchecked)
+    return survey["places"]["obstacle"] or ("" if _senders(run, survey) else dns_change.NO_SENDER)
 
 
 def _trouble(progress: DnsProgress) -> str:
@@ -184,14 +184,16 @@ class UpdateDns(Step):
         changes, verb = {"coredns": "\n".join(lines)}, "updated" if self.survey["template"] else "installed"
         if run.test:
             return Result("\n".join([*lines, f"CoreDNS would be {verb}."]), Outcome.PLANNED, changes)
-        change = _Change(run, self.work.server, self.survey)
+        change, next_command = _Change(run, self.work.server, self.survey), f"  Next: {command(run.request, 'deploy')}"
         try:
             change.perform()
         except Stopped:
+            if "expected" in change.notes:
+                run.warnings.append(f"The change of CoreDNS goes on unchecked. A deploy checks it, or undoes it.\n{next_command}")
             raise
         except FormulaError as exc:
             advice = f"Correct {KEY}, or what the error names. If one node is at fault, cordon it. {change.advice}".rstrip()
-            lines = [f"{str(exc).rstrip('.')}.", change.undo(), advice, f"  Next: {command(run.request, 'deploy')}"]
+            lines = [f"{str(exc).rstrip('.')}.", change.undo(), advice, next_command]
             self.work.set_failure(run, "\n".join(lines))
             return Result("failed, for the reason at the end of this run")
         return Result(f"CoreDNS is {verb}.", changes=changes)
@@ -203,9 +205,10 @@ class _Change:
     def __init__(self, run: Run, server: DnsServer, survey: DnsSurvey) -> None:
         self.run, self.server, self.survey = run, server, survey
         self.template, self.timeout_s = dns_objects.template(server), run.config["worker"]["ready_timeout_s"]
-        self.questions = dns_change.questions(run.config, server)
+        self.domain = dns_change.served_domain(server, survey)
+        self.questions = dns_change.questions(run.config, [server["domain"], self.domain])
         self.notes: DnsNotes = {**survey["notes"]}  # as the Deployment has them
-        self.advice = ""
+        self.service, self.advice = [server["address"]], ""  # the former is empty if the nodes cannot ask it
 
     def perform(self) -> None:
         server, survey = self.server, self.survey
@@ -223,7 +226,7 @@ class _Change:
         self.notes = {"replicas": survey["replicas"], **self.notes, "expected": expected}
         self._apply(dns_objects.deployment(self.template, server["replicas"], self.notes))
         pods = self._await_pods("The new pods of CoreDNS do not become ready")
-        results = self._prove([*pods.values()][:SAMPLE], expected, server["address"])
+        results = self._prove([*pods.values()][:SAMPLE], expected, *self.service)
         if errors := [*dns_change.losses(expected, results)]:
             raise self._loss("With the new pods of CoreDNS", errors)
         self._apply(dns_objects.deployment(self.template, server["replicas"], {"good": self.template}))
@@ -243,9 +246,10 @@ class _Change:
         notes: DnsNotes = {"good": self.notes["good"], "undone": dns_change.digest(self.server)}
         try:
             self._apply(dns_objects.deployment(notes["good"], replicas, notes))
-            self._await_pods("the former pods do not become ready")
-            expected = {dns_change.own_name(self.server): self.notes["expected"].get(dns_change.own_name(self.server), 0)}
-            errors = [*dns_change.losses(expected, self._prove([], expected, self.server["address"]))]
+            pods = self._await_pods("the former pods do not become ready")
+            name = dns_change.own_name(self.domain)
+            expected = {name: self.notes["expected"].get(name, 0)}
+            errors = [*dns_change.losses(expected, self._prove([*pods.values()][:SAMPLE], expected, *self.service))]
         except FormulaError as exc:
             return f"Undoing the change has not finished: {str(exc).rstrip('.') or 'the run was stopped'}."
         return f"The change was undone, but still {errors[0]}." if errors else "The change was undone."
@@ -257,8 +261,11 @@ class _Change:
         if "dns" in self.run.config["rollout"]["ignore"]:
             return {}
         pods = [pod for pod in self.survey["progress"]["pods"].values() if not pod["error"]][:SAMPLE]
-        before = self._look_up([self.server["address"]], pods) if pods and self.survey["address"] else {}
-        return dns_change.expectations(self.server, self.survey, self.questions, before)
+        addresses = [self.server["address"]] if self.survey["address"] else []
+        before = self._look_up(pods, *addresses) if pods else {}
+        answers, asks_service = dns_change.expectations(self.server, self.survey, self.questions, before)
+        self.service = [self.server["address"]] if asks_service else []
+        return answers
 
     def _test(self, expected: dict[str, int]) -> dict[str, int]:
         """Try the change in a test pod, and return what the later pods must resolve."""
@@ -292,22 +299,22 @@ class _Change:
         raise FormulaError(f"{failure} within {self.timeout_s:g} s: {_trouble(progress)}")
 
     def _prove(self, pods: Sequence[DnsPod], expected: Mapping[str, int], *addresses: str) -> dict[str, Lookup]:
-        """Ask these pods and addresses until they lose no name, or the time is over. Returns the last results."""
+        """Ask these pods and addresses until they lose no name. A request to stop ends that, but hides no loss."""
         for _ in self.run.deadline(NAMES_S).attempts(1):
-            results = self._look_up([*addresses, *(pod["address"] for pod in pods)], pods)
+            results = dns_change.worst(self._look_up(pods, *addresses).values())
             if not any(dns_change.losses(expected, results)):
-                return results
-        self.run.stop_if_requested()
+                break
         return results
 
-    def _look_up(self, servers: Sequence[str], pods: Sequence[DnsPod]) -> dict[str, Lookup]:
-        """Return by name the worst result among the servers. The nodes of ``pods`` ask, as no NetworkPolicy stops those."""
+    def _look_up(self, pods: Sequence[DnsPod], *addresses: str) -> dict[str, dict[str, Lookup]]:
+        """Return the results by address and name. The nodes of ``pods`` ask, as no NetworkPolicy stops those."""
+        servers = [*addresses, *(pod["address"] for pod in pods)]
         hosts = {pod["node"] for pod in pods}
         senders = sorted(_senders(self.run, self.survey), key=lambda node: node.name not in hosts)[:SAMPLE]
-        responses = jobs.call(self.run, senders, jobs.QUESTION_S, "resolve", [*servers], [*self.questions])
+        responses = jobs.call(self.run, senders, jobs.QUESTION_S, "resolve", servers, [*self.questions])
         if not (tables := [response for response in responses.values() if isinstance(response, dict)]):
             raise FormulaError(f"No node has looked the names up. {senders[0].name}: {error_of(responses[senders[0].name])}")
-        return {name: min(dns_change.best(tables, server, name) for server in servers) for name in self.questions}
+        return {server: {name: dns_change.best(tables, server, name) for name in self.questions} for server in servers}
 
     def _loss(self, place: str, errors: Sequence[str]) -> FormulaError:
         self.advice = override(self.run, "dns")

@@ -63,21 +63,22 @@ def unprobed(inventory: Inventory) -> list[str]:
     ]
 
 
-def of_dns(dns: Dns, is_managed: bool = False) -> Iterator[Finding]:
-    """Yield a finding if the cluster has a DNS Service, and no pod behind it is ready."""
-    if dns["name"] and not dns["ready"]:
+def of_dns(inventory: Inventory, dns: Dns, is_managed: bool) -> Iterator[Finding]:
+    """Yield a finding if no pod behind the DNS Service is ready, or if the Service of a declared CoreDNS is missing."""
+    cure = f"{causes.RUN}deploy" if is_managed else ""  # it restores the objects, or says why the pods do not serve
+    if is_managed and not dns["name"] and any(node.is_ready for node in inventory):
+        yield Finding(Cause.DNS, f"No Service has the address {dns['address']}.", command=cure)
+    elif dns["name"] and not dns["ready"]:
         subject = f"pods -l {dns['selector']}" if dns["selector"] else f"service {dns['name']}"
         detail = f"The Service {dns['namespace']}/{dns['name']} at {dns['address']} has no ready endpoint."
-        cure = f"{causes.RUN}deploy" if is_managed else ""  # it restores the objects, or says why the pods do not serve
         yield Finding(Cause.DNS, detail, f"{subject} -n {dns['namespace']}", command=cure)
 
 
 def notes(inventory: Inventory, dns: Dns | None, manages_dns: bool = False) -> Iterator[str]:
     """Yield what the operator should know about the nodes, although it is no problem."""
     declared = [(node.name, node.target, node.machine) for node in inventory if node.target and node.machine]
-    if dns and not dns["name"] and any(node.is_ready for node in inventory):
-        setting = "" if manages_dns else f"set {coredns.KEY}:managed (docs/dns.md), and "
-        advice = f"To install CoreDNS, {setting}run `salt-run k8s_rollout.deploy`."
+    if dns and not (dns["name"] or manages_dns) and any(node.is_ready for node in inventory):
+        advice = f"To install CoreDNS, set {coredns.KEY}:managed (docs/dns.md), and run `salt-run k8s_rollout.deploy`."
         yield f"No Service has the address {dns['address']}, so pods resolve no names. {advice}"
     if names := [name for name, target, machine in declared if target.runtime_version(machine).startswith("1.")]:
         yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."

@@ -8,23 +8,25 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypedDict
 
-from k8s_core.model.config.derive.coredns import KEY
+from k8s_core.model.config.derive import workers
+from k8s_core.model.config.derive.coredns import KEY, NAME, NAMESPACE, SERVICE
 from k8s_core.model.config.grammar.dns_values import canonical
 from k8s_core.model.config.node_schema import DnsServer, taint_object
 from k8s_core.model.config.schema import FORMULA, PILLAR
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.nodes import dns_objects, drain, node_gate, node_health, node_reports
-from k8s_core.model.nodes.dns_objects import COREFILE, DOMAIN, MANAGED_BY, NAME, NAMESPACE, SERVICE, Object
+from k8s_core.model.nodes.dns_objects import COREFILE, DOMAIN, MANAGED_BY, Object
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.nodes.traffic import MAX_ERROR, NO_SUCH_NAME
-from k8s_core.model.util import messages
+from k8s_core.model.util import messages, net
 
 DEPLOYMENT, BUDGET = f"deployment/{NAME}", f"poddisruptionbudget/{NAME}"
 KUBECTL = f"kubectl -n {NAMESPACE}"
 OUTSIDE = "example.com"  # IANA keeps it resolvable. Where it does not resolve, a forwarder still shows that it responds
 FIRST_REPLICAS = 2
 MOST_NAMES = 3  # of a zone's hosts, and of nodes in a message
+NO_SENDER = f"no node of {PILLAR}:workers works and responds, so nothing could check that names resolve"
 HOPELESS = ("ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName", "CreateContainerConfigError")
 
 
@@ -75,6 +77,7 @@ class DnsSurvey(TypedDict):
     """Compares the cluster's DNS with the declared one."""
 
     foreign: list[str]  # the objects in the way, as kubectl names them. One of another namespace has that before a space
+    occupant: str  # NAMESPACE/NAME of a Service that has the declared address, and is no DNS server
     release: str  # NAME -n NAMESPACE, if Helm has installed one of them
     selector: dict[str, str]  # of the Service kube-dns
     address: str  # likewise; "" if there is none
@@ -90,6 +93,11 @@ class DnsSurvey(TypedDict):
 class Lookup(NamedTuple):
     answer: Answer
     error: str
+
+
+class DnsExpectations(NamedTuple):
+    answers: dict[str, int]  # the least ``Answer`` for each name
+    asks_service: bool  # False if the nodes did not reach the Service before, so that only the pods can be asked
 
 
 def summarize(pod: drain.Pod) -> DnsPod:
@@ -135,18 +143,25 @@ def places(nodes: Mapping[str, NodeObject], leaving: Collection[str]) -> DnsPlac
     return {"count": len(allowed), "working": working, "obstacle": obstacle}
 
 
-def refusal(server: DnsServer, survey: DnsSurvey, zones: Collection[str], deploy: str) -> str:
+def refusal(cfg: Shared, server: DnsServer, survey: DnsSurvey, deploy: str) -> str:
     """Return why a deploy must not begin, with the steps that lead on; "" if it may."""
+    key, former = f"{PILLAR}:cluster:dns_ip", served_domain(server, survey)
+    if survey["occupant"]:
+        return f"{key}: {server['address']} belongs to the Service {survey['occupant']}. Write a free address.\n  Next: {deploy}"
     if survey["foreign"]:
-        return _beside_another(server, survey, deploy)
+        return _beside_another(server, survey, _why_not_replaceable(cfg, server, survey), deploy)
     if survey["address"] not in ("", server["address"]):
-        return (
-            f"{PILLAR}:cluster:dns_ip: is {server['address']}, but the Service {NAMESPACE}/{SERVICE} has {survey['address']}, "
-            "which running pods ask for names. Write that address. Or move the Service, and afterwards restart all pods, which "
-            f"resolve no names until then.\n  Next: {KUBECTL} delete service/{SERVICE} && {deploy}"
+        text = (
+            f"{key}: is {server['address']}, but the Service {NAMESPACE}/{SERVICE} has {survey['address']}, which running pods "
+            "ask for names. Write that address."
         )
-    former = survey["notes"].get("good", {}).get("metadata", {}).get("annotations", {}).get(DOMAIN, server["domain"])
-    if former != server["domain"] and former not in map(canonical, zones):
+        if reason := _why_not_replaceable(cfg, server, survey):
+            return f"{text} The Service cannot be moved, as {reason}.\n  Next: {deploy}"
+        return (
+            f"{text} Or move the Service, and afterwards restart all pods, which resolve no names until then.\n"
+            f"  Next: {KUBECTL} delete service/{SERVICE} && {deploy}"
+        )
+    if former != server["domain"] and former not in map(canonical, cfg["coredns"]["zones"]):
         return (
             f"{PILLAR}:cluster:domain: is {server['domain']}, but running pods look for Services in {former}. Until all pods "
             f"have been restarted, keep that domain as a zone: add `{former}: {{text: kubernetes}}` to {KEY}:zones.\n"
@@ -155,27 +170,45 @@ def refusal(server: DnsServer, survey: DnsSurvey, zones: Collection[str], deploy
     return ""
 
 
-def _beside_another(server: DnsServer, survey: DnsSurvey, deploy: str) -> str:
+def _why_not_replaceable(cfg: Shared, server: DnsServer, survey: DnsSurvey) -> str:
+    """Return why a deploy would install nothing after the operator has deleted what serves now; "" if it would."""
+    if server["address"] != survey["address"] and not net.is_within(server["address"], cfg["cluster"]["service_cidr"].split(",")):
+        return f"{server['address']} is outside of {PILLAR}:cluster:service_cidr"
+    has_sender = any(node.name in survey["places"]["working"] for node in workers.declared(cfg).values())
+    return survey["places"]["obstacle"] or ("" if has_sender else NO_SENDER)
+
+
+def _beside_another(server: DnsServer, survey: DnsSurvey, obstacle: str, deploy: str) -> str:
     foreign = survey["foreign"]
     local = [title for title in foreign if " " not in title]
-    if survey["release"]:
-        advice = "uninstall its Helm release, and deploy. No name resolves in between"
-        commands = [f"helm uninstall {survey['release']}", deploy]
-    elif (survey["address"], survey["selector"], foreign) == (server["address"], dns_objects.SELECTOR, local):
-        advice = "hand its objects over, and deploy. Its pods serve until the new ones are ready"
-        kept = " ".join(title for title in local if title != DEPLOYMENT)
-        commands = [f"{KUBECTL} label --overwrite {kept} {MANAGED_BY}={FORMULA}"] if kept else []
-        commands += [f"{KUBECTL} delete --cascade=orphan {DEPLOYMENT}", deploy] if DEPLOYMENT in local else [deploy]
-    else:
-        advice = "delete these objects, and deploy. No name resolves in between"
-        commands = [f"kubectl -n {title.replace(' ', ' delete ')}" for title in foreign if title not in local]
-        commands += [f"{KUBECTL} delete {' '.join(local)}", deploy] if local else [deploy]
     names = ", ".join(title if title in local else " in ".join(reversed(title.split())) for title in foreign)
+    text = f"{KEY}:managed: the cluster has another DNS server ({names}). To keep that server, remove this key."
+    if obstacle:
+        return f"{text} CoreDNS cannot replace it now, as {obstacle}. Deploy without this key first.\n  Next: {deploy}"
+    outage = f"make sure that the nodes can pull {server['image']}, since no name resolves until it runs. Then"
+    is_same_service = (survey["address"], survey["selector"]) == (server["address"], dns_objects.SELECTOR)
+    if survey["release"]:
+        advice, commands = f"{outage} uninstall the Helm release", [f"helm uninstall {survey['release']}"]
+    elif is_same_service and foreign == local and not any(title.startswith("daemonset/") for title in local):
+        # The formula's Deployment adopts the orphaned ReplicaSets, and replaces their pods like its own.
+        advice = "hand its objects over. Its pods serve until the new ones are ready"
+        owners = [title for title in local if title.startswith("deployment/")]
+        kept = [title for title in local if title not in owners]
+        commands = [f"{KUBECTL} label --overwrite {' '.join(kept)} {MANAGED_BY}={FORMULA}"] if kept else []
+        commands += [f"{KUBECTL} delete --cascade=orphan {' '.join(owners)}"] if owners else []
+    else:
+        advice = f"{outage} delete these objects"
+        commands = [f"kubectl -n {title.replace(' ', ' delete ')}" for title in foreign if title not in local]
+        commands += [f"{KUBECTL} delete {' '.join(local)}"] if local else []
     return (
-        f"{KEY}:managed: the cluster has another DNS server ({names}). Nothing was changed. To keep that server, remove this "
-        f"key. To replace it, copy its forwarders and zones into the pillar (docs/dns.md), {advice}.\n"
-        f"  Next: {' && '.join(commands)}"
+        f"{text} To replace it, copy its forwarders and zones into the pillar (docs/dns.md), and {advice}.\n"
+        f"  Next: {' && '.join([*commands, deploy])}"
     )
+
+
+def served_domain(server: DnsServer, survey: DnsSurvey) -> str:
+    """Return the domain in which running pods look for Services."""
+    return str(survey["notes"].get("good", {}).get("metadata", {}).get("annotations", {}).get(DOMAIN, server["domain"]))
 
 
 def replicas(server: DnsServer, survey: DnsSurvey) -> int:
@@ -210,14 +243,14 @@ def differences(server: DnsServer, survey: DnsSurvey) -> list[str]:
     return lines or (["  its last change has not passed the check of names"] if is_new_template(server, survey) else [])
 
 
-def own_name(server: DnsServer) -> str:
+def own_name(domain: str) -> str:
     """Return the name that resolves in each cluster."""
-    return f"kubernetes.default.svc.{server['domain']}"
+    return f"kubernetes.default.svc.{domain}"
 
 
-def questions(cfg: Shared, server: DnsServer) -> dict[str, Answer]:
-    """Return the names to look up, each with the best answer that can be demanded of it."""
-    names = dict.fromkeys([own_name(server), OUTSIDE, *cfg["coredns"]["check_names"]], Answer.ADDRESS)
+def questions(cfg: Shared, domains: Iterable[str]) -> dict[str, Answer]:
+    """Return the names to look up, each with the best answer that can be demanded of it. ``domains`` are those of Services."""
+    names = dict.fromkeys([*map(own_name, domains), OUTSIDE, *cfg["coredns"]["check_names"]], Answer.ADDRESS)
     for domain, zone in cfg["coredns"]["zones"].items():
         names |= dict.fromkeys(sorted(zone.get("hosts", ()))[:MOST_NAMES], Answer.ADDRESS)
         # The domain shows whether the zone's servers respond. They may know it otherwise than the former servers did.
@@ -233,20 +266,29 @@ def best(tables: Iterable[Mapping[str, Mapping[str, str]]], server: str, name: s
     return max(Lookup(ranks.get(error, Answer.NONE), error) for error in errors)
 
 
-def expectations(
-    server: DnsServer, survey: DnsSurvey, asked: Mapping[str, Answer], before: Mapping[str, Lookup]
-) -> dict[str, int]:
-    """
-    Return the answer that each name must get after a change: as good a one as ``before``, or before an interrupted change.
+def worst(results: Collection[Mapping[str, Lookup]]) -> dict[str, Lookup]:
+    """Return by name the worst result of several servers, since a pod's query may reach any of them."""
+    return {name: min(own[name] for own in results) for name in next(iter(results), ())}
 
-    The cluster's own name must resolve in any case, unless it fails although Service and pods are in place.
+
+def expectations(
+    server: DnsServer, survey: DnsSurvey, asked: Mapping[str, Answer], before: Mapping[str, Mapping[str, Lookup]]
+) -> DnsExpectations:
     """
-    earlier = survey["notes"].get("expected", {})
-    answers = {name: max(before[name].answer if name in before else 0, earlier.get(name, 0)) for name in asked}
-    is_in_place = survey["address"] and any(not pod["error"] for pod in survey["progress"]["pods"].values())
-    if not is_in_place or before[own_name(server)].answer > Answer.NONE or survey["missing"]:
-        answers[own_name(server)] = Answer.ADDRESS
-    return {name: int(min(answer, asked[name])) for name, answer in answers.items()}
+    Return what must hold after a change: each name gets as good an answer as ``before``, or before an interrupted change.
+
+    ``before`` has the results of the Service and of some pods, by their addresses. The cluster's own name must resolve in any
+    case, unless nothing responds although all objects are in place.
+    """
+    served = own_name(served_domain(server, survey))
+    responding = {address: results for address, results in before.items() if results[served].answer > Answer.NONE}
+    present, earlier = worst(responding.values()), survey["notes"].get("expected", {})
+    answers = {name: max(present[name].answer if present else 0, earlier.get(name, 0)) for name in asked}
+    is_incomplete = not before or bool(survey["missing"])
+    if responding or is_incomplete:
+        answers |= dict.fromkeys([served, own_name(server["domain"])], Answer.ADDRESS)
+    capped = {name: int(min(answer, asked[name])) for name, answer in answers.items()}
+    return DnsExpectations(capped, asks_service=is_incomplete or server["address"] in responding)
 
 
 def losses(expected: Mapping[str, int], results: Mapping[str, Lookup]) -> Iterator[str]:

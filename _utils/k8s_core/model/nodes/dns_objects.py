@@ -9,13 +9,12 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from k8s_core.model.config.derive.coredns import HEALTH_PORT, METRICS_PORT, READY_PORT
+from k8s_core.model.config.derive.coredns import HEALTH_PORT, METRICS_PORT, NAME, NAMESPACE, READY_PORT, SERVICE
 from k8s_core.model.config.node_schema import DnsServer
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.nodes.drain import TEST_POD
 
 Object = dict[str, Any]
-NAMESPACE, NAME, SERVICE = "kube-system", "coredns", "kube-dns"
 SELECTOR = {"k8s-app": "kube-dns"}  # which other charts and NetworkPolicies look for
 MANAGED_BY = "app.kubernetes.io/managed-by"
 COREFILE, DOMAIN, NOTES = (f"kubernetes-controller/{name}" for name in ("corefile", "domain", "notes"))

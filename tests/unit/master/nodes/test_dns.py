@@ -9,7 +9,7 @@ from k8s_core.model.nodes.dns_change import BUDGET, DEPLOYMENT
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import WORKERS, configure, founded, of_kubelets, problems
 from tests.support.simulated.simulated_dns import DEAD, GOOD, NEGATIVE, SERVICE, tag
-from tests.support.simulated.simulation import Cluster, Interruption
+from tests.support.simulated.simulation import Cluster, Interruption, Trace
 
 MANAGED = {"managed": True, "image": "lab.local/coredns:1", "forwarders": [GOOD]}
 RELEASE = {"meta.helm.sh/release-name": "dns", "meta.helm.sh/release-namespace": "tools"}
@@ -159,6 +159,7 @@ def test_status_leads_to_the_key_or_to_a_deploy(cluster):
     cluster.dns = cluster.dns | {"ready": 0}
     assert [problem["next"] for problem in problems(cluster)] == ["salt-run k8s_rollout.deploy"]
     cluster.dns = cluster.dns | {"name": ""}
+    assert [problem["next"] for problem in problems(cluster)] == ["salt-run k8s_rollout.deploy"]
     cluster.declare(coredns={"managed": False})
     assert "set kubernetes_controller:coredns:managed" in cluster.run("status", test=True).text
 
@@ -250,13 +251,67 @@ def test_another_dns_server_is_refused_before_anything_changes(cluster, manager,
     assert (cluster.snapshot(), api.applied) == (before, [])
 
 
-def test_another_address_is_refused(cluster):
-    cluster.declare(cluster={"dns_ip": "10.32.0.53"})
-    assert "the Service kube-system/kube-dns has 10.32.0.10" in failure(cluster.run("deploy"))
+def test_server_with_another_name_is_handed_over_too(cluster):
+    api = cluster.coredns
+    api.objects["deployment/kube-dns"] = api.objects[DEPLOYMENT] | {"metadata": {"name": "kube-dns"}}
+    assert "Next: kubectl -n kube-system delete --cascade=orphan deployment/kube-dns &&" in failure(cluster.run("deploy"))
+
+
+def test_no_deletion_is_advised_while_coredns_could_not_be_installed(cluster):
+    cluster.coredns.objects[DEPLOYMENT]["metadata"] |= {"labels": {}, "annotations": RELEASE}
+    for name in WORKERS:
+        cluster.machines[name].kubelet.marks["taints"] = ["gpu:NoSchedule"]
+    text = failure(cluster.run("deploy"))
+    assert "cannot replace it now, as all nodes have taints" in text and "uninstall" not in text
+
+
+@pytest.mark.parametrize(
+    ("address", "reason", "deletes"),
+    [
+        ("10.32.0.53", "the Service kube-system/kube-dns has 10.32.0.10", True),
+        ("10.23.0.10", "cannot be moved, as 10.23.0.10 is outside of", False),
+        ("10.32.0.99", "belongs to the Service shop/db", False),
+    ],
+)
+def test_another_address_is_refused(cluster, address, reason, deletes):
+    metadata = {"name": "db", "namespace": "shop", "annotations": RELEASE}
+    spec = {"clusterIP": "10.32.0.99", "ports": [{"port": 5432}]}
+    cluster.coredns.objects["service/db"] = {"kind": "Service", "metadata": metadata, "spec": spec}
+    cluster.declare(cluster={"dns_ip": address})
+    text = failure(cluster.run("deploy"))
+    assert reason in text and ("&&" in text) is deletes
+
+
+def test_pods_are_the_proof_if_the_nodes_never_reached_the_service(cluster):
+    cluster.coredns.reaches_service = False
+    use(cluster, "2")
+    assert "dns_apply" in jobs(cluster)
+    cluster.declare(coredns={"forwarders": [DEAD]})
+    assert "example.com does not resolve" in failure(cluster.run("deploy"))
+
+
+def test_restored_service_that_does_not_work_fails_the_run_although_nodes_change(cluster):
+    cluster.coredns.delete(SERVICE)
+    cluster.coredns.reaches_service = False
+    configure(cluster, maxPods=200)
+    assert "kubernetes.default.svc.cluster.local does not resolve" in failure(cluster.run("deploy"))
+
+
+@pytest.mark.parametrize(("image", "text", "live"), [("stuck", "goes on unchecked", "stuck"), ("deaf", "does not resolve", "1")])
+def test_stop_undoes_a_known_loss_and_names_an_unchecked_change(cluster, monkeypatch, image, text, live):
+    use(cluster, image)
+    api = cluster.coredns
+    monkeypatch.setattr(Trace, "is_due", lambda _, kind: kind == "stop" and api.applied[-1:] == [DEPLOYMENT])
+    api.applied = []
+    trace = cluster.run("deploy")
+    assert trace.outcome is Outcome.STOPPED and text in trace.text and tag(api.spec["template"]) == live
 
 
 def test_another_domain_needs_the_former_one_as_a_zone(cluster):
     cluster.declare(cluster={"domain": "example.org"})
     assert "add `cluster.local: {text: kubernetes}`" in failure(cluster.run("deploy"))
+    cluster.declare(coredns={"zones": {"cluster.local": GOOD}})
+    assert "kubernetes.default.svc.cluster.local does not resolve" in failure(cluster.run("deploy"))
+    cluster.declare(coredns={"zones": {"cluster.local": None}})
     cluster.declare(coredns={"zones": {"cluster.local": {"text": "kubernetes"}}})
     assert "dns_apply" in jobs(cluster)

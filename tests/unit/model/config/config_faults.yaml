@@ -19,6 +19,7 @@
 - {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: many}}, says: ["'many' is not a range"]}
 - {at: "cluster:dns_ip", pillar: {cluster: {dns_ip: coredns}}, says: ["is not an IP address"]}
 - {at: "cluster:dns_ip", pillar: {cluster: {dns_ip: 169.254.20.10}, coredns: {managed: true}}, says: ["cannot have 169.254.20.10", "clusterDNS"]}
+- {at: "objects:dns", pillar: {coredns: {managed: true}, objects: {dns: {apiVersion: v1, kind: Service, metadata: {name: kube-dns, namespace: kube-system}}}}, says: ["maintains this Service"]}
 - {at: "coredns:replicas", pillar: {coredns: {replicas: 0}}, says: ["0, expected 1 to 1000 pods"]}
 - {at: "coredns:image", pillar: {coredns: {image: coredns}}, says: ["is not an image with a tag or digest"]}
 - {at: "coredns:forwarders", pillar: {coredns: {forwarders: [dns.example.com]}}, says: ["is not an IP address, with or without a port"]}

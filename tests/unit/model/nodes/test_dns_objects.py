@@ -35,6 +35,18 @@ def test_zone_above_the_domain_does_not_hide_services():
     assert "cluster.local:53 {" not in lines(zones={"ster.local": "10.0.0.2"})
 
 
+def test_copied_block_keeps_its_own_plugin_for_errors():
+    assert lines(zones={"corp.test": {"text": "errors\ncache 30\nforward . 10.0.0.2"}}).count("errors") == 2
+
+
+def test_pillar_knows_the_objects_that_it_must_not_declare_twice():
+    server = coredns.server(config())
+    documents = [*dns_objects.access(), dns_objects.service(server), dns_objects.budget(2), dns_objects.deployment({}, 2)]
+    assert {(own["kind"], own["metadata"].get("namespace"), own["metadata"]["name"]) for own in documents} == {
+        *coredns.OWN_OBJECTS
+    }
+
+
 def test_service_has_the_address_and_families_of_the_cluster():
     ranges = {"service_cidr": "10.96.0.0/16,fd00:1::/112", "pod_cidr": "10.200.0.0/16,fd00:2::/56"}
     single, dual = (dns_objects.service(coredns.server(config(cluster=cluster)))["spec"] for cluster in ({}, ranges))
@@ -48,13 +60,13 @@ def test_leftover_test_pod_counts_for_no_budget_and_no_drain():
     assert displacement.matches(selector, template["metadata"]["labels"]) and not displacement.matches(
         selector, metadata["labels"]
     )
-    assert drain.is_test_pod({"metadata": metadata | {"namespace": dns_objects.NAMESPACE}})
+    assert drain.is_test_pod({"metadata": metadata | {"namespace": coredns.NAMESPACE}})
 
 
 def test_example_of_the_manual_is_checked_by_the_names_that_it_promises():
     example = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/dns.md").read_text(), re.S)[1]
     cfg = config(**yaml.safe_load(example)["kubernetes_controller"])
-    assert {name: answer.name for name, answer in dns_change.questions(cfg, coredns.server(cfg)).items()} == {
+    assert {name: answer.name for name, answer in dns_change.questions(cfg, ["cluster.local"]).items()} == {
         **dict.fromkeys(["kubernetes.default.svc.cluster.local", "example.com"], "ADDRESS"),
         **dict.fromkeys(["db.corp.example.com", "db.lab.example.com"], "ADDRESS"),
         **dict.fromkeys(["corp.example.com", "secure.example.com"], "NEGATIVE"),

@@ -1,5 +1,6 @@
 """This module turns the pillar key ``coredns`` into a Corefile, and finds the errors in that key."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from k8s_core.model.config.grammar.dns_values import canonical
@@ -12,6 +13,12 @@ from k8s_core.model.util import net
 KEY = f"{PILLAR}:coredns"
 HEALTH_PORT, READY_PORT, METRICS_PORT = 8080, 8181, 9153
 LAMEDUCK_S = 10  # a terminating pod responds until all nodes have stopped sending it queries
+NAMESPACE, NAME, SERVICE = "kube-system", "coredns", "kube-dns"
+OWN_OBJECTS = (
+    ("Service", NAMESPACE, SERVICE),
+    *((kind, NAMESPACE, NAME) for kind in ("ServiceAccount", "PodDisruptionBudget", "Deployment")),
+    *((kind, None, NAME) for kind in ("ClusterRole", "ClusterRoleBinding")),
+)
 MOST_FORWARDERS = 15  # CoreDNS takes no more
 
 
@@ -43,7 +50,13 @@ def corefile(cfg: Shared) -> str:
     if any(_is_within(domain, name) for name in zones):  # a query goes to the longest zone that matches
         zones[domain] = ["ready", _block("kubernetes", kubernetes), "loadbalance"]
     blocks = [(".", general), *sorted(zones.items())]
-    return "".join(_block(f"{name}:53", ["errors", f"prometheus :{METRICS_PORT}", *lines]) + "\n" for name, lines in blocks)
+    return "".join(_block(f"{name}:53", [*_monitoring(entries), *entries]) + "\n" for name, entries in blocks)
+
+
+def _monitoring(entries: Sequence[str]) -> list[str]:
+    """Return the plugins that each zone gets. A zone's text may have them already, and CoreDNS takes each only once."""
+    present = re.findall(r"^\s*(\S+)", "\n".join(entries), re.M)
+    return [line for line in ("errors", f"prometheus :{METRICS_PORT}") if line.split()[0] not in present]
 
 
 def _zone(zone: DnsZone, general: Sequence[str]) -> list[str]:
@@ -74,6 +87,10 @@ def errors(cfg: Shared) -> Iterator[str]:
             f"{PILLAR}:cluster:dns_ip: the Service of CoreDNS cannot have {address}. For a DNS cache on each node, write that "
             "address as worker:files:kubelet.yaml:clusterDNS instead."
         )
+    for name, document in cfg["objects"].items():
+        metadata = document.get("metadata", {})
+        if (document.get("kind"), metadata.get("namespace"), metadata.get("name")) in OWN_OBJECTS:
+            yield f"{PILLAR}:objects:{name}: {KEY}:managed maintains this {document['kind']}, too. Remove one of the two keys."
     yield from _of_forwarders(f"{KEY}:forwarders", own["forwarders"], address)
     names = [*map(canonical, own["zones"])]
     for name, zone in own["zones"].items():
