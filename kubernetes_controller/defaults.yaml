@@ -541,6 +541,8 @@ worker:
       [Service]
       Type=notify
       EnvironmentFile=/etc/kubernetes/flanneld.env
+      # After a boot, pods must wait for the routes to other nodes, and the Node may have another range.
+      ExecStartPre=/bin/sh -c '[ -e /run/flannel/subnet.env ] || rm -f /etc/cni/net.d/10-flanneld.conflist'
       ExecStartPre=/bin/sh -c 'until [ -e /var/lib/kubelet/kubeconfig ] \
         && [ -e /var/lib/kubelet/pki/kubelet-client-current.pem ]; do sleep 0.2; done'
       ExecStart=flanneld --kube-subnet-mgr --kubeconfig-file=/var/lib/kubelet/kubeconfig --ip-masq \
@@ -580,10 +582,7 @@ worker:
       )
       ranges=$(printf '[{"subnet": "%s"}]\n' $ranges | paste -sd,)
       mkdir -p /etc/cni/net.d /run/flannel/leases
-      sed "s|\"[$]MTU\"|$mtu|; s|\"[$]RANGES\"|[$ranges]|" /etc/kubernetes/flanneld.conflist >/run/flannel/new.conflist
-      mv /run/flannel/new.conflist /run/flannel/cni.conflist
-      # After a boot the link leads nowhere, so no pod starts before flanneld. The rename makes the runtime read the list.
-      ln -sf /run/flannel/cni.conflist /etc/cni/net.d/.flanneld
+      sed "s|\"[$]MTU\"|$mtu|; s|\"[$]RANGES\"|[$ranges]|" /etc/kubernetes/flanneld.conflist >/etc/cni/net.d/.flanneld
       mv /etc/cni/net.d/.flanneld /etc/cni/net.d/10-flanneld.conflist
 
 # Any controller that finds one of these objects missing or different applies it. The controller authenticates with its API

@@ -202,6 +202,7 @@ def test_network_returns_after_a_power_cut_without_salt_and_with_a_late_api(clus
             node.wait()
             if node.name in WORKERS:
                 cluster.wait_for("flanneld", lambda node=node: node.exec(["pgrep", "-x", "flanneld"], check=False).stdout)
+                assert shell(cluster, node.name, "ls /etc/cni/net.d; ip link show type vxlan") == ""
         cluster.wait_for("the API", lambda: not cluster.kubectl("get", "--raw=/readyz", check=False).returncode)
         assert_connected(cluster)
     finally:

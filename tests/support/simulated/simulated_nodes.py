@@ -105,7 +105,7 @@ class Kubelet:
 
     @property
     def transport(self):
-        return json.loads(self.live.get(node_schema.MANIFEST, "{}")).get(node_schema.FLANNEL, {}).get("transport", "")
+        return json.loads(self.good.get(node_schema.MANIFEST, "{}")).get(node_schema.FLANNEL, {}).get("transport", "")
 
     def has(self, harm):
         return any(harm in text for text in self.live.values())

@@ -37,8 +37,6 @@ def error() -> str:
     """Return what a running flanneld has lost since its start, or "". It looks after neither its CNI list nor nftables."""
     if not os.path.exists(CNI_LIST):
         return NO_CNI_LIST
-    if first := [path for path in other_network() if path.startswith(LISTS) and path < CNI_LIST]:
-        return f"new pods get the network in {first[0]}, and not that of flanneld. Remove that file, and what has written it"
     variables = _variables()
     if variables.get("IPMASQ") == "true" and re.search(
         r'(?i)"EnableNFTables": true', files.text(layout.place(node_schema.NET_CONF))

@@ -82,7 +82,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "foreign_options": incumbent.options() if other else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "unprepared": unprepared,
-        "transport": flannel.of(live).get("transport", ""),
+        "transport": flannel.of(good).get("transport", ""),
         "other_network": flannel.other_network(),
         "has_plugin_update": plugins.has_update(),
         "downloads": [download["name"] for download in wanted if _needs_fetch(download)],

@@ -112,7 +112,7 @@ class Machine(Host):
     foreign_options: dict[str, list[str]]  # by file, what its unit sets. Variables are named as $NAME, and no value is shown
     static_pods: list[str]  # the manifests that it runs
     unprepared: list[str]  # what ``runtime.sls`` would change
-    transport: str  # the settings that the formula's flanneld must share with the other nodes; "" without it
+    transport: str  # what the flanneld of the good generation must share with the other nodes; "" without flanneld
     other_network: list[str]  # the CNI lists and the bridge of pod networks that are not the formula's
     has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate
     downloads: list[str]  # programs that are to be fetched

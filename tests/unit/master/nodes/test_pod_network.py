@@ -47,6 +47,25 @@ def test_change_that_splits_the_network_needs_the_printed_command(cluster, pilla
     assert {of_kubelets(cluster, "transport")[name] for name in WORKERS} == {transport}
 
 
+def test_backend_that_has_never_worked_changes_without_an_override(cluster):
+    for name in WORKERS:
+        cluster.machines[name].kubelet.fails = True
+    cluster.declare(flannel=ON)
+    assert cluster.run("deploy").errors
+    for name in WORKERS:
+        cluster.machines[name].kubelet.fails = False
+    cluster.declare(flannel={"backend": "host-gw"})
+    assert cluster.run("deploy").errors == []
+
+
+def test_ipv6_is_refused_for_nodes_without_such_a_range_even_with_the_override(cluster):
+    turn_on(cluster)
+    ranges = {"pod_cidr": "10.200.0.0/16,fd10:200::/48", "service_cidr": "10.32.0.0/16,fd10:32::/112"}
+    addresses = {name: {"address": [address(name), f"fd10:8::{name[1:]}"]} for name in WORKERS}
+    cluster.declare(cluster=ranges, workers=addresses, rollout={"ignore": ["pod-network"]})
+    assert "1. kubectl delete node w1 w2 w3 w4" in refusal(cluster)
+
+
 def test_list_of_another_network_refuses_flannel_even_with_the_override(cluster):
     cluster.machines["w2"].kubelet.facts["other_network"] = ["/etc/cni/net.d/10-calico.conflist"]
     cluster.declare(flannel=ON, rollout={"ignore": ["pod-network"]})
