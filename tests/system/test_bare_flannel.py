@@ -168,7 +168,7 @@ def test_flanneld_that_exits_is_rolled_back_on_the_first_node(cluster):
 
 def test_mtu_reaches_running_pods_and_a_wrong_one_is_undone(cluster):
     cluster.pillar({"flannel": {"mtu": 1300}})
-    assert "+POD_MTU=1300" in run(cluster, "plan", status=2)
+    assert "+ POD_MTU=1300" in run(cluster, "plan", status=2)
     run(cluster, "deploy")
     assert [mtus(cluster, name) for name in WORKERS] == [[1300] * 3] * 2
     cluster.pillar({"flannel": {"mtu": 9000}})

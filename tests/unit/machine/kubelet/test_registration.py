@@ -1,0 +1,53 @@
+"""A node's own gate blames flanneld only for the exits that are its fault."""
+
+import itertools
+
+import pytest
+
+from k8s_core.machine.kubelet import registration
+from k8s_core.model.util import clock
+from k8s_core.system import processes
+
+READY = {"conditions": [{"type": "Ready", "status": "True"}]}
+
+
+@pytest.fixture
+def gate(monkeypatch):
+    """Return a function that runs the gate over some moments. Each has the Node's ranges, and flanneld's state and restarts."""
+
+    def run(*moments):
+        timeline, now = itertools.chain(moments, itertools.repeat(moments[-1])), {}
+
+        def of_unit(name):
+            if name == "kubelet":
+                now["ranges"], now["state"], now["restarts"] = next(timeline)
+                return processes.Process("active", 1)
+            return processes.Process(now["state"], 2, restarts=now["restarts"])
+
+        def get(path):
+            spec = {"podCIDRs": now["ranges"], "renewTime": clock.timestamp(4e9)}
+            return {"metadata": {}, "spec": spec, "status": READY}
+
+        monkeypatch.setattr(processes, "of_unit", of_unit)
+        monkeypatch.setattr(registration, "get", get)
+        monkeypatch.setattr(registration, "with_log", lambda text, unit: f"{text} ({unit})")
+        monkeypatch.setattr(registration, "WINDOW_S", 0.3)
+        return registration.wait("w1", ["kubelet", "flanneld"], "", "ready", 1)
+
+    return run
+
+
+def test_flanneld_may_exit_until_its_node_has_a_range(gate):
+    assert gate(([], "activating", 5), (["10.200.0.0/24"], "active", 6)) == ""
+
+
+def test_flanneld_that_exits_with_a_range_fails_the_gate(gate):
+    assert gate((["10.200.0.0/24"], "activating", 3)) == "flanneld keeps exiting (flanneld)"
+
+
+def test_node_that_gets_no_range_names_the_key(gate):
+    assert "cluster:pod_cidr" in gate(([], "activating", 9))
+
+
+def test_flanneld_that_hangs_is_quoted_instead_of_the_kubelet(gate):
+    assert gate((["10.200.0.0/24"], "activating", 0)).endswith("flanneld is activating (flanneld)")
