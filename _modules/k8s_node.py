@@ -4,6 +4,7 @@ or change Node objects. ``k8s_core.model.nodes.node_reports`` describes the resu
 """
 
 import contextlib
+import os
 from typing import Any
 
 import k8s_core
@@ -199,7 +200,15 @@ def texts() -> dict[str, str]:
 def clear_network(ranges: list[str]) -> bool:
     """Internal. Delete the bridge that has one of these former pod ``ranges``."""
     bridge.clear(ranges)
-    flannel.refresh()
+    if not os.path.exists(bridge.FLANNEL):
+        flannel.restart()
+    return True
+
+
+def restart_flanneld() -> bool:
+    """Internal. Restart the formula's flanneld, so that it annotates its Node again."""
+    with layout.locked():
+        flannel.restart()
     return True
 
 

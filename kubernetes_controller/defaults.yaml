@@ -541,8 +541,8 @@ worker:
       [Service]
       Type=notify
       EnvironmentFile=/etc/kubernetes/flanneld.env
-      # After a boot, pods must wait for the routes to other nodes, and the Node may have another range.
-      ExecStartPre=/bin/sh -c '[ -e /run/flannel/subnet.env ] || rm -f /etc/cni/net.d/10-flanneld.conflist'
+      # After a boot, pods must wait for the routes. Without any list, the runtime would take another, such as Podman's.
+      ExecStartPre=/bin/sh -c '[ -e /run/flannel/subnet.env ] || truncate -c -s 0 /etc/cni/net.d/10-flanneld.conflist'
       ExecStartPre=/bin/sh -c 'until [ -e /var/lib/kubelet/kubeconfig ] \
         && [ -e /var/lib/kubelet/pki/kubelet-client-current.pem ]; do sleep 0.2; done'
       ExecStart=flanneld --kube-subnet-mgr --kubeconfig-file=/var/lib/kubelet/kubeconfig --ip-masq \

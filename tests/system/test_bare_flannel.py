@@ -13,6 +13,7 @@ from tests.support.nodes.two_workers import WORKERS, problems, run, shell, spec,
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
 
 HOST_PORT, RELEASES = 8081, "/opt/kubernetes-node/flanneld"
+SHADOW = "sed s/flannel/other/g /etc/cni/net.d/10-flanneld.conflist >/etc/cni/net.d/05-other.conflist"
 HOST_GW = {"flannel": {"backend": "host-gw"}}
 CONTAINER = {
     "name": "page",
@@ -180,7 +181,7 @@ def test_mtu_reaches_running_pods_and_a_wrong_one_is_undone(cluster):
 
 
 @pytest.mark.parametrize(
-    "damage", ["nft delete table ip flannel-ipv4", "rm /etc/cni/net.d/10-flanneld.conflist", "systemctl stop flanneld"]
+    "damage", ["nft delete table ip flannel-ipv4", "rm /etc/cni/net.d/10-flanneld.conflist", "systemctl stop flanneld", SHADOW]
 )
 def test_status_names_what_flanneld_has_lost_and_its_next_command_mends_it(cluster, damage):
     shell(cluster, "worker-2", damage)
@@ -193,6 +194,8 @@ def test_status_names_what_flanneld_has_lost_and_its_next_command_mends_it(clust
 
 def test_network_returns_after_a_power_cut_without_salt_and_with_a_late_api(cluster):
     machines = [*cluster.lab.workers, cluster.nodes[0]]
+    other = {"cniVersion": "0.4.0", "name": "podman", "plugins": [{"type": "loopback"}]}
+    cluster.lab.node("worker-1").write("/etc/cni/net.d/87-podman.conflist", json.dumps(other))
     cluster.lab.master.freeze()
     try:
         for node in machines:
@@ -202,11 +205,13 @@ def test_network_returns_after_a_power_cut_without_salt_and_with_a_late_api(clus
             node.wait()
             if node.name in WORKERS:
                 cluster.wait_for("flanneld", lambda node=node: node.exec(["pgrep", "-x", "flanneld"], check=False).stdout)
-                assert shell(cluster, node.name, "ls /etc/cni/net.d; ip link show type vxlan") == ""
+                assert shell(cluster, node.name, "cat /etc/cni/net.d/10-*; ip link show type vxlan") == ""
+        assert re.search("(?i)cni config load failed", shell(cluster, "worker-1", "journalctl -b -u containerd | tail -n 30"))
         cluster.wait_for("the API", lambda: not cluster.kubectl("get", "--raw=/readyz", check=False).returncode)
         assert_connected(cluster)
     finally:
         cluster.lab.master.thaw()
+        shell(cluster, "worker-1", "rm /etc/cni/net.d/87-podman.conflist")
     cluster.wait_for("the status", lambda: not problems(cluster))
 
 
@@ -237,6 +242,16 @@ def test_other_port_and_backend_are_refused_and_the_printed_steps_lead_there(clu
     assert len([*follow(cluster)]) == 2
     assert_connected(cluster)
     assert (pods(cluster), mtus(cluster, "worker-1")) == (before, [1500] * 2)
+
+
+def test_restore_of_a_backup_from_before_that_change_leaves_the_annotations_current(cluster):
+    annotation = "flannel.alpha.coreos.com/backend-type"
+    cluster.kubectl("annotate", "--overwrite", "node", "worker-2", f"{annotation}=vxlan")
+    backup = re.search(r"Wrote (/\S+\.tar) ", run(cluster, "backup"))[1]
+    command = re.search(r"To restore: \S+ \S+ (\S+ confirm=\w+)", run(cluster, "restore", backup))[1]
+    run(cluster, "restore", *shlex.split(command))
+    cluster.wait_for("the annotation", lambda: f"{annotation}: host-gw" in cluster.kubectl("describe", "node", "worker-2").stdout)
+    assert_connected(cluster)
 
 
 def test_printed_steps_add_ipv6(cluster):

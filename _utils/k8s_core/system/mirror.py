@@ -171,6 +171,7 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
     try:
         with request.send("GET") as response:
             response.raise_for_status()
+            response.raw.enforce_content_length = True  # urllib3 1 would take a truncated file for a whole one
             read = getattr(response.raw, "read1", response.raw.read)  # Salt 3006 has an urllib3 without the first
             while part := read(PIECE, decode_content=True):
                 size += len(part)

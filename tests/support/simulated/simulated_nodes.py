@@ -42,7 +42,7 @@ BLANK = node_reports.summarize({"metadata": {}})
 defined_handlers = functools.cache(handlers.defined)
 public_keys = functools.cache(pem.public_keys)
 ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
-ON_NODES += ("update_plugins", "conclude_plugins", "revert", "fetch", "send")
+ON_NODES += ("update_plugins", "conclude_plugins", "revert", "fetch", "restart_flanneld", "send")
 
 
 def swapped(value, names):
@@ -374,6 +374,9 @@ class Nodes:
         if error := restarts and self._restart(name, public_keys(self._share(name)["ca.crt"])):
             own.credentials = dict.fromkeys(node_schema.CREDENTIALS, "")
         return f"ERROR: {error}" if error else True
+
+    def restart_flanneld(self, name):
+        return True
 
     def clear_network(self, name, ranges):
         self.kubelet(name).bridge = self.kubelet(name).pod_range

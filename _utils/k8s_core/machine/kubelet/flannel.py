@@ -12,7 +12,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.kubelet import bridge, layout
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import FLANNEL
-from k8s_core.model.nodes.node_health import NO_CNI_LIST, NO_MASQUERADING
+from k8s_core.model.nodes.node_health import NO_CNI_LIST, NO_MASQUERADING, OTHER_CNI_LIST
 from k8s_core.system import files, processes, run
 
 # flanneld.sh has these paths, too.
@@ -35,8 +35,11 @@ def other_network() -> list[str]:
 
 def error() -> str:
     """Return what a running flanneld has lost since its start, or "". It looks after neither its CNI list nor nftables."""
-    if not os.path.exists(CNI_LIST):
+    if not files.text(CNI_LIST):
         return NO_CNI_LIST
+    # The runtime takes the first list. That of Multus or of a service mesh hands over to Flannel's.
+    if (first := min([CNI_LIST, *other_network()])) != CNI_LIST and "flannel" not in files.text(first):
+        return f"{OTHER_CNI_LIST}: {first}"
     variables = _variables()
     if variables.get("IPMASQ") == "true" and re.search(
         r'(?i)"EnableNFTables": true', files.text(layout.place(node_schema.NET_CONF))
@@ -89,7 +92,7 @@ def remove_bridge() -> None:
         shutil.rmtree(STATE, ignore_errors=True)
 
 
-def refresh() -> None:
-    """Restart the formula's flanneld if it lacks its file. It reads the range of its Node only when it starts."""
-    if of(layout.read("live")) and not os.path.exists(bridge.FLANNEL):
+def restart() -> None:
+    """Restart the formula's flanneld, if this node has it. It reads and annotates its Node only when it starts."""
+    if of(layout.read("live")):
         processes.restart(FLANNEL)

@@ -24,6 +24,7 @@ Expectation = Literal["ready", "registered", "connected"]
 def wait(name: str, units: Sequence[str], release: str, expected: Expectation, timeout_s: float) -> str:
     """Return why the node is not as expected after the restart of its units; "" once it has been so for a moment."""
     deadline, window, pids = Deadline(timeout_s), Deadline(WINDOW_S), list[int]()
+    units = [unit for unit in units if unit != FLANNEL or expected != "connected"]  # pods need it, but no connection does
     excused = dict.fromkeys(units, 0)
     for _ in deadline.later(2 * WINDOW_S).attempts(0.5):  # a node that is ready at the deadline may complete its window
         running = {unit: processes.of_unit(unit) for unit in units}
@@ -63,7 +64,7 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
         return "the kubelet has not renewed its lease since it started"
     if release and node["release"] != release:
         return f"its Node has the release {node['release'] or '(none reported)'}"
-    if FLANNEL in running and running[FLANNEL].state != "active" and expected != "connected":
+    if FLANNEL in running and running[FLANNEL].state != "active":
         return f"{FLANNEL} is {running[FLANNEL].state}" if node["pod_ranges"] else NO_RANGE
     is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
     return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"

@@ -127,6 +127,9 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
         setting, path = next(iter(machine["overridden"].items()))
         pattern = rf"\s*-?{setting}".replace("ipv4.ip_forward", "ipv4.(ip_forward|conf.all.forwarding)")
         return finding._replace(command=f"salt {{node}} file.comment {{subject}} {shlex.quote(pattern)}", subject=path)
+    if node.failures[name].startswith(node_health.OTHER_CNI_LIST) and machine["other_network"]:
+        finding = finding._replace(command="salt {node} file.remove {subject}", subject=machine["other_network"][0])
+        return finding.with_advice("Uninstall what has written that file.")
     if name == node_health.POD_RULES and not node.target:
         pods = "kubectl get pods -A --field-selector {subject}"
         return finding._replace(command=pods, subject=f"spec.nodeName={node.name}").with_advice("Recreate these pods.")

@@ -14,6 +14,7 @@ from k8s_core.master.nodes import (
     endpoint,
     gaps,
     inventory,
+    pod_network,
     registration,
     removal,
     renewal,
@@ -138,6 +139,7 @@ def keep_connected(run: Run) -> Iterator[Step]:
     """Update only the nodes' credentials."""
     due = credentials.due(run, is_deploy=False)
     yield from credentials.reconnect(run, due.reconnections)
+    yield from pod_network.after_restore(run)
     if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(NodeKind.MANUAL):
         yield Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares)
     yield from due.restarts.steps(run)
@@ -242,8 +244,11 @@ def install(run: Run) -> Iterator[Step]:
 @phase("Update the kubelets")
 def update_kubelets(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
+    joining = [task.node for task in work.updates.tasks if task.is_in_service and pod_network.is_joining(task.node)]
     yield from work.marking.steps(run)
     yield from work.updates.steps(run)
+    # Without a pod network they had no baseline, so the gate has started no pod there.
+    yield from registration.admit([node for node in joining if node.name not in {*run.stranded, *run.set_aside}])
 
 
 @phase("Update the nodes' credentials")

@@ -1,18 +1,26 @@
-"""This module refuses the changes of Flannel that cannot be rolled out node by node, each with the steps that lead there."""
+"""
+This module refuses the changes of Flannel that cannot be rolled out node by node, each with the steps that lead there. It also
+restarts flanneld after a restore.
+"""
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Run
+from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.changes import KubeletChange
-from k8s_core.master.nodes.wording import some
+from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.model.config.derive import flannel
+from k8s_core.model.config.node_schema import CNI_LISTS, FLANNEL
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
-from k8s_core.model.runs.request import command
+from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.result import Result
 
 KEY, GUIDE = f"{flannel.KEY}:managed", "docs/pod-network.md"
 OVERRIDE = "pod-network"
+CNI_LIST = re.compile(rf"{CNI_LISTS}/[^/\n]+")  # a worker is not trusted to name what is deleted on others
 Errors = Iterator[tuple[str, str]]
 
 
@@ -23,10 +31,24 @@ def errors(run: Run, changes: Sequence[KubeletChange]) -> Errors:
     is_allowed = OVERRIDE in run.config["rollout"]["ignore"]
     if wanted and (lacking := [node for node in members if _lacks_range(run, node)]):
         yield from _of_ranges(run, lacking)
-    elif not is_allowed and (not wanted or len(run.nodes.nodes) > 1):
+    elif not is_allowed and (not wanted or len(run.nodes.nodes) > 1) and not _has_majority(run.nodes, wanted):
         yield from _of_transport(run, [node for node in members if _transport(node)], wanted)
-    if wanted and (joining := [node for node in members if not _transport(node)]):
-        yield from _of_other_network(run, joining, is_allowed)
+    if not wanted:
+        yield from _of_own_unit(members)
+    elif members and not any(map(_transport, run.nodes)):  # later, a machine with another network is only set aside
+        yield from _of_other_network(run, members, is_allowed)
+
+
+def is_joining(node: Node) -> bool:
+    """Tell whether a node is to get the formula's flanneld for the first time."""
+    return bool(node.target and node.target.question["flanneld"] and not _transport(node))
+
+
+def troubles(node: Node) -> Iterator[str]:
+    """Yield why one machine cannot join the network of Flannel."""
+    if is_joining(node) and node.machine and (signs := node.machine["other_network"]):
+        steps = " ".join(f"`{step}`," for step in [*_deletion([node]), f"salt {node.minion} system.reboot"])
+        yield f"it has another pod network ({some(signs)}). Run {steps} and deploy again."
 
 
 def notes(run: Run, restricted: Sequence[str]) -> Iterator[str]:
@@ -39,6 +61,12 @@ def notes(run: Run, restricted: Sequence[str]) -> Iterator[str]:
 
 def _transport(node: Node) -> str:
     return node.machine["transport"] if node.machine else ""
+
+
+def _has_majority(nodes: Inventory, wanted: str) -> bool:
+    """Tell whether most nodes have the change. The others have missed it, so they are cut off already, and it is their cure."""
+    present = [_transport(node) for node in nodes if node.machine and node.machine["installed"]]
+    return present.count(wanted) > sum(own not in ("", wanted) for own in present)
 
 
 def _undeclared(nodes: Inventory, is_ready: bool) -> list[str]:
@@ -92,27 +120,40 @@ def _of_transport(run: Run, members: Sequence[Node], wanted: str) -> Errors:
     )
 
 
+def _of_own_unit(members: Sequence[Node]) -> Errors:
+    """Refuse to remove flanneld while the pillar has a unit of that name, which would stay and could not start."""
+    for node in members:
+        if node.target and f"{FLANNEL}.service" in node.target.texts:
+            yield node.name, f"{node.target.key('files', f'{FLANNEL}.service')}: cannot start without {KEY}. Remove it first."
+
+
 def _of_other_network(run: Run, joining: Sequence[Node], is_allowed: bool) -> Errors:
-    """Refuse a second pod network. What a machine has is certain. The cluster is asked only until some node runs flanneld."""
+    """Refuse a second pod network. What a machine has is certain, so the override covers only the other signs."""
     traces = {node: node.machine["other_network"] for node in joining if node.machine and node.machine["other_network"]}
-    is_first = not (is_allowed or run.nodes.listing_error or any(map(_transport, run.nodes)))
-    daemon_sets = jobs.ask(run, "network_installers")["names"] if is_first else []
-    ready = _undeclared(run.nodes, is_ready=True) if is_first else []
+    asks = not (is_allowed or run.nodes.listing_error)
+    daemon_sets = jobs.ask(run, "network_installers")["names"] if asks else []
+    ready = _undeclared(run.nodes, is_ready=True) if asks else []
     signs = [*(f"DaemonSet {name}" for name in daemon_sets), *sorted({sign for own in traces.values() for sign in own})]
     if not (signs := [*signs, *(f"{name} is Ready" for name in ready)]):
         return iter(())
-    paths = sorted({sign for own in traces.values() for sign in own if sign.startswith("/")})
-    minions = ",".join(node.minion for node in traces)
+    alternative = "" if traces else f"If that is no pod network, run `{_deploy(run, OVERRIDE)}`. "
     return _with_steps(
         joining if daemon_sets or ready else [*traces],
-        f"{KEY} is on, but there is another pod network ({some(signs)}). Remove that key, or replace the network in a "
-        f"maintenance window ({GUIDE}):",
+        f"{KEY} is on, but there is another pod network ({some(signs)}). {alternative}Remove that key, or replace the "
+        f"network in a maintenance window ({GUIDE}):",
         f"Uninstall what has installed {some(daemon_sets)}." if daemon_sets else "",
         f"Declare {some(ready)} in `workers`, as other nodes get no flanneld." if ready else "",
-        f"salt -L {minions} cmd.run {shlex.quote(shlex.join(['rm', '-f', *paths]))}" if paths else "",
+        *_deletion([*traces]),
         *_reboots(run, [*traces]),
         _deploy(run),
     )
+
+
+def _deletion(members: Sequence[Node]) -> Iterator[str]:
+    """Yield the command that deletes the CNI lists of other pod networks from machines."""
+    signs = {sign for node in members if node.machine for sign in node.machine["other_network"]}
+    if paths := sorted(filter(CNI_LIST.fullmatch, signs)):
+        yield f"salt -L {','.join(node.minion for node in members)} cmd.run {shlex.quote(shlex.join(['rm', '-f', *paths]))}"
 
 
 def _reboots(run: Run, members: Sequence[Node]) -> Iterator[str]:
@@ -122,3 +163,28 @@ def _reboots(run: Run, members: Sequence[Node]) -> Iterator[str]:
         yield "Wait until these machines are back."
     if controllers := [node.minion for node in members if node.id in run.config["controllers"]]:
         yield f"Reboot {some(controllers)}, one at a time."
+
+
+def after_restore(run: Run) -> Iterator[Step]:
+    """Yield the step that lets each flanneld annotate its Node again. The backup may have other annotations, or none."""
+    members = [node for node in run.nodes if _transport(node) and node.api]
+    if members and run.request.workflow is Workflow.RESTORE and not run.test:
+        yield RestartFlannel(f"Restart flanneld on {some(node.name for node in members)}", members)
+
+
+@dataclass(frozen=True)
+class RestartFlannel(Step):
+    """Restarts flanneld on all these nodes at once, which drops no packet."""
+
+    members: Sequence[Node]
+    part, changes_machines = "nodes", True
+
+    def execute(self, run: Run) -> Result:
+        responses = jobs.call(run, self.members, jobs.QUESTION_S, "restart_flanneld")
+        errors = {
+            node.name: f"flanneld was not restarted: {error_of(responses[node.name])} "
+            f"Next: `salt {node.minion} service.restart {FLANNEL}`"
+            for node in self.members
+            if responses[node.name] is not True
+        }
+        return Result("Restarted.", warnings=by_reason(errors))

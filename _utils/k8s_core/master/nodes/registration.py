@@ -182,6 +182,8 @@ def _tolerate(run: Run, observation: Observation) -> list[str]:
     """Take the failures of traffic that are no obstacle out of an observation, and return those that deserve a warning."""
     passed = {check for node in run.nodes for check in node.testimony.passed}
     errors = traffic.tolerated(observation["checks"], passed, observation["policies"])
+    if run.config["flannel"]["managed"] and observation["policies"] == traffic.NO_POLICIES:  # then no such loss is normal
+        errors = {check: error for check, error in errors.items() if check not in traffic.BETWEEN_PODS}
     observation["checks"] = {check: error for check, error in observation["checks"].items() if check not in errors}
     observation["skipped"].pop(node_health.POD_TRAFFIC, None)  # the first node of a cluster has no witness
     errors.pop(node_health.NAMES, None)  # nor a DNS server

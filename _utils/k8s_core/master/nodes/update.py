@@ -7,7 +7,7 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.master.nodes import aside, inventory, jobs, preflight, registration
+from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight, registration
 from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, Members, NodeTask, outcome
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
 from k8s_core.master.nodes.wording import by_reason, ignores, some
@@ -56,6 +56,7 @@ class KubeletUpdate(Action):
             yield from preflight.troubles(
                 target, task.node.machine, self.servers is None or target.question["server"] in self.servers
             )
+        yield from pod_network.troubles(task.node)
 
     def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
         node, target, machine = task.node, task.node.target, task.node.machine

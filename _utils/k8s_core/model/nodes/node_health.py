@@ -29,6 +29,7 @@ OF_OBJECT = (READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED)
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 NO_TABLE = "the nftables table of kube-proxy is gone, as after `nft flush ruleset`"
 NO_MASQUERADING = "the nftables table of flanneld is gone, as after `nft flush ruleset`, so pods reach nothing outside"
+OTHER_CNI_LIST = "its new pods get another network than that of flanneld"
 NO_CNI_LIST = "the CNI list of flanneld is gone, so no pod can start"
 SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
 Results = Mapping[str, str]  # an error, or "" for a pass, by the name of a check

@@ -15,7 +15,7 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 def gate(monkeypatch):
     """Return a function that runs the gate over some moments. Each has the Node's ranges, and flanneld's state and restarts."""
 
-    def run(*moments):
+    def run(*moments, expected="ready"):
         timeline, now = itertools.chain(moments, itertools.repeat(moments[-1])), {}
 
         def of_unit(name):
@@ -32,7 +32,7 @@ def gate(monkeypatch):
         monkeypatch.setattr(registration, "get", get)
         monkeypatch.setattr(registration, "with_log", lambda text, unit: f"{text} ({unit})")
         monkeypatch.setattr(registration, "WINDOW_S", 0.3)
-        return registration.wait("w1", ["kubelet", "flanneld"], "", "ready", 1)
+        return registration.wait("w1", ["kubelet", "flanneld"], "", expected, 1)
 
     return run
 
@@ -43,6 +43,10 @@ def test_flanneld_may_exit_until_its_node_has_a_range(gate):
 
 def test_flanneld_that_exits_with_a_range_fails_the_gate(gate):
     assert gate((["10.200.0.0/24"], "activating", 3)) == "flanneld keeps exiting (flanneld)"
+
+
+def test_flanneld_that_exits_fails_no_change_of_credentials(gate):
+    assert gate(([], "activating", 9), expected="connected") == ""
 
 
 def test_node_that_gets_no_range_names_the_key(gate):

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.simulated.kubelets import WORKERS, batches, of_kubelets
+from tests.support.simulated.kubelets import WORKERS, batches, founded, of_kubelets
 from tests.support.simulated.operator_machine import parse
 from tests.support.simulated.simulation import Machine, address
 
@@ -88,3 +88,44 @@ def test_ready_node_of_another_installer_refuses_flannel(cluster):
     cluster.kubelets.join_foreign("w6")
     cluster.declare(flannel=ON)
     assert "w6 is Ready" in refusal(cluster)
+
+
+def test_node_that_has_missed_a_change_of_the_backend_gets_it_from_a_plain_deploy(cluster):
+    turn_on(cluster)
+    cluster.declare(flannel={"backend": "host-gw"}, rollout={"ignore": ["pod-network"]})
+    cluster.run("deploy", skip=["w3"])
+    cluster.declare(rollout={"ignore": []})
+    assert of_kubelets(cluster, "transport")["w3"].startswith("vxlan")
+    assert (cluster.run("deploy").errors, of_kubelets(cluster, "transport")["w3"]) == ([], "host-gw, IPv4")
+
+
+def test_new_machine_with_another_network_holds_up_no_other_node(cluster):
+    turn_on(cluster)
+    cluster.machines["w5"] = Machine()
+    cluster.machines["w5"].kubelet.facts["other_network"] = ["/etc/cni/net.d/10-calico.conflist", "/etc/passwd"]
+    cluster.declare(workers={"w5": address("w5")}, flannel={"mtu": 1400})
+    assert "Run `salt -L w5 cmd.run 'rm -f /etc/cni/net.d/10-calico.conflist'`, `salt w5 system" in cluster.run("deploy").text
+    assert [name for name, machine in cluster.machines.items() if machine.kubelet.has("POD_MTU=1400")] == WORKERS
+
+
+def test_own_unit_has_to_go_before_flannel_does(cluster):
+    cluster.declare(worker={"files": {"flanneld.service": "[Service]\nExecStart=flanneld --kube-subnet-mgr\n"}})
+    turn_on(cluster)
+    cluster.declare(flannel={"managed": False}, rollout={"ignore": ["pod-network", "node-gate"]})
+    assert "worker:files:flanneld.service: cannot start without" in refusal(cluster)
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_flannel_that_carries_no_packet_fails_each_deploy(cluster, tmp_path, is_new):
+    if is_new:
+        cluster = founded(tmp_path / "new", [])
+        cluster.machines |= {name: Machine() for name in WORKERS}
+    for name in WORKERS:
+        cluster.machines[name].kubelet.damage = "drops-traffic"
+    cluster.declare(flannel=ON, workers={name: address(name) for name in WORKERS})
+    for _ in range(2):
+        trace = cluster.run("deploy")
+        assert trace.errors and "its pods reach no pod on another node" in trace.text
+    for name in WORKERS:
+        cluster.machines[name].kubelet.damage = ""
+    assert cluster.run("deploy").errors == [] and all(map(cluster.kubelets.works, WORKERS))

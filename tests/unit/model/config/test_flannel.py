@@ -61,9 +61,10 @@ def test_dual_stack_uses_both_declared_addresses(texts):
 
 
 def test_overrides_reach_the_files_and_an_own_interface_replaces_the_address(texts):
-    flags = {"flannel": {"flags": {"iface-regex": "^eth", "public-ip": "{address}"}}}
+    flags = {"flannel": {"flags": {"iface-regex": ["^eth", "^ens"], "public-ip": "{address}"}}}
     files = texts(ON, flags, net_conf({"backend": {"DirectRouting": True}}))
     assert json.loads(files[node_schema.NET_CONF])["Backend"] == {"Type": "vxlan", "DirectRouting": True}
+    assert "--iface-regex=^eth \\\n  --iface-regex=^ens " in files["flanneld.service"]
     assert "--iface=" not in files["flanneld.service"] and "--public-ip=10.8.0.201" in files["flanneld.service"]
 
 

@@ -171,7 +171,12 @@ def _rendered(files: Mapping[str, Any], arguments: Mapping[str, Any]) -> dict[st
 
 def _with_flags(unit: str, arguments: Mapping[str, Any]) -> str:
     """Return a unit with flags appended to its command. Of two flags with one name, the programs take the last."""
-    lines = "".join(f" \\\n  {systemd.command([_flag(name, value)])}" for name, value in sorted(arguments.items()))
+    words = [
+        _flag(name, part)
+        for name, value in sorted(arguments.items())
+        for part in (listed(value) if name in flannel.REPEATED else [value])
+    ]
+    lines = "".join(f" \\\n  {systemd.command([word])}" for word in words)
     return node_schema.COMMAND.sub(lambda match: match[0].rstrip() + lines, unit)
 
 
