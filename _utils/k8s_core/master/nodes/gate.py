@@ -31,7 +31,6 @@ from k8s_core.system.waiting import Deadline
 
 TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
 MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
-EXCUSED_S = 60  # how long the gate waits for a check whose failure would not be the fault of the change
 OPERATOR_S = 60  # how long a Kubernetes operator gets to create the replacement of a drained pod
 GONE = "its Node was deleted during this run."
 CHUNK = 10  # the number of nodes whose pods fit into one response
@@ -159,7 +158,8 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
     """Wait until the nodes work as before, and return the verdict on each."""
     pending, verdicts = [*turns], {turn.name: GateVerdict() for turn in turns}
     ignored = {turn.name for turn in turns if ignores(run, "node-gate", turn.node)}
-    deadline, patience, is_due = Deadline(timeout_s), Deadline(EXCUSED_S), waiting.every(drain.REPEAT_S)
+    deadline, is_due = Deadline(timeout_s), waiting.every(drain.REPEAT_S)
+    patience = Deadline(run.config["worker"]["ready_timeout_s"])  # for traffic, once all else works. A boot may take much longer
     for _ in waiting.repeatedly(drain.POLL_S) if pending else ():
         _judge(run, pending, verdicts, deadline.left_s)
         pending = [
@@ -168,7 +168,7 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
             for verdict in [verdicts[turn.name]]
             if (not (deadline.is_over() or turn.name in ignored or verdict.killed) if verdict.losses else verdict.skips == 1)
         ]
-        if not all(verdicts[turn.name].is_excused for turn in pending):
+        if any(not verdicts[turn.name].losses or verdicts[turn.name].losses.keys() - {*OF_TRAFFIC} for turn in pending):
             patience.restart()
         if not pending or patience.is_over():
             break

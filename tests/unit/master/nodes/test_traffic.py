@@ -136,3 +136,9 @@ def test_first_deploy_fails_for_the_node_whose_pods_reach_nothing(tmp_path):
     trace = cluster.run("deploy")
     assert trace.outcome is Outcome.FAILED and "w3: its pods reach no pod on another node" in trace.text
     assert [name for name in WORKERS if cluster.machines[name].kubelet.marks["taints"]] == ["w3"]
+
+
+def test_reboot_does_not_spend_its_whole_timeout_on_lost_traffic(cluster):
+    began = cluster.now()
+    trace = cluster.run("reboot", confirm=True, reboot=RebootArguments(("w1",), sls=("site.boot.drops-traffic",), timeout_s=3000))
+    assert trace.outcome is Outcome.FAILED and cluster.now() - began < 1000
