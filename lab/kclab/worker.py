@@ -94,7 +94,7 @@ def declare(lab, ipv6=False, flannel=True, coredns=True):
     if flannel:
         declared |= {"flannel": {"managed": True, "mirror": FLANNEL_MIRROR}, "binaries": {"checksums": flannel_pin()}}
     if coredns:
-        # Nodes know no DNS server, and CoreDNS needs one to forward to. The bridge refuses each query at once.
+        # Nodes know no DNS server, and CoreDNS needs one to forward to. Nothing answers there.
         declared["coredns"] = {"managed": True, "image": COREDNS_IMAGE, "forwarders": [network.GATEWAY]}
     master.declare_workers(lab.master, declared)
 

@@ -353,12 +353,14 @@ def test_next_change_of_the_kubelets_keeps_containerd_and_pods(old, deploy):
 
 @since("k8s_rollout.rehearse")
 def test_patch_that_cuts_off_the_pods_of_a_foreign_network_reaches_one_node(old, deploy):
-    cluster, command = old.cluster, ["k8s_rollout.reboot", "worker-*", "sls=patch", "if_required=True", "confirm=True"]
+    cluster, arguments = old.cluster, ["worker-*", "sls=patch", "if_required=True", "confirm=True"]
     write_patch(cluster, firewall.DROP)
-    assert "worker-1: " in salt_run(cluster, *command, statuses=(1,)).partition("FAILED")[2]
+    assert (
+        "worker-1: " in salt_run(cluster, "k8s_rollout.reboot", *arguments, "timeout_s=20", statuses=(1,)).partition("FAILED")[2]
+    )
     assert firewall.dropping(cluster) == ["worker-1"]
     write_patch(cluster, firewall.REMOVE)
-    salt_run(cluster, *command)
+    salt_run(cluster, "k8s_rollout.reboot", *arguments)
     assert firewall.dropping(cluster) == []
 
 

@@ -123,7 +123,7 @@ def test_wrong_mtu_is_rolled_back(cluster):
 
 def test_patch_whose_firewall_drops_forwarded_packets_reaches_one_node(cluster):
     webhook.spread(cluster)
-    arguments = [",".join(WORKERS), "sls=patch", "confirm=True"]
+    arguments = [",".join(WORKERS), "sls=patch", "confirm=True", "timeout_s=90"]
     write_patch(cluster, firewall.AT_BOOT)
     output = run(cluster, "reboot", *arguments, status=1)
     assert "worker-1: " in output.partition("FAILED")[2] and "It works as before" not in output
