@@ -17,6 +17,7 @@ from kclab import binaries, network, packages, worker
 from kclab import master as lab_master
 
 from tests.support.nodes import new_master
+from tests.support.nodes.variants import UNREHEARSED
 
 KUBECONFIG = "/srv/kubernetes_controller/pki/admin/kubeconfig"
 URL = "file:///srv/git/kubernetes_controller"
@@ -151,7 +152,7 @@ def offer_images(lab, directory):
 
 
 def run_pods(site):
-    """Do the README's "Run pods". A further pillar file has what the lab's containers and its mirror need."""
+    """Do the README's "Run pods". A further pillar file has what the lab needs, and saves the time of a rehearsal."""
     master, path = site.master, "/srv/pillar/kubernetes_controller.sls"
     offline = {
         "worker": {
@@ -161,7 +162,7 @@ def run_pods(site):
         "flannel": {"mirror": worker.FLANNEL_MIRROR},
         "coredns": {"image": worker.COREDNS_IMAGE},
     }
-    master.write("/srv/pillar/offline.sls", yaml.safe_dump({"kubernetes_controller": offline}))
+    master.write("/srv/pillar/offline.sls", yaml.safe_dump({"kubernetes_controller": offline | UNREHEARSED}))
     master.write("/srv/pillar/top.sls", (master.root / "srv/pillar/top.sls").read_text() + "    - offline\n")
     master.write(
         path, (master.root / path[1:]).read_text() + site.blocks["pods: pillar"].removeprefix("kubernetes_controller:\n")

@@ -123,10 +123,10 @@ def test_wrong_mtu_is_rolled_back(cluster):
 
 def test_patch_whose_firewall_drops_forwarded_packets_reaches_one_node(cluster):
     webhook.spread(cluster)
-    arguments = [",".join(WORKERS), "sls=patch", "confirm=True", "timeout_s=90"]
+    arguments = [",".join(WORKERS), "sls=patch", "confirm=True"]
     write_patch(cluster, firewall.AT_BOOT)
     output = run(cluster, "reboot", *arguments, status=1)
-    assert "worker-1: " in output.partition("FAILED")[2] and "It works as before" not in output
+    assert re.search(rf"worker-1: .*reach no pod on another node.*{firewall.TABLE}", output.partition("FAILED")[2])
     assert firewall.dropping(cluster) == ["worker-1"]
     assert objects(cluster)["worker-1"]["spec"]["unschedulable"]
     assert "worker-1" in {name for name, _ in problems(cluster)}
