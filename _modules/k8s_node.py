@@ -31,7 +31,7 @@ from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
 from k8s_core.model.nodes.outlook import Outlook
 from k8s_core.model.nodes.traffic import TrafficOrder
 from k8s_core.model.nodes.waves import WaveOrder
-from k8s_core.model.objects.outcome import FileReport, Task
+from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.system import files, salt_minion, synced
 from k8s_core.system.loader import JOB, __salt__
 
@@ -365,9 +365,15 @@ def delete(name: str) -> dict[str, Any]:
     return {}
 
 
-def manifests(task: Task, wait_s: float = 0) -> dict[str, FileReport]:
+def manifests(task: Task, ignore: list[str], wait_s: float = 0) -> dict[str, FileReport]:
     """Internal. On a controller: ``read``, ``compare`` or ``apply`` the files of ``objects``, and return the report of each."""
-    return manifest_files.converge(JOB, _api(), __salt__["k8s_config.load"](), task, wait_s)
+    api, config = _api(), __salt__["k8s_config.load"]()
+    return manifest_files.converge(JOB, api, config | {"rollout": config["rollout"] | {"ignore": ignore}}, task, wait_s)
+
+
+def daemon_sets(names: list[str]) -> dict[str, DaemonProgress]:
+    """Internal. On a controller: return how far these DaemonSets are updated."""
+    return manifest_files.progress(_api(), names)
 
 
 def dns_survey(server: DnsServer, leaving: list[str]) -> DnsSurvey:

@@ -134,6 +134,15 @@ def test_secret_from_the_pillar_is_applied_and_shows_nowhere(cluster):
     assert base64.b64decode(stored) == b"{{ hunter2 }}"
 
 
+def test_update_of_the_pod_network_is_awaited_and_fails_with_its_pods(cluster):
+    cluster.pillar({"objects": {"network": {"timeout_s": 40}}})
+    serve(cluster, "network", NETWORK.replace("image: lab.local/busybox:1", "image: lab.local/absent:1"))
+    assert "New pods of kube-system/pod-network are not available after 40 s" in run(cluster, "deploy", status=1)
+    serve(cluster, "network", NETWORK)
+    run(cluster, "deploy")
+    cluster.kubectl("-n", "kube-system", "rollout", "status", "daemonset/pod-network", "--timeout=60s")
+
+
 def test_refused_object_fails_the_deploy_but_holds_up_no_other_change(cluster):
     serve(cluster, "network", NETWORK.replace("hostNetwork:", "hostNetwerk:"))
     cluster.pillar({"scheduler": {"settings": {"v": 3}}})

@@ -97,6 +97,7 @@ class Site:
         self.client, self.minion, self.name = client, minion, f"file-{next(NUMBERS)}"
         self.group, self.path = f"{self.name}.example.com", root / f"{self.name}.yaml"
         self.entry = {"source": f"salt://{self.path.name}", "namespace": self.name}
+        self.settings = {}
 
     def run(self, text=None, task="apply", wait_s=0, **entry):
         if text is not None:
@@ -106,7 +107,8 @@ class Site:
 
     @property
     def config(self):
-        return {"manifests": {self.name: self.entry}, "objects": {}, "coredns": {"managed": False}}
+        others = {"objects": {}, "coredns": {"managed": False}, "flannel": {"managed": False}, "rollout": {"ignore": []}}
+        return {"manifests": {self.name: self.entry}, **others, **self.settings}
 
     def url(self, resource, root="/api/v1"):
         return f"{root}/namespaces/{self.name}/{resource}"
@@ -276,12 +278,39 @@ def test_broken_or_missing_file_applies_nothing(site):
     assert site.client.find(f"/api/v1/namespaces/{site.name}") is None
 
 
-def test_pod_network_is_named_until_it_exists(site):
-    text = workload().replace(
-        "containers:", "hostNetwork: true, volumes: [{name: a, hostPath: {path: /etc/cni/net.d}}], containers:"
-    )
-    assert site.run(text, "read")["networks"] == site.run(task="compare")["networks"] == ["DaemonSet agent"]
-    assert site.run()["has_host_pods"] and site.run(task="compare") == outcome.blank()
+def network(image="agent:1"):
+    return workload(image).replace("containers:", "volumes: [{name: a, hostPath: {path: /etc/cni/net.d}}], containers:")
+
+
+def test_pod_network_is_refused_beside_flannel_until_it_was_allowed_once(site):
+    site.settings = {"flannel": {"managed": True}}
+    assert all("beside flannel:managed" in site.run(network(), task)["fault"] for task in ("read", "compare", "apply"))
+    site.settings["rollout"] = {"ignore": ["pod-network"]}
+    assert "DaemonSet agent" in site.run()["created"]
+    del site.settings["rollout"]
+    assert site.run(network("agent:2"))["rolling"] == {(name := f"{site.name}/agent"): 0}
+    assert manifests.progress(API, [name, "default/gone"]) == {name: {"outdated": 0, "unavailable": 0}}
+    assert site.run("not read", apply="once") == outcome.blank() | {"is_network": True}
+
+
+@pytest.mark.parametrize("refused", [CONFIG.format("a", "{x: 1}") + workload(), workload().replace("image:", "imag:")])
+def test_webhook_is_not_registered_without_its_pods(site, refused):
+    head = "apiVersion: admissionregistration.k8s.io/v1\nkind: ValidatingWebhookConfiguration\n"
+    report = site.run(f"{refused}{head}metadata: {{name: {site.name}}}")
+    assert report["created"] == [f"Namespace {site.name}"] and len(report["refused"]) == 2 and "held back" in report["refused"][1]
+
+
+def test_refused_definition_holds_back_the_operator_in_another_file(site):
+    site.run(definition(site.group))
+    site.path.with_name("operator.yaml").write_text(workload() + widget(site.group))
+    site.settings = {"manifests": {site.name: site.entry, "operator": site.entry | {"source": "salt://operator.yaml"}}}
+    assert site.run(definition(site.group, size="nonsense"))["refused"] and site.get("daemonsets/agent", "/apis/apps/v1") is None
+
+
+def test_secret_follows_its_file_until_once_has_finished_and_loses_a_dropped_key(site):
+    site.run(SECRET.format("a: a, dropped: b") + CONFIG.format("a", "{x: 1}"), apply="once")
+    assert outcome.errors(site.run(SECRET.format("a: b") + CONFIG.format("a", "{x: a}"))) == []
+    assert site.get("secrets/login")["data"] == {"a": "Yg=="}
 
 
 def test_silent_api_server_is_an_error_so_that_another_controller_is_asked(site, monkeypatch):

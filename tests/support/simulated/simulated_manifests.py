@@ -19,11 +19,11 @@ class AddOn:
     is_network: bool = False
 
 
-def converge(cluster, node, task, wait_s=0):
+def converge(cluster, node, task, ignore, wait_s=0):
     if task != "read" and not cluster.serving(node):
         return "ERROR: the API server does not respond"
     cluster.wait(wait_s)
-    add_on, report = cluster.add_on, outcome.blank()
+    add_on, report = cluster.add_on, outcome.blank() | {"is_network": cluster.add_on.is_network}
     trouble = add_on.trouble if cluster.now() < add_on.mended_at else ""
     if trouble == "fault":
         report["fault"] = "add-on.yaml, document 2: has no kind."
@@ -33,6 +33,6 @@ def converge(cluster, node, task, wait_s=0):
             report[trouble] = [f"add-on.yaml, document 2: Widget one: {trouble}"]
         else:
             report["changed"] = {"Widget one": [f"+ size: {add_on.declared}"]}
-            report |= {"has_host_pods": True, "networks": ["DaemonSet agent"]} if add_on.is_network else {}
+            report["rolling"] = {"kube-system/agent": 0} if add_on.is_network and add_on.applied else {}
             add_on.applied = add_on.declared if task == "apply" else add_on.applied
     return dict.fromkeys(cluster.config["manifests"], report)

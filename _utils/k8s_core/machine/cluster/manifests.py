@@ -21,7 +21,7 @@ from k8s_core.model.config.sections import ManifestFile, Shared
 from k8s_core.model.config.types import Instance
 from k8s_core.model.objects import documents, outcome
 from k8s_core.model.objects.documents import Manifest, Stage
-from k8s_core.model.objects.outcome import FileReport, Task
+from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.model.util import clock, messages
 from k8s_core.model.util.job import Job
 from k8s_core.system import salt_minion, waiting
@@ -47,6 +47,10 @@ class _File:
     def is_once(self) -> bool:
         return self.entry.get("apply") == "once"
 
+    @property
+    def recorded(self) -> dict[str, str]:
+        return {key: digest for digest, _, key in (line.partition(" ") for line in self.stored.get("objects", "").splitlines())}
+
     def hides(self, manifest: Manifest) -> bool:
         """Tell whether no value of an object may be shown."""
         return manifest.is_secret or "pillar" in self.entry
@@ -66,14 +70,28 @@ def converge(job: Job, api: Instance, config: Shared, task: Task, wait_s: float 
         entries = {name: file.entry for name, file in files.items() if not (file.is_once and file.stored.get("finished"))}
         contents = {name: _content(job, entry) for name, entry in entries.items()}
         manifests, faults = documents.read_all(entries, contents, documents.reserved(config))
-        for name, fault in faults.items():
-            files[name].report["fault"] = fault
-        for manifest in (own for own in manifests if task == "read" and own.installs_network):
-            files[manifest.entry].report["networks"].append(manifest.label)
+        if config["flannel"]["managed"] and "pod-network" not in (ignore := config["rollout"]["ignore"]):
+            for own in (own for own in manifests if own.installs_network and own.identity not in files[own.entry].recorded):
+                faults[own.entry] = (
+                    f"{documents.subject(own.entry, entries[own.entry])}, {own.place}: {own.label} would install a pod network "
+                    f"beside flannel:managed. Keep one of them. {messages.override({'ignore': [*ignore, 'pod-network']})}"
+                )
+        manifests = [own for own in manifests if own.entry not in faults]
+        for name, file in files.items():
+            has_network = any(own.installs_network for own in manifests if own.entry == name)
+            file.report["is_network"] = has_network if name in entries else file.stored.get("network") == "true"
+            file.report["fault"] = faults.get(name, "")
         if task != "read":
             sound = {name: files[name] for name in entries if name not in faults}
             _Attempt(client, sound, task == "compare").run(manifests, wait_s)
     return {name: file.report for name, file in files.items()}
+
+
+def progress(api: Instance, names: Sequence[str]) -> dict[str, DaemonProgress]:
+    """Return how far DaemonSets are updated, by NAMESPACE/NAME. One that is gone is left out."""
+    with Client(api, tries=3) as client:
+        found = {name: client.find("/apis/apps/v1/namespaces/{}/daemonsets/{}".format(*name.split("/"))) for name in names}
+    return {name: outcome.progress(daemon_set) for name, daemon_set in found.items() if daemon_set}
 
 
 def _content(job: Job, entry: ManifestFile) -> object:
@@ -100,7 +118,7 @@ class _Attempt:
 
     def run(self, manifests: Sequence[Manifest], wait_s: float | None) -> None:
         for name, file in self.files.items():
-            recorded = {line.partition(" ")[2]: line.partition(" ")[0] for line in file.stored.get("objects", "").splitlines()}
+            recorded = file.recorded
             file.digests = {
                 own.identity: recorded[own.identity] for own in manifests if own.entry == name and own.identity in recorded
             }
@@ -120,17 +138,26 @@ class _Attempt:
         left, self._kinds = list[Manifest](), {}
         for file in self.files.values():
             file.report["refused"], file.report["waiting"] = [], []
+        held = set[str]()
         for stage in Stage:
-            # New pods with the former settings or CRDs could take the add-on down.
-            held = {name for name, file in self.files.items() if file.report["refused"] and stage is Stage.WORKLOADS}
-            for manifest in (own for own in manifests if own.stage is stage):
-                if manifest.entry in held and not self.is_preview or not self._attempt(manifest):
-                    left.append(manifest)
-            for name in held & {own.entry for own in left if own.stage is stage and not self.is_preview}:
-                self.files[name].report["refused"].append(f"The workloads of {name} are held back until that is solved.")
+            if stage >= Stage.WORKLOADS and not self.is_preview:
+                held |= self._hold([own for own in manifests if own.stage >= stage and own.entry not in held], left)
+            left += [own for own in manifests if own.stage is stage and (own.entry in held or not self._attempt(own))]
             if stage is Stage.DEFINITIONS and not self.is_preview:
                 left += self._unestablished([own for own in manifests if own.stage is stage and own not in left])
         return left
+
+    def _hold(self, upcoming: Sequence[Manifest], left: Sequence[Manifest]) -> set[str]:
+        """
+        Return the files whose ``upcoming`` objects must wait for one that was refused, and report that.
+
+        New pods with the former settings or CRDs could take an add-on down, and a webhook without its pods the whole cluster.
+        """
+        groups = {own.defined_group for own in left if self.files[own.entry].report["refused"]} - {""}
+        names = {own.entry for own in upcoming if self.files[own.entry].report["refused"] or own.group in groups}
+        for name in names:
+            self.files[name].report["refused"].append(f"The rest of objects:{name} is held back until that is solved.")
+        return names
 
     def _attempt(self, manifest: Manifest) -> bool:
         """Bring one object up to date, or report why not. Return whether it is done."""
@@ -148,14 +175,15 @@ class _Attempt:
 
     def _converge(self, manifest: Manifest, file: _File) -> None:
         is_recorded = file.digests.get(manifest.identity) == manifest.digest
-        if is_recorded and (file.is_once or manifest.runs_once):
+        is_same = is_recorded and not manifest.is_secret  # whose digest says nothing
+        if is_same and (file.is_once or manifest.runs_once):
             return
         present = None
         try:
             path, document = self._locate(manifest)
             present = self.client.find(path)
-            # The digest of a Secret says nothing, and a Namespace that the entry only names is never changed.
-            if present and (not manifest.place or is_recorded and not manifest.is_secret and objects.covers(present, document)):
+            # A Namespace that the entry only names is never changed.
+            if present and (not manifest.place or is_same and objects.covers(present, document)):
                 return
             result = objects.patch(self.client, path, document, self.is_preview)
         except ApiError as exc:
@@ -166,7 +194,7 @@ class _Attempt:
             result = {}
         self._note(manifest, file, present, result)
         if manifest.stage is Stage.DEFINITIONS and (not is_recorded or not present):
-            self._new_groups.add(manifest.name.partition(".")[2])
+            self._new_groups.add(manifest.defined_group)
         file.report["is_due"] |= self.is_preview and not is_recorded
 
     def _note(self, manifest: Manifest, file: _File, present: Object | None, result: Object) -> None:
@@ -174,7 +202,6 @@ class _Attempt:
         report = file.report
         if not present:
             report["created"].append(manifest.label)
-            report["networks"] += [manifest.label] if manifest.installs_network else []
         elif not result:
             report["changed"][manifest.label] = ["(how is not known yet)"]
         elif lines := outcome.differences(present, result, file.hides(manifest)):
@@ -182,7 +209,8 @@ class _Attempt:
         else:
             return
         report["is_due"] = True
-        report["has_host_pods"] |= manifest.uses_host_network
+        if present and manifest.kind == "DaemonSet" and manifest.installs_network:
+            report["rolling"][f"{manifest.namespace}/{manifest.name}"] = outcome.progress(present)["unavailable"]
         if manifest.is_secret and "source" in file.entry and (manifest.body.get("data") or manifest.body.get("stringData")):
             report["warnings"] = [
                 f"{documents.subject(manifest.entry, file.entry)} has a Secret, and every minion can read what Salt's file "
@@ -213,7 +241,7 @@ class _Attempt:
 
     def _unestablished(self, definitions: Sequence[Manifest]) -> list[Manifest]:
         """Wait until the API serves the new CRDs, without which an operator's pod would exit, and return the others."""
-        errors = {own.identity: "" for own in definitions if own.name.partition(".")[2] in self._new_groups}
+        errors = {own.identity: "" for own in definitions if own.defined_group in self._new_groups}
         for _ in waiting.attempts(ESTABLISHED_S, 0.5):
             for own in (own for own in definitions if own.identity in errors):
                 status = (self.client.find(self._locate(own)[0]) or {}).get("status", {})
@@ -241,6 +269,7 @@ class _Attempt:
         """Write a file's record if it has changed."""
         finished = file.stored.get("finished") or (clock.timestamp(time.time()) if is_finished else "")
         data = {"finished": finished, "objects": "".join(f"{digest} {key}\n" for key, digest in sorted(file.digests.items()))}
+        data |= {"network": "true"} if file.report["is_network"] else {}
         file.report["is_due"] |= data != file.stored
         if data == file.stored or self.is_preview:
             return

@@ -128,7 +128,7 @@ class Reporter(Observer):
         is_note = isinstance(step, Report) and step.prominent
         text, took = _ending(result), "" if is_note else f" ({now - self._began:.1f} s)"
         shown = step.changes_machines or bool(result.changes) or is_note
-        detail = result.message if result.passed and text != result.message else ""
+        detail = result.message if result.passed and text not in (result.message, result.message.partition("\n")[0]) else ""
         self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail)
 
     def skipped(self, titles: Iterable[str]) -> None:

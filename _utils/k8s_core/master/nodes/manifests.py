@@ -5,6 +5,7 @@ They are applied after the nodes are installed, because an operator or a webhook
 because a file may be their pod network. No other command applies them, and a failure is kept for the end of the run.
 """
 
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
@@ -15,13 +16,12 @@ from k8s_core.master.engine.step import Report, Run, Step, phase, refusal, warni
 from k8s_core.master.nodes import drain, jobs, registration
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
-from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.objects import outcome
 from k8s_core.model.objects.outcome import FileReport
 from k8s_core.model.runs.request import Workflow, command
-from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import waiting
 
 CHECK, APPLY, NETWORK = "Check the files of manifests", "Apply the files of manifests", "Wait for the pod network"
@@ -35,11 +35,11 @@ class FileReports:
 
     by_name: dict[str, FileReport] = field(default_factory=dict)
     is_compared: bool = False  # with the cluster
-    error: str = ""  # why no controller has reported
+    failures: list[str] = field(default_factory=list)  # those that are in no report
 
     @property
     def errors(self) -> list[str]:
-        return [*filter(None, [self.error]), *(line for report in self.by_name.values() for line in outcome.errors(report))]
+        return [*(line for report in self.by_name.values() for line in outcome.errors(report)), *self.failures]
 
 
 def are_applied(run: Run) -> bool:
@@ -55,7 +55,7 @@ def check(run: Run) -> Iterator[Step]:
     if plan.installed and not (plan.serving and planning.is_healthy(run.cluster)):
         return
     try:
-        reports.by_name = jobs.ask(run, "manifests", "compare" if plan.installed else "read")
+        reports.by_name = jobs.ask(run, "manifests", "compare" if plan.installed else "read", run.config["rollout"]["ignore"])
         reports.is_compared = plan.installed
     except FormulaError as exc:
         if not plan.installed:  # otherwise the rollout may be what mends the API
@@ -64,10 +64,6 @@ def check(run: Run) -> Iterator[Step]:
     faults = [report["fault"] for report in reports.by_name.values() if report["fault"]]
     if faults and not run.request.scheduled:
         yield refusal(CHECK, "\n".join([*faults, f"Nothing was changed. {override(run, 'manifests')}"]))
-    networks = [f"{label} in objects:{name}" for name, report in reports.by_name.items() for label in report["networks"]]
-    if networks and run.config["flannel"]["managed"] and "pod-network" not in run.config["rollout"]["ignore"]:
-        text = f"{PILLAR}:flannel:managed is on, but {some(networks)} would install another pod network. Keep one of them."
-        yield refusal(CHECK, f"{text}\nNothing was changed. {override(run, 'pod-network')}")
 
 
 @phase(APPLY, when=are_applied)
@@ -81,17 +77,29 @@ def apply(run: Run) -> Iterator[Step]:
         yield from (ShowFile(APPLY, name, report) for name, report in reports.by_name.items() if report["is_due"])
     elif not reports.is_compared or any(report["is_due"] for report in reports.by_name.values()):
         yield ApplyFiles()
+    if not run.test:
+        yield from _await_network(run, reports)
     if reports.errors:  # in case a later step fails, too
         run.fallback = [_failure(run, is_final=False)]
-    if not run.test and (members := _without_network(run)):
-        if any(report["has_host_pods"] for report in reports.by_name.values()):
-            yield AwaitNetwork(NETWORK, members)
-            yield from registration.admit([node for node in members if node.is_ready])
-        if names := some(node.name for node in _without_network(run)):
-            text = f"{names}: NotReady until a pod network runs there. See docs/add-ons.md."
-            yield warning(
-                NETWORK, f"{text}\n  Next: {command(run.request, 'status')}", pending=f"leaves {names} without a pod network"
-            )
+
+
+def _await_network(run: Run, reports: FileReports) -> Iterator[Step]:
+    """Wait for a file's pod network. A few nodes that have lacked it before hold up no deploy that leaves the file alone."""
+    members = _without_network(run)
+    for name, report in reports.by_name.items():
+        timeout_s = 0 if outcome.errors(report) else run.config["manifests"][name].get("timeout_s", TIMEOUT_S)
+        is_new = outcome.headline(name, report, False) or not any(node.is_ready for node in run.nodes)
+        if report["rolling"] and timeout_s and any(node.is_ready for node in run.nodes):
+            yield AwaitDaemons(f"Wait for the new pods of {some(report['rolling'])}", report["rolling"], timeout_s)
+        if report["is_network"] and is_new and _without_network(run):
+            yield AwaitNetwork(NETWORK, members, timeout_s)
+            if timeout_s and not any(node.is_ready for node in run.nodes):
+                text = f"The pod network of objects:{name} has made no node Ready within {timeout_s:g} s."
+                reports.failures.append(f"{text} `kubectl get pods -A` shows its pods.")
+    yield from registration.admit([node for node in members if node.is_ready])
+    if names := some(node.name for node in _without_network(run)):
+        text = f"{names}: NotReady until a pod network runs there. See docs/add-ons.md.\n  Next: {command(run.request, 'status')}"
+        yield warning(NETWORK, text, pending=f"leaves {names} without a pod network")
 
 
 @phase("", when=are_applied)
@@ -155,10 +163,10 @@ class ApplyFiles(Step):
         reports.by_name, wait_s, is_due = {name: outcome.blank() for name in entries}, 0.0, waiting.every(SAY_S)
         for attempt in waiting.repeatedly(1):
             try:
-                for name, report in jobs.ask(run, "manifests", "apply", wait_s).items():
+                for name, report in jobs.ask(run, "manifests", "apply", run.config["rollout"]["ignore"], wait_s).items():
                     reports.by_name[name] = outcome.continued(reports.by_name.get(name, outcome.blank()), report)
             except FormulaError as exc:
-                reports.error = str(exc)
+                reports.failures.append(str(exc))
                 break
             awaited = [name for name in entries if reports.by_name[name]["waiting"] and not deadlines[name].is_over()]
             if not awaited:
@@ -171,16 +179,14 @@ class ApplyFiles(Step):
 
 @dataclass(frozen=True)
 class AwaitNetwork(Step):
-    """Waits until nodes have a pod network. It never fails, because it is not certain that a file has brought one."""
+    """Waits until nodes have a pod network, and leaves the verdict to its phase."""
 
     members: list[Node]
+    timeout_s: float
     part, changes_machines = "nodes", True
 
     def execute(self, run: Run) -> Result:
-        reports, entries = run.kept(FileReports).by_name, run.config["manifests"]
-        complete = [name for name in entries if reports[name]["has_host_pods"] and not outcome.errors(reports[name])]
-        timeout_s = max((entries[name].get("timeout_s", TIMEOUT_S) for name in complete), default=0)
-        for _ in run.deadline(timeout_s).attempts(drain.POLL_S):
+        for _ in run.deadline(self.timeout_s).attempts(drain.POLL_S):
             objects = jobs.listed(run, [node.name for node in self.members])
             for node in self.members:
                 node.api = objects.get(node.name)
@@ -188,3 +194,30 @@ class AwaitNetwork(Step):
                 break
         run.stop_if_requested()
         return Result(f"{sum(node.is_ready for node in self.members)} of {len(self.members)} nodes have become Ready.")
+
+
+@dataclass(frozen=True)
+class AwaitDaemons(Step):
+    """Waits while the pods of a pod network are replaced, so that no later step is blamed for what that does."""
+
+    before: dict[str, int]  # the unavailable pods of each DaemonSet
+    timeout_s: float  # without progress
+    part, changes_machines = "objects", True
+
+    def execute(self, run: Run) -> Result:
+        deadline, fewest = run.deadline(self.timeout_s), math.inf
+        for _ in deadline.attempts(drain.POLL_S):
+            states = jobs.ask(run, "daemon_sets", [*self.before])
+            worse = [name for name, state in states.items() if state["unavailable"] > self.before[name]]
+            if not (outdated := sum(state["outdated"] for state in states.values())) and not worse:
+                return Result("They are available.")
+            if outdated < fewest:
+                fewest = outdated
+                deadline.restart()
+        run.stop_if_requested()
+        if worse:
+            text = f"New pods of {some(worse)} are not available after {self.timeout_s:g} s, so their nodes may have no network."
+            run.kept(FileReports).failures.append(f"{text} Deploy the former file to undo that.")
+            return Result("They are not available.")
+        text = f"{some(self.before)}: {outdated} pods are not updated, as others were not available before."
+        return Result(SEE_WARNING, warnings=[f"{text}\n  Next: {command(run.request, 'status')}"])

@@ -87,7 +87,8 @@ class Admit(Step):
         run.warnings += by_reason({name: f"{error}. That is ignored, as requested." for name, error in ignored.items()})
         mark(run, declared(members), obstacles)
         waiting = [node.name for node in members if node.api and node_reports.lacks_only_network(node.api)]
-        if waiting and not (run.config["manifests"] and run.request.workflow is Workflow.DEPLOY):  # a file may yet bring one
+        has_files = run.config["manifests"] and "manifests" not in run.config["rollout"]["ignore"]
+        if waiting and not (has_files and run.request.workflow is Workflow.DEPLOY):  # a file may yet bring one
             run.warnings.append(f"{some(waiting)}: NotReady until a pod network runs there. See docs/workers.md.")
         if not obstacles:
             return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))

@@ -136,8 +136,10 @@ def without_diffs(document: Any) -> Any:
     """Return a record without the diffs and secret flags of its changes: they quote former values, which no pillar has now."""
     if isinstance(document, list):
         return [*map(without_diffs, document)]
+    if isinstance(document, str):  # the pattern is for the fields of objects in a plan
+        return MASK if document.startswith("--- live\n") else re.sub(r"\n {6}[-+~] .*", "", document)
     if not isinstance(document, Mapping):
-        return MASK if isinstance(document, str) and document.startswith("--- live\n") else document
+        return document
     result = {key: without_diffs(item) for key, item in document.items()}
     if isinstance(flags := result.get("flags"), Mapping):
         result["flags"] = {flag: MASK if re.fullmatch(SECRET_FLAG, flag) else change for flag, change in flags.items()}

@@ -1,11 +1,12 @@
 """This module turns files of manifests, such as the output of ``helm template``, into objects in the order to apply them."""
 
+import base64
 import enum
 import functools
 import hashlib
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -24,6 +25,11 @@ WEBHOOKS = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "A
 CLUSTER_WIDE = re.compile(rf"Cluster\w+|\w+Class|Namespace|PersistentVolume|CSIDriver|{CRD}|{'|'.join(WEBHOOKS)}")
 # An exported object has these, but only the API server may set them.
 GENERATED = ("creationTimestamp", "generation", "managedFields", "resourceVersion", "selfLink", "uid")
+OF_COREDNS = (
+    *(("v1", "ServiceAccount"), ("v1", "Service"), ("apps/v1", "Deployment"), ("policy/v1", "PodDisruptionBudget")),
+    *(("rbac.authorization.k8s.io/v1", "ClusterRole"), ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding")),
+)
+OWN_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 FORMS = {  # a pattern, and its words
     "apiVersion": (r"([a-z0-9.-]+/)?[a-z0-9]+", "a version such as v1 or apps/v1"),
     "kind": (r"[A-Za-z][A-Za-z0-9-]*", "a word of ASCII letters, such as Deployment"),
@@ -69,13 +75,26 @@ class Manifest:
         return str(self.body["metadata"].get("namespace") or self.default_namespace)
 
     @property
+    def is_custom(self) -> bool:
+        return "." in self.group and not self.group.endswith(".k8s.io")
+
+    @property
+    def is_cluster_wide(self) -> bool:
+        return not self.is_custom and bool(CLUSTER_WIDE.fullmatch(self.kind))
+
+    @property
+    def defined_group(self) -> str:
+        """Return the API group to which a CRD adds a kind; "" for any other object."""
+        return self.name.partition(".")[2] if self.kind == CRD else ""
+
+    @property
     def label(self) -> str:
-        has_namespace = self.body["metadata"].get("namespace") and not CLUSTER_WIDE.fullmatch(self.kind)
+        has_namespace = self.body["metadata"].get("namespace") and not self.is_cluster_wide
         return f"{self.kind} {self.namespace}/{self.name}" if has_namespace else f"{self.kind} {self.name}"
 
     @property
     def identity(self) -> str:
-        return "/".join((self.group, self.kind, "" if CLUSTER_WIDE.fullmatch(self.kind) else self.namespace, self.name))
+        return "/".join((self.group, self.kind, "" if self.is_cluster_wide else self.namespace, self.name))
 
     @property
     def hooks(self) -> set[str]:
@@ -92,11 +111,6 @@ class Manifest:
         return (self.group, self.kind) == ("batch", "Job") or (self.kind == "Pod" and bool(self.hooks))
 
     @property
-    def uses_host_network(self) -> bool:
-        """Tell whether the object's pods can start without a pod network, as those of a pod network must."""
-        return value_at(self.body, "spec", "template", "spec", "hostNetwork") is True
-
-    @property
     def installs_network(self) -> bool:
         """Tell whether the object gives nodes a CNI list. Calico's operator creates such a DaemonSet only later."""
         volumes = value_at(self.body, "spec", "template", "spec", "volumes") if self.kind == "DaemonSet" else None
@@ -105,7 +119,7 @@ class Manifest:
 
     @property
     def stage(self) -> Stage:
-        if "." in self.group and not self.group.endswith(".k8s.io"):
+        if self.is_custom:
             return Stage.CUSTOM
         stages = {"Namespace": Stage.NAMESPACES, CRD: Stage.DEFINITIONS}
         stages |= dict.fromkeys(WORKLOADS, Stage.WORKLOADS) | dict.fromkeys(WEBHOOKS, Stage.WEBHOOKS)
@@ -125,7 +139,7 @@ def subject(name: str, entry: ManifestFile) -> str:
 def read(name: str, entry: ManifestFile, content: object) -> list[Manifest]:
     """Return the objects of a file, without Helm's hooks for other occasions. Raises FormulaError with the first fault."""
     if not isinstance(content, (str, bytes)):
-        raise FormulaError(f"{subject(name, entry)} is not a text. Write a | before the manifests, or use Jinja's import_text.")
+        raise FormulaError(f"{subject(name, entry)} is not a text. Write a | before the manifests: see docs/add-ons.md.")
     namespace, result = entry.get("namespace") or "default", dict[str, Manifest]()
     try:
         documents = [(line, body) for line, body in go_yaml.load_all(content) if body is not None]
@@ -185,12 +199,17 @@ def _declared(body: Any, place: str) -> dict[str, Any]:
     if body["kind"] == CRD and isinstance(body.get("spec"), dict) and body["spec"].get("preserveUnknownFields") is False:
         # The API server omits this default, so each deploy would need a dry run of each CRD to find no difference.
         body = body | {"spec": {key: value for key, value in body["spec"].items() if key != "preserveUnknownFields"}}
+    texts, data = body.get("stringData"), body.get("data") or {}
+    if (body["apiVersion"], body["kind"]) == ("v1", "Secret") and isinstance(texts, dict) and isinstance(data, dict):
+        # The API server keeps no record of who has written stringData, so a key that leaves the file would stay in the Secret.
+        encoded = {key: base64.b64encode(text.encode()).decode() for key, text in texts.items() if isinstance(text, str)}
+        body = body | {"data": data | encoded, "stringData": {key: text for key, text in texts.items() if key not in encoded}}
     return {key: value for key, value in body.items() if key != "status"} | {"metadata": metadata}
 
 
 def reserved(cfg: Shared) -> list[Manifest]:
     """Return the objects that other keys of the pillar maintain. The ``entry`` of each is that key."""
-    own = [("apps/v1", "Deployment", "coredns"), ("v1", "Service", "kube-dns")] if cfg["coredns"]["managed"] else []
+    own = [(*pair, "kube-dns" if pair[1] == "Service" else "coredns") for pair in OF_COREDNS if cfg["coredns"]["managed"]]
     bodies = [
         {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "kube-system"}}
         for version, kind, name in own
@@ -215,8 +234,22 @@ def conflicts(manifests: Iterable[Manifest], others: Iterable[Manifest]) -> dict
     return errors
 
 
+def premature(manifests: Iterable[Manifest], others: Sequence[Manifest]) -> dict[str, str]:
+    """Return an error for each file that an inline object needs. A new cluster gets those objects first, and would fail there."""
+    present = {*OWN_NAMESPACES, *(own.name for own in others if own.kind == "Namespace")}
+    defined = {own.defined_group for own in others}
+    errors: dict[str, str] = {}
+    for manifest in (own for own in manifests if own.stage <= Stage.DEFINITIONS):
+        for other in others:
+            is_inside = manifest.kind == "Namespace" and other.namespace == manifest.name and manifest.name not in present
+            if is_inside or (other.group == manifest.defined_group and other.group not in {"", *defined}):
+                advice = "which is applied before all files. Move that object into a file, or into an entry with `pillar`."
+                errors.setdefault(manifest.entry, f"its {manifest.label} is needed by {other.entry}, {advice}")
+    return errors
+
+
 def read_all(
-    entries: Mapping[str, ManifestFile], contents: Mapping[str, object], others: Iterable[Manifest]
+    entries: Mapping[str, ManifestFile], contents: Mapping[str, object], others: Sequence[Manifest]
 ) -> tuple[list[Manifest], dict[str, str]]:
     """Return the objects of all sound files in order, and the error of each other file. A missing file's content is None."""
     manifests, errors = list[Manifest](), dict[str, str]()
@@ -228,6 +261,7 @@ def read_all(
             manifests += read(name, entry, contents[name])
         except FormulaError as exc:
             errors[name] = str(exc)
-    errors |= {name: f"{subject(name, entries[name])}, {error}" for name, error in conflicts(manifests, others).items()}
+    faults = premature(manifests, others) | conflicts(manifests, others)
+    errors |= {name: f"{subject(name, entries[name])}, {error}" for name, error in faults.items()}
     # A Namespace that a file declares comes before the same one that an entry only names.
     return sorted((own for own in manifests if own.entry not in errors), key=lambda own: (own.stage, not own.place)), errors

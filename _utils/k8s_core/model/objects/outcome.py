@@ -32,14 +32,33 @@ class FileReport(TypedDict):
     refused: list[str]  # a sentence for each object that will not be accepted as it is
     waiting: list[str]  # and for each that may be accepted later
     warnings: list[str]
-    networks: list[str]  # the new objects that configure a pod network
-    has_host_pods: bool  # of the objects that were created or changed, so the file may be a pod network
+    is_network: bool  # the file has a pod network
+    rolling: dict[str, int]  # its DaemonSets that have changed, as NAMESPACE/NAME, each with its unavailable pods before that
+
+
+class DaemonProgress(TypedDict):
+    """Counts the pods of a DaemonSet."""
+
+    outdated: int
+    unavailable: int
 
 
 def blank() -> FileReport:
     return FileReport(
-        fault="", is_due=False, created=[], changed={}, refused=[], waiting=[], warnings=[], networks=[], has_host_pods=False
+        fault="", is_due=False, created=[], changed={}, refused=[], waiting=[], warnings=[], is_network=False, rolling={}
     )
+
+
+def progress(daemon_set: Mapping[str, Any]) -> DaemonProgress:
+    """Return how far the update of a DaemonSet has come. With ``OnDelete``, nothing is going to happen."""
+    status = daemon_set.get("status", {})
+    desired, is_seen = (
+        status.get("desiredNumberScheduled", 0),
+        status.get("observedGeneration") == daemon_set["metadata"]["generation"],
+    )
+    outdated = desired - status.get("updatedNumberScheduled", 0) if is_seen else desired
+    is_manual = daemon_set["spec"]["updateStrategy"]["type"] == "OnDelete"
+    return {"outdated": 0 if is_manual else outdated, "unavailable": status.get("numberUnavailable", 0)}
 
 
 def continued(earlier: FileReport, later: FileReport) -> FileReport:
@@ -49,7 +68,7 @@ def continued(earlier: FileReport, later: FileReport) -> FileReport:
         "created": [*dict.fromkeys([*earlier["created"], *later["created"]])],
         "changed": earlier["changed"] | later["changed"],
         "warnings": [*dict.fromkeys([*earlier["warnings"], *later["warnings"]])],
-        "has_host_pods": earlier["has_host_pods"] or later["has_host_pods"],
+        "rolling": later["rolling"] | earlier["rolling"],
     }
 
 

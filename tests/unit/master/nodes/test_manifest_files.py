@@ -3,6 +3,7 @@
 import pytest
 
 from k8s_core.master.nodes import manifests
+from k8s_core.model.config import masking
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import founded
@@ -28,6 +29,7 @@ def is_rolled_out(cluster):
 def test_plan_shows_the_difference_and_a_second_deploy_needs_one_job(cluster):
     (result,) = [result for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
     assert result.message == "Objects of add-on: 1 would be changed.\n  ~ Widget one\n      + size: 1"
+    assert "size" not in masking.without_diffs(result.message)
     assert cluster.add_on.applied == 0 and cluster.run("deploy").errors == [] and cluster.add_on.applied == 1
     cluster.jobs.clear()
     assert not any(result.changes for result in cluster.run("deploy").results) and cluster.jobs.count(JOB) == 1
@@ -52,14 +54,6 @@ def test_unreadable_file_refuses_a_deploy_unless_it_is_ignored(cluster):
     trace = cluster.run("deploy")
     assert "has no kind" in trace.text and "ignore=manifests" in trace.text and not trace.runs[0].has_reached_machines
     assert cluster.run("deploy", ignore=["manifests"]).errors == [] and is_rolled_out(cluster)
-
-
-def test_pod_network_of_a_file_is_refused_beside_flannel(cluster):
-    cluster.add_on.is_network = True
-    cluster.declare(flannel={"managed": True})
-    trace = cluster.run("deploy")
-    assert "DaemonSet agent in objects:add-on would install another pod network" in trace.text
-    assert "ignore=pod-network" in trace.text and not trace.runs[0].has_reached_machines
 
 
 def test_job_that_fails_is_no_pass_and_holds_up_nothing(cluster):
@@ -99,16 +93,44 @@ def test_deploy_waits_for_an_operator_and_a_stop_ends_the_wait(cluster):
     assert trace.errors == [] and cluster.add_on.applied and "Waiting for add-on.yaml" in " ".join(trace.said)
 
 
-@pytest.mark.parametrize(("has_host_pods", "after_s", "is_ready"), [(True, 30, True), (True, 1000, False), (False, 30, False)])
-def test_deploy_waits_for_the_pod_network_that_a_file_may_be(cluster, monkeypatch, has_host_pods, after_s, is_ready):
-    ready_at, listed, cluster.add_on.is_network = cluster.now() + after_s, Nodes.listed, has_host_pods
+def lose_network(cluster, monkeypatch, seconds, names=("w1", "w2")):
+    ready_at, listed = cluster.now() + seconds, Nodes.listed
     down = {"ready": False, "message": f"container runtime network not ready: {node_reports.NO_NETWORK}"}
 
     def without_network(*arguments):
-        return {name: node | (down if cluster.now() < ready_at else {}) for name, node in listed(*arguments).items()}
+        is_down = cluster.now() < ready_at
+        return {name: node | (down if is_down and name in names else {}) for name, node in listed(*arguments).items()}
 
     monkeypatch.setattr(Nodes, "listed", without_network)
+
+
+@pytest.mark.parametrize("is_resumed", [False, True])
+@pytest.mark.parametrize(("is_network", "after_s", "is_ready"), [(True, 30, True), (True, 1000, False), (False, 30, False)])
+def test_deploy_waits_for_the_pod_network_of_a_file_and_fails_without(
+    cluster, monkeypatch, is_network, after_s, is_ready, is_resumed
+):
+    cluster.add_on.is_network, cluster.add_on.applied = is_network, int(is_resumed)
+    lose_network(cluster, monkeypatch, after_s)
     trace = cluster.run("deploy")
     titles = [step.title for step in trace.steps if step.changes_machines]
-    assert trace.errors == [] and (manifests.NETWORK in titles) is has_host_pods
-    assert ("Let pods onto w1, w2" in titles) is is_ready and ("NotReady until a pod network" in trace.text) is not is_ready
+    assert (manifests.NETWORK in titles) is is_network and ("Let pods onto w1, w2" in titles) is is_ready
+    assert ("NotReady until a pod network" in trace.text) is not is_ready
+    assert ["has made no node Ready" in message for message, _ in trace.errors] == ([True] if is_network and not is_ready else [])
+
+
+def test_one_node_without_a_network_delays_and_fails_no_later_deploy(cluster, monkeypatch):
+    cluster.add_on.is_network, cluster.add_on.applied = True, 1
+    lose_network(cluster, monkeypatch, 1000, ["w2"])
+    trace = cluster.run("deploy")
+    assert trace.errors == [] and not trace.runs[0].has_reached_machines and "w2: NotReady" in trace.text
+
+
+@pytest.mark.parametrize(
+    ("outdated", "unavailable", "words", "fails"),
+    [(0, 0, "", False), (1, 1, "not available after", True), (1, 0, "not updated", False)],
+)
+def test_update_of_a_pod_network_fails_if_its_new_pods_do(cluster, outdated, unavailable, words, fails):
+    vars(cluster.add_on).update(is_network=True, applied=1, declared=2)
+    cluster.responses["k8s_node.daemon_sets"] = {"kube-system/agent": {"outdated": outdated, "unavailable": unavailable}}
+    trace = cluster.run("deploy")
+    assert "k8s_node.daemon_sets" in cluster.jobs and words in trace.text and bool(trace.errors) is fails

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from k8s_core.model.config.derive import coredns
+from k8s_core.model.nodes import dns_objects
 from k8s_core.model.objects import documents, outcome
 
 ENTRY = {"source": "salt://a.yaml"}
@@ -109,6 +111,30 @@ def test_daemon_set_that_writes_the_cni_list_is_a_pod_network(volumes, is_networ
 def test_file_may_bring_its_own_dns_server_only_if_the_pillar_has_none():
     service = text("Service", "kube-dns", namespace="kube-system", rest="spec: {}")
     assert read(service)[1] == {} and "kube-dns is also in coredns:managed," in read(service, has_dns=True)[1]["a"]
+
+
+def test_file_cannot_have_any_object_of_the_managed_dns_server(resolve):
+    config = resolve({"coredns": {"managed": True}})
+    own = [
+        *dns_objects.access(),
+        dns_objects.service(coredns.server(config)),
+        dns_objects.budget(2),
+        dns_objects.deployment({}, 2),
+    ]
+    assert all("coredns:managed" in read(json.dumps(document), has_dns=True)[1]["a"] for document in own)
+
+
+def test_inline_object_cannot_depend_on_a_file():
+    inside, widget = bodies(text(namespace="shop") + text("Widget", version="example.com/v1"))
+    namespace, definition = text("Namespace", "shop"), text("CustomResourceDefinition", "widgets.example.com")
+    assert "its Namespace shop is needed by objects:own" in read(namespace, {"own": inside})[1]["a"]
+    assert "widgets.example.com is needed by objects:own" in read(definition, {"own": widget})[1]["a"]
+    assert read(namespace + definition, {"own": bodies(text())[0]})[1] == {}
+    assert read(namespace, {"own": inside, "shop": bodies(namespace)[0]})[1] == {}
+
+
+def test_custom_kind_has_namespaces_whatever_its_name():
+    assert len(bodies("".join(text("ClusterClass", version="cluster.x-k8s.io/v1", namespace=own) for own in "ab"))) == 2
 
 
 def test_two_entries_may_share_an_object_but_not_contradict_each_other():
