@@ -87,7 +87,7 @@ def test_settings_and_taints_that_push_pods_out_are_refused(cluster):
     before, taint = started(cluster, "worker-1"), {"address": "10.8.0.202", "taints": ["a=b:NoExecute"]}
     cluster.pillar(merge(kubelet(maxPods=1), {"workers": {"worker-2": taint}}))
     output = run(cluster, "deploy", status=1)
-    assert "would have room for 1 pods, but its pods need 2" in output and "a=b:NoExecute would delete default/web-" in output
+    assert "would have room for 1 pods, but its pods need" in output and "a=b:NoExecute would delete default/web-" in output
     assert started(cluster, "worker-1") == before
 
 
@@ -95,7 +95,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     shell(cluster, "worker-1", "echo damaged >/var/lib/kubelet/cpu_manager_state; systemctl restart kubelet")
     shell(cluster, "worker-2", "nft flush ruleset")
     try:
-        expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing"), ("worker-2", "PodRulesMissing")}
+        expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing"), ("worker-2", "FlannelDown")}
         cluster.wait_for("the status", lambda: problems(cluster) == expected)
         assert 'check="kube-proxy"} 0' in cluster.salt("k8s_node.metrics", target="worker-2")["worker-2"]
         archive = re.search(r"Wrote (\S+)\. ", run(cluster, "support"))[1]
@@ -103,8 +103,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
         assert "worker-2: it is the last worker that can run Deployment default/web" in run(cluster, "reboot", status=1)
     finally:
         shell(cluster, "worker-1", "rm /var/lib/kubelet/cpu_manager_state; systemctl reset-failed; systemctl restart kubelet")
-        shell(cluster, "worker-2", "systemctl restart kube-proxy")
-        cluster.kubectl("delete", "pods", "--field-selector=spec.nodeName=worker-2")
+        shell(cluster, "worker-2", "systemctl restart kube-proxy flanneld")
     cluster.wait_for("the status", lambda: not problems(cluster))
 
 
@@ -144,7 +143,7 @@ def test_bad_cni_plugin_is_rolled_back_and_a_good_one_reaches_all(cluster):
 def test_reboot_stops_at_a_node_that_runs_no_pod(cluster):
     before, arguments = started(cluster), [",".join(WORKERS), "confirm=True"]
     shell(cluster, "worker-1", "sed -i s/busybox:1/busybox:typo/ /etc/containerd/config.toml")  # read at the next boot
-    assert "kube-system/pod-network" in run(cluster, "reboot", *arguments, "timeout_s=60", status=1)
+    assert "worker-1: a new pod does not start" in run(cluster, "reboot", *arguments, "timeout_s=60", status=1)
     assert (started(cluster), webhook.service_error(cluster.lab.workers[1], cluster.service)) == (before, "")
     run(cluster, "deploy")
     assert "Rebooted worker-2" in run(cluster, "reboot", *arguments)

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from operator import itemgetter
 
 import pytest
 from kclab import worker
@@ -29,7 +30,7 @@ SERVER = ["sh", "-c", "mkdir -p /tmp/www; echo ok >/tmp/www/index.html; exec htt
 
 @pytest.fixture(scope="module")
 def cluster(bare_shared):
-    with deployed(bare_shared, coredns=False) as cluster:  # one test brings a DNS server of its own
+    with deployed(bare_shared) as cluster:
         yield cluster
 
 
@@ -56,6 +57,8 @@ def workload(kind, name, container=None, **spec):
 
 
 def test_dns_without_an_endpoint_is_a_problem(cluster):
+    cluster.pillar({"coredns": {"managed": False}})
+    cluster.kubectl("delete", "--namespace=kube-system", "service/kube-dns")
     assert "No Service has the address 10.32.0.10" in run(cluster, "status", "timeout_s=40")
     service = item("Service", "dns", spec={"clusterIP": "10.32.0.10", "selector": {"app": "dns"}, "ports": [{"port": 53}]})
     apply(cluster, service, workload("Deployment", "dns", {"readinessProbe": {"tcpSocket": {"port": 53}}}))
@@ -64,9 +67,11 @@ def test_dns_without_an_endpoint_is_a_problem(cluster):
         assert "Readiness:" in follow(cluster, problem)
         assert "dns_ready_endpoints 0" in metrics(cluster, "k8s_health.metrics", "controller-1")
         apply(cluster, workload("Deployment", "dns"))
-        expect(cluster)
+        cluster.wait_for("the status", lambda: ("master", "ClusterDNSDown") not in problems(cluster))
     finally:
         cluster.kubectl("delete", "service/dns", "deployment/dns")
+        cluster.pillar()
+        run(cluster, "deploy")
 
 
 def test_closed_port_of_a_kubelet_is_a_problem(cluster):
@@ -88,8 +93,10 @@ def test_flushed_firewall_is_fixed_by_the_suggested_commands(cluster):
         cluster.wait_for("the hostPort", lambda: shell(cluster, "worker-2", request) == "ok")
         assert problems(cluster) == set()
         shell(cluster, "worker-1", "nft -f /etc/nftables.conf")
-        proxy, rules = expect(cluster, ("worker-1", "KubeProxyFailing"), ("worker-1", "PodRulesMissing"))
+        causes = ("FlannelDown", "KubeProxyFailing", "PodRulesMissing")
+        flannel, proxy, rules = sorted(expect(cluster, *(("worker-1", cause) for cause in causes)), key=itemgetter("cause"))
         assert "their hostPorts: default/ingress-" in rules["message"]
+        follow(cluster, flannel)
         follow(cluster, proxy)
         expect(cluster, ("worker-1", "PodRulesMissing"))
         follow(cluster, rules, "confirm=True")

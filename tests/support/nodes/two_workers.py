@@ -1,4 +1,4 @@
-"""A cluster of one controller and two workers with Flannel and a Service, and the commands that tests of its nodes share."""
+"""A cluster of one controller and two workers with Flannel, CoreDNS and a Service, and the commands that its tests share."""
 
 import contextlib
 import json
@@ -14,10 +14,10 @@ WORKERS = ["worker-1", "worker-2"]
 
 
 @contextlib.contextmanager
-def deployed(bare, kubelets=False, coredns=True):
+def deployed(bare, kubelets=False):
     lab = bare.lab
     lab.boot_with_mirror(workers=2, kubelets=kubelets)
-    worker.declare(lab, coredns=coredns)
+    worker.declare(lab)
     limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
     cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
     lab.nodes[2].kill()
