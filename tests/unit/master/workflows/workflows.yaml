@@ -247,13 +247,13 @@ rotate_ca:
     arguments: {authority: signer}
     steps:
       - [*begin-with-nodes, *trust, *roll, *sign, *roll, SurveyNodes]
-      - &drop-with-roll [CheckCredentials, AdvanceRotation drop, *rollout, *roll, ReportCutOff, AdvanceRotation end]
+      - [CheckCredentials, AdvanceRotation drop, *rollout, *roll, ReportCutOff, AdvanceRotation end]
   waits for other workers:
     workers: [w1, w2]
     arguments: {authority: signer}
     steps:
       - [Survey, health on c1 c2 c3, SurveyNodes, CheckCredentials, Report, BackUpFirst required]
-      - [*trust, *roll, *sign, *roll, SurveyNodes, AwaitNodes w2]
+      - [*trust, *roll, Report, *sign, *roll, Report, SurveyNodes, AwaitNodes w2]  # w2 cannot be a witness of w1's traffic
   names them again at sign:
     workers: [w1, w2]
     earlier: [{authority: signer}]
@@ -264,7 +264,9 @@ rotate_ca:
     workers: [w1, w2]
     earlier: [{authority: signer}]
     arguments: {authority: signer}
-    steps: [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, SurveyNodes, SurveyNodes, *drop-with-roll]
+    steps:
+      - [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, SurveyNodes, SurveyNodes]
+      - [CheckCredentials, AdvanceRotation drop, *rollout, *roll, Report, ReportCutOff, AdvanceRotation end]
   workers do not know etcd:
     workers: [w1, w2]
     arguments: {authority: etcd}

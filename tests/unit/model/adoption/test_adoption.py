@@ -467,7 +467,7 @@ def test_generated_pillar_gets_no_note(cluster, component, flags, accepted):
     texts = {"/login": "kind: AuthenticationConfiguration", "/policy": "kind: Policy\nmetadata: {creationTimestamp: null}"}
     change(cluster, component, flags, texts)
     proposed = propose(cluster)
-    findings = runpy.run_path(str(ROOT / "tools/check_pillar.py"))["_check_cluster"](DEFAULTS, proposed.pillar, {})
+    findings = runpy.run_path(str(ROOT / "tools/check_pillar.py"))["_check_cluster"](DEFAULTS, proposed.pillar, {}, [])
     assert (findings.errors, findings.notes, proposed.pillar.get("accepted_notes")) == ([], [], accepted)
     assert all(key in text(cluster, proposed) for key in accepted or ())
 
