@@ -136,8 +136,9 @@ def test_formula_accepts_each_pillar_of_the_docs(document, resolve):
             layer = {key: value for key, value in declared.items() if key not in ("controllers", "interface")}
             config = resolve(layer)  # which raises if it refuses the pillar
             lost = values_without_effect(renamed(layer), config | {"objects": config["objects"] | config["manifests"]})
-            # The configuration leaves out the options of remotes, which have credentials.
-            assert [path for path in lost if path[:2] != ("backups", "remotes")] == []
+            # The configuration leaves out the options of remotes, which have credentials, and has zones in their long form.
+            assert [path for path in lost if path[:2] not in (("backups", "remotes"), ("coredns", "zones"))] == []
+            assert config["coredns"]["zones"].keys() == layer.get("coredns", {}).get("zones", {}).keys()
 
 
 def test_the_reference_has_each_override_and_no_other():
