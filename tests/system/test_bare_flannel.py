@@ -254,6 +254,23 @@ def test_restore_of_a_backup_from_before_that_change_leaves_the_annotations_curr
     assert_connected(cluster)
 
 
+def test_printed_steps_replace_flannel_and_bring_it_back(cluster):
+    cluster.pillar(merge(HOST_GW, {"flannel": {"managed": False}}))
+    for step in follow(cluster):
+        if step.startswith("salt-run"):
+            traces = "ls /etc/cni/net.d; ip link show type vxlan; nft list tables | grep flannel || true"
+            assert shell(cluster, "worker-1", traces) == ""
+        elif step.startswith("Install"):
+            worker.connect(cluster.lab)
+    assert_connected(cluster)
+    cluster.pillar(HOST_GW)
+    for step in follow(cluster):
+        if step.startswith("Uninstall"):
+            assert "kube-system/pod-network" in step
+            cluster.kubectl("delete", f"--filename={worker.POD_NETWORK}", "--cascade=foreground")
+    assert_connected(cluster)
+
+
 def test_printed_steps_add_ipv6(cluster):
     cluster.pillar(merge(HOST_GW, dual_stack(cluster)))
     assert len([*follow(cluster)]) == 3
@@ -267,23 +284,6 @@ def test_dual_stack_through_the_tunnel_leaves_room_for_the_larger_header(cluster
     assert_connected(cluster)
     assert mtus(cluster, "worker-1") == [1430] * 4
     assert network.ipv6("10.8.0.202") not in shell(cluster, "worker-1", "ip -6 route show root fd10:200::/48")
-
-
-def test_printed_steps_replace_flannel_and_bring_it_back(cluster):
-    cluster.pillar(merge(dual_stack(cluster), {"flannel": {"managed": False}}))
-    for step in follow(cluster):
-        if step.startswith("salt-run"):
-            traces = "ls /etc/cni/net.d; ip link show type vxlan; nft list tables | grep flannel || true"
-            assert shell(cluster, "worker-1", traces) == ""
-        elif step.startswith("Install"):
-            worker.connect(cluster.lab)
-    assert_connected(cluster)
-    cluster.pillar(dual_stack(cluster))
-    for step in follow(cluster):
-        if step.startswith("Uninstall"):
-            assert "kube-system/pod-network" in step
-            cluster.kubectl("delete", f"--filename={worker.POD_NETWORK}", "--cascade=foreground")
-    assert_connected(cluster)
 
 
 def test_removed_node_keeps_nothing_of_the_network(cluster):
