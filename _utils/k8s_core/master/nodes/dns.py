@@ -177,13 +177,13 @@ class UpdateDns(Step):
 
     work: DnsWork
     survey: DnsSurvey
-    part, activity, changes_machines = "DNS", "update CoreDNS", True
+    part, activity, changes_machines = "DNS", "look names up", True
 
     def execute(self, run: Run) -> Result:
         lines = dns_change.differences(self.work.server, self.survey)
         changes, verb = {"coredns": "\n".join(lines)}, "updated" if self.survey["template"] else "installed"
         if run.test:
-            return Result("\n".join([*lines, f"CoreDNS would be {verb}."]), Outcome.PLANNED, changes)
+            return Result("\n".join([f"CoreDNS would be {verb}.", *(f"  {line}" for line in lines)]), Outcome.PLANNED, changes)
         change, next_command = _Change(run, self.work.server, self.survey), f"  Next: {command(run.request, 'deploy')}"
         try:
             change.perform()

@@ -21,6 +21,8 @@ CHUNK = 50  # the most nodes in a job that has arguments for each node, because 
 ACTIVITIES = {
     "observe": "report on the node's pods",
     "outlook": "list the cluster's pods",
+    "dns_test_pod": "report on the test pod of CoreDNS",
+    "dns_progress": "report that the pods of CoreDNS are ready",
     "evict": "report that the pods have left",
 }
 QUESTION_S = 60  # the time limit of a job that only reads
