@@ -10,9 +10,12 @@ from k8s_core.master.nodes.action import Batch, NodeTask, outcome
 from k8s_core.master.nodes.course import Course
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, leave_out, override
+from k8s_core.model.controllers.causes import Finding
 from k8s_core.model.nodes import blame, node_gate, trial
 from k8s_core.model.nodes.blame import Culprit, GateVerdict
 from k8s_core.model.nodes.hindsight import NodeAilments
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_health import CHECKS, OF_TRAFFIC
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.request import command
 
@@ -168,14 +171,20 @@ class Judgement:
         """Return the message with which the roll stops. No override brings back the machines that are ``lost``."""
         errors = self.of(Culprit.CHANGE)
         overridable = [name for name in errors if name in self.verdicts and self.verdicts[name].losses and name not in lost]
-        return halt(run, errors, overridable, notes)
+        return halt(run, errors, self.verdicts, overridable, notes)
 
 
-def halt(run: Run, errors: Mapping[str, str], overridable: Collection[str], notes: Sequence[str] = ()) -> str:
+def halt(
+    run: Run,
+    errors: Mapping[str, str],
+    verdicts: Mapping[str, GateVerdict],
+    overridable: Collection[str],
+    notes: Sequence[str] = (),
+) -> str:
     """Return the message for nodes that have failed the gate. The override helps the nodes in ``overridable``."""
     node = run.nodes.nodes.get(next(iter(errors)))
     is_reached = node and node.minion not in run.transport.silent
-    next_command = JOURNAL.format(node.minion) if node and is_reached else command(run.request, "status")
+    next_command = _inspection(node, verdicts.get(node.name)) if node and is_reached else command(run.request, "status")
     advice = [
         "No further node is changed." if notes else "No other node is changed.",
         override(run, "node-gate", overridable) if overridable else "",
@@ -183,3 +192,9 @@ def halt(run: Run, errors: Mapping[str, str], overridable: Collection[str], note
     if skip := leave_out(run, errors):
         advice.append(f"If the node is to blame, and not the change, you can go on without it. {skip}")
     return "\n".join([*by_reason(errors), *notes, *aside.lines(run), " ".join(filter(None, advice)), f"  Next: {next_command}"])
+
+
+def _inspection(node: Node, verdict: GateVerdict | None) -> str:
+    """Return the command that shows why a node has failed. No journal tells why packets are lost."""
+    check = next(iter(verdict.losses), "") if verdict else ""
+    return Finding(CHECKS[check].cause).problem(node.minion)["next"] if check in OF_TRAFFIC else JOURNAL.format(node.minion)

@@ -108,6 +108,6 @@ class Recheck(Step):
         if not (errors := {name: f"since its {turns[name].action}, {reason}." for name, reason in reasons.items() if reason}):
             return Result("It works as before.", changes=dict.fromkeys(verdicts, "checked"))
         if self.is_required:
-            return Result(judgement.halt(run, errors, errors), Outcome.FAILED)
+            return Result(judgement.halt(run, errors, verdicts, errors), Outcome.FAILED)
         text = "\n".join([*by_reason(errors), f"Fix that, and run this again. {override(run, 'node-gate', errors)}"])
         return Result(SEE_WARNING, warnings=[text], pending=f"has not brought {some(errors)} back")

@@ -28,6 +28,7 @@ def test_patch_that_drops_forwarded_packets_reaches_one_node_and_keeps_it_cordon
     arguments = RebootArguments(tuple(WORKERS), sls=("site.boot.drops-traffic",), timeout_s=0)
     trace = cluster.run("reboot", confirm=True, reboot=arguments)
     assert trace.outcome is Outcome.FAILED and "w1: its pods reach no pod on another node" in trace.text
+    assert "Next: salt w1 cmd.run 'ip route; nft list ruleset" in trace.text
     assert {name: machine.kubelet.cordon for name, machine in cluster.machines.items() if machine.boots} == {"w1": "formula"}
     assert not any(machine.kubelet.keeps_test_pod for machine in cluster.machines.values())
 
