@@ -20,6 +20,7 @@ from tests.support.nodes.two_workers import (
     problems,
     run,
     shell,
+    status,
     write_patch,
 )
 
@@ -140,7 +141,9 @@ def test_status_names_the_node_whose_firewall_drops_forwarded_packets(cluster):
     webhook.spread(cluster)
     shell(cluster, "worker-1", firewall.DROP)
     try:
-        (problem,) = expect(cluster, ("worker-1", "PodTrafficFailing"))
+        # Other nodes lose their lookups, too, if CoreDNS runs behind this firewall.
+        (problem,) = [problem for problem in status(cluster) if problem["cause"] != "PodLookupsFailing"]
+        assert (problem["nodes"], problem["cause"]) == (["worker-1"], "PodTrafficFailing")
         assert firewall.TABLE in follow(cluster, problem)
     finally:
         shell(cluster, "worker-1", firewall.REMOVE)
