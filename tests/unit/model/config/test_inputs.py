@@ -98,7 +98,8 @@ def test_intended_value_gets_no_note(typed):
 )
 def test_null_in_a_pool_removes_what_worker_sets(key, value):
     cfg = load(f"worker: {{{key}: {value}}}\npools: {{without: {{{key}: null}}, same: {{{key}: {{}}}}}}")
-    assert cfg["pools"]["without"][key] == load("release: 1.37.2")["worker"][key] != cfg["pools"]["same"][key] == cfg["worker"][key]
+    default = load("release: 1.37.2")["worker"][key]
+    assert cfg["pools"]["without"][key] == default != cfg["pools"]["same"][key] == cfg["worker"][key]
     assert cfg["notes"] == []
 
 
