@@ -33,13 +33,13 @@ def settings(text: str) -> ResolverSettings:
     return ResolverSettings(servers[:3], [domain for domain in domains if NAME.fullmatch(domain)][:6])
 
 
-def error(server: str, names: Sequence[str], timeout_s: float, port: int = PORT) -> str:
+def error(server: str, names: Sequence[str], timeout_s: float) -> str:
     """Return why a server has an address for none of these names; "" if it has one."""
     outcome = "no valid name"
     try:
         with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as connection:
             connection.settimeout(timeout_s)
-            connection.connect((server, port))
+            connection.connect((server, PORT))
             for name in filter(NAME.fullmatch, names):
                 if (outcome := _ask(connection, name, A)) == NO_SUCH_NAME:
                     outcome = _ask(connection, name, AAAA)

@@ -9,6 +9,7 @@ from k8s_core.errors import suppress
 from k8s_core.machine.clients.apiserver import ApiError, Client, Object
 from k8s_core.machine.cluster import nodes, objects
 from k8s_core.machine.cluster.nodes import TRIES
+from k8s_core.machine.cluster.objects import path_of
 from k8s_core.model.config.derive.coredns import NAME, NAMESPACE, SERVICE
 from k8s_core.model.config.node_schema import DnsServer
 from k8s_core.model.config.schema import FORMULA
@@ -100,9 +101,8 @@ def replace_test_pod(api: Instance, pod: Object | None, timeout_s: float) -> dic
 
 
 def _path(document: Object) -> str:
-    version, metadata = document["apiVersion"], document["metadata"]
-    scope = f"namespaces/{NAMESPACE}/" if "namespace" in metadata else ""
-    return f"/{'apis' if '/' in version else 'api'}/{version}/{scope}{document['kind'].lower()}s/{metadata['name']}"
+    """Return the API path of an object of CoreDNS. Their plurals are regular, so the API server need not be asked."""
+    return path_of(document, {"name": f"{document['kind'].lower()}s"})
 
 
 def _rivals(client: Client) -> Iterator[Object]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import cast
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import Report, Run, Step, Stopped, error_of, phase, refusal, warning
 from k8s_core.master.nodes import jobs, removal
@@ -278,10 +278,8 @@ class _Change:
             if any(dns_change.losses(expected, results)):
                 expected = self._expect()  # a forwarder may have failed meanwhile, for the present pods too
         finally:
-            try:
+            with suppress(FormulaError):  # it ends by itself
                 jobs.ask(self.run, "dns_test_pod", None, 0)
-            except FormulaError as exc:  # it ends by itself
-                log_ignored(exc)
         if errors := [*dns_change.losses(expected, results)]:
             raise self._loss(f"In a test pod with the declared CoreDNS on {pod['node']}", errors)
         return expected
