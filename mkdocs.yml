@@ -12,7 +12,8 @@ nav:
   - Start: README.md
   - Understand:
       - Tour of the lab: docs/tour.md
-      - Rollouts and glossary: docs/concepts.md
+      - How a rollout works: docs/concepts.md
+      - Glossary: docs/glossary.md
       - Alternatives: docs/alternatives.md
       - Security: docs/security.md
       - Performance: docs/performance.md

@@ -17,7 +17,7 @@ HEADER = """\
 
 <!-- Generated from the docstrings by `python3 docs/tools/commands.py`. Do not edit. -->
 
-This page lists the formula's commands and their arguments. [The glossary](concepts.md#glossary) explains the terms. Type the
+This page lists the formula's commands and their arguments. [The glossary](glossary.md) explains the terms. Type the
 commands on the salt-master. Salt has two kinds:
 
 - A [runner](#runners) runs on the master: `salt-run NAME`. For its help, run `salt-run -d NAME`.

@@ -94,7 +94,7 @@ kubernetes_controller:
 ```
 
 A *component* is kube-apiserver, kube-controller-manager, kube-scheduler or a managed etcd. A *generation* is a directory with one
-version of a component's flags, unit and files. [The glossary](concepts.md#glossary) explains the other terms. If the master has
+version of a component's flags, unit and files. [The glossary](glossary.md) explains the other terms. If the master has
 [several clusters](multi-cluster.md), its default directories include the cluster's name.
 """
 
