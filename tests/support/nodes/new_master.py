@@ -123,9 +123,7 @@ def another_master(cluster, made, code_blocks, name=SET):
     """A new salt-master of packages, set up by the README, with the set in /root; the docs' blocks by their names."""
     lab = cluster.lab
     former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
-    blocks = {
-        words.partition(" ")[2]: text for page in ("docs/runbook-salt.md", "docs/restore.md") for words, text in code_blocks(page)
-    }
+    blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/restore.md")}
     try:
         with installed(lab, keys=False) as master:
             configure(master, code_blocks("README.md"))
@@ -145,7 +143,7 @@ def another_master(cluster, made, code_blocks, name=SET):
 
 
 def trust_it(cluster, blocks):
-    """Let the minions trust the new master, as the runbook says, and that accept them."""
+    """Let the minions trust the new master, as docs/restore.md says, and that accept them."""
     for node in cluster.nodes:
         node.exec(["sed", "-i", "/^master_finger:/d", "/etc/salt/minion"])
         run(node, blocks["lost: each controller"])
