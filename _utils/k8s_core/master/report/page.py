@@ -19,7 +19,10 @@ from k8s_core.system import files
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 UNKNOWN_DAYS = float("inf")  # the days of a certificate that cannot be read
-LATER_DAYS = 60  # a certificate with fewer days left gets a warning colour
+# A certificate with fewer days left gets a warning colour. The admin's lasts only 30 days, and is due for renewal with 10 left.
+LATER_DAYS, ADMIN_LATER_DAYS = 60, 10
+ADMIN = ("admin", "admin.crt")  # its part and file in a record
+SHORTEST_STEP, SHORTEST_NAMED = 0.01, 0.06  # the shares of a run from which a step is wide enough for a bar, and for its name
 MOST = 200  # the most lines shown of one diff; the record has all of them
 KINDS = {  # the kinds of segments in the timeline, with their names in the legend
     "ready": "prepared, rehearsed",
@@ -46,14 +49,16 @@ STYLE = """
 body{margin:0 auto;padding:1rem;max-width:60rem;background:var(--back);color:var(--text);font:16px/1.45 system-ui,sans-serif}
 h1{font-size:1.4rem;margin:0 0 .3rem}h2{font-size:1.1rem;margin:2rem 0 .6rem;border-bottom:1px solid var(--line)}
 h3{font-size:1rem;margin:1rem 0 .2rem}p{margin:.3rem 0}.faint{color:var(--faint);font-size:.85rem}
-.verdict{border-left:.4rem solid var(--lock);padding:.4rem .8rem;background:var(--track);overflow-wrap:anywhere}
-.verdict.ok{border-color:var(--good)}.verdict.failed{border-color:var(--bad)}
+.verdict{border-left:.4rem solid var(--lock);padding:.4rem .8rem;background:var(--track);overflow-wrap:anywhere;
+white-space:pre-line}.verdict.ok{border-color:var(--good)}.verdict.failed{border-color:var(--bad)}
 .legend span{display:inline-block;margin-right:1rem}.legend i{display:inline-block;width:.8rem;height:.8rem;margin-right:.3rem}
 .axis{position:relative;height:1.4rem}
 .axis span{position:absolute;border-left:1px solid var(--line);padding-left:.25rem;white-space:nowrap}
 .lane{margin:.45rem 0}.lane summary{color:inherit;overflow-wrap:anywhere}
 .track{display:block;position:relative;height:.8rem;background:var(--track)}
-.track i{position:absolute;top:0;bottom:0;min-width:2px}
+.track i{position:absolute;top:0;bottom:0;min-width:2px}.track.steps{height:1.3rem}
+.steps i{background:var(--line);border-left:1px solid var(--back);font:normal .75rem/1.3rem system-ui,sans-serif;
+text-indent:.2rem;white-space:nowrap;overflow:hidden;text-overflow:ellipsis}
 .node{display:grid;grid-template-columns:minmax(0,3fr) minmax(0,9fr) minmax(0,4fr);gap:0 .5rem;align-items:center;
 font-size:.75rem;line-height:1.2;overflow-wrap:anywhere}.node .track{height:.6rem}.node:hover{background:var(--track)}
 .wave{padding:.15rem 0;border-top:1px solid var(--line)}.node.scale{position:sticky;top:0;z-index:1;background:var(--back)}
@@ -142,24 +147,37 @@ def _set_aside(data: Record) -> Iterable[Html]:
 
 
 def _time_line(data: Record) -> Iterable[Html]:
-    """Yield the timeline: first the components of the controllers, then the nodes. Both parts cover the whole run."""
+    """Yield the timeline: the master's steps, the components of the controllers, and the nodes. Each covers the whole run."""
     events, bars = data.get("progress", []), _bars(data)
     if not events and not bars:
         return
     end = max([as_number(data.get("seconds")), *(event["after_s"] for event in events), *(bar.stop for bar in bars), 1.0])
     yield element("h2", "Timeline")
+    yield element("div", *_marks(end), kind="axis faint")
+    yield _step_lane(data, end)
     if events:
         yield from _component_lanes(data, end)
     if bars:
         yield from _node_lanes(data, bars, end)
 
 
+def _step_lane(data: Record, end: float) -> Html:
+    """Return the lane of the master's steps. It explains the time in which no component changes and no wave runs."""
+    segments = []
+    for step in data.get("steps", []):
+        start, seconds = as_number(step.get("after_s")), as_number(step["seconds"])
+        if "after_s" in step and seconds >= SHORTEST_STEP * end:
+            label = step["name"] if seconds >= SHORTEST_NAMED * end else ""
+            segments.append(_segment("step", start, start + seconds, f"{step['name']}, {seconds:.0f} s", end, label))
+    return element("div", *segments, kind="track steps")
+
+
 def _component_lanes(data: Record, end: float) -> Iterable[Html]:
     """Yield a lane for each machine and component that reported progress, sorted by ``_interrupted``."""
     events = data["progress"]
     lanes = grouping.by_key(((event["node"], name), event) for event in events for name in event["component"].split(", "))
+    yield element("h3", "Controllers")
     yield element("p", *[element("span", element("i", kind=kind), name) for kind, name in KINDS.items()], kind="legend faint")
-    yield element("div", *_marks(end), kind="axis faint")
     for (machine, component), progress in sorted(lanes.items(), key=lambda lane: (_interrupted(lane[1]), lane[0])):
         rows = [row for row in data.get("rows", []) if (row["node"], row["component"]) == (machine, component)]
         stretches = [
@@ -219,8 +237,9 @@ def _node_lane(name: str, bars: list[WaveBar], end: float, is_set_aside: bool) -
     return element("div", element("span", name), element("span", *segments, kind="track"), texts, kind="node")
 
 
-def _segment(kind: str, start: float, stop: float, text: str, end: float) -> Html:
-    return element("i", kind=kind, style=f"left:{100 * start / end:.2f}%;width:{100 * (stop - start) / end:.2f}%", title=text)
+def _segment(kind: str, start: float, stop: float, text: str, end: float, label: str = "") -> Html:
+    style = f"left:{100 * start / end:.2f}%;width:{100 * (stop - start) / end:.2f}%"
+    return element("i", label, kind=kind, style=style, title=text)
 
 
 def _marks(end: float) -> Iterable[Html]:
@@ -318,7 +337,9 @@ def _certificates(by_machine: Any) -> Iterable[Html]:
 
 def _certificate(days: float, until: str, machines: str, parts: dict[str, list[str]]) -> Html:
     known = days != UNKNOWN_DAYS
-    kind = "bad" if not known or days < summary.SOON_DAYS else "lock" if days < LATER_DAYS else "good"
+    is_admin = {(part, name) for part, names in parts.items() for name in names} == {ADMIN}
+    soon, later = (summary.ADMIN_SOON_DAYS, ADMIN_LATER_DAYS) if is_admin else (summary.SOON_DAYS, LATER_DAYS)
+    kind = "bad" if not known or days < soon else "lock" if days < later else "good"
     names = "; ".join(f"{part}: {', '.join(names)}" for part, names in parts.items())
     return element(
         "tr",

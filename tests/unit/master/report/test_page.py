@@ -7,6 +7,7 @@ import pytest
 
 from k8s_core.master.report import changes, page
 from k8s_core.model.util import clock
+from tests.support import ROOT
 
 STARTED = "2026-11-24T20:54:19Z"
 DIGEST = {"old": "8ec40bbe06dfb56a", "new": "abc77f5a918ab38a"}
@@ -155,6 +156,39 @@ def test_the_time_line_goes_from_the_first_that_is_interrupted_to_the_last(data)
 def test_the_time_line_has_a_few_marks_at_round_times(end, marks):
     assert [Reader(mark).text for mark in page._marks(end)] == marks
     assert len(list(page._marks(1e6))) < 5
+
+
+def step_lane(data):
+    """Return the title and the style of each segment in the lane of the master's steps."""
+    return [(one["title"], one["style"]) for _, one in Reader(page.build(data, "")).elements if one.get("class") == "step"]
+
+
+def test_the_time_line_shows_each_step_that_is_long_enough_to_see(data):
+    data["steps"].append({"name": "a moment", "seconds": 0.1, "result": True, "nodes": [], "after_s": 3.0})
+    assert step_lane(data) == [("a step, 2 s", "left:2.50%;width:5.00%")]
+
+
+def test_page_of_a_first_rollout_calls_no_worker_a_controller_and_shows_its_preparation():
+    data = json.loads((ROOT / "tests/contract/releases/1.1.1.record.json").read_text())
+    assert "Machines: controller-1, worker-1, worker-2." in page.build(data, "")
+    assert {
+        "Install the container runtime and the kernel settings, 16 s",
+        "Start the kubelet on worker-1, worker-2, 19 s",
+    } <= {title for title, _ in step_lane(data)}
+
+
+@pytest.mark.parametrize(
+    ("files", "days", "colour"),
+    [
+        (["admin.crt"], 29, "good"), (["admin.crt"], 10, "good"), (["admin.crt"], 9, "lock"), (["admin.crt"], 4, "bad"),
+        (["kubernetes-ca.crt"], 60, "good"), (["kubernetes-ca.crt"], 59, "lock"), (["kubernetes-ca.crt"], 13, "bad"),
+        (["admin.crt", "kubernetes-ca.crt"], 29, "lock"),
+    ],
+)  # fmt: skip
+def test_admin_certificate_gets_a_warning_colour_only_once_it_is_due(data, files, days, colour):
+    data["certificates"] = {"master": {"admin": dict.fromkeys(files, {"days": days, "until": "2026-12-03"})}}
+    table = page.build(data, "").partition("Certificates by days left")[2]
+    assert [one["class"] for tag, one in Reader(table).elements if tag == "i"] == [colour]
 
 
 def node_lanes(data):
