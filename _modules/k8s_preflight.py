@@ -12,7 +12,7 @@ from k8s_core.system.loader import JOB
 def publish(components: Components | None = None) -> bool:
     """
     Write the fingerprints of the CAs and keys that this controller trusts to etcd, where the other controllers read them. Run
-    this if the preflight finds no such record for a running controller (docs/preflight.md).
+    this if the preflight finds no such record for a running controller (docs/overrides.md).
 
     components
         Leave this out on the command line. Other modules can pass the configuration's ``components``; etcd is then queried only
