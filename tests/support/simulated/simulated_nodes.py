@@ -299,7 +299,7 @@ class Nodes:
             "checks": checks,
             "sandbox_image": "pause",
             "pod_ranges": ranges,
-            "exits": int((self.cluster.now() - own.started) // LATE_S) if self.shows(name, "exits-later") else 0,
+            "exits": {"containerd": int((self.cluster.now() - own.started) // LATE_S)} if self.shows(name, "exits-later") else {},
             "traffic": simulated_traffic.of_running_pods(self, name) if sends else None,
         }
 

@@ -23,7 +23,7 @@ STEADY_S = 30  # for which a unit has to run until its restarts no longer count
 def report(job: Job) -> Vitals:
     ranges = sorted({text for own in bridge.ranges().values() for text in own})
     facts = surroundings.facts(job)
-    exits = sum(processes.of_unit(name).restarts for name in (KUBELET, PROXY, FLANNEL, containerd.UNIT))
+    exits = {name: processes.of_unit(name).restarts for name in node_health.UNITS}
     return {
         "boot_id": boot_id(),
         "checks": checks(facts),

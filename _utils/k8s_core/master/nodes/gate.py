@@ -62,7 +62,7 @@ def vitals(run: Run, members: Sequence[Node], sends: bool = False) -> dict[str, 
 
     With ``sends``, the machines also send packets from their running pods.
     """
-    blank: Vitals = {"boot_id": "", "checks": {}, "sandbox_image": "", "pod_ranges": [], "exits": 0, "traffic": None}
+    blank: Vitals = {"boot_id": "", "checks": {}, "sandbox_image": "", "pod_ranges": [], "exits": {}, "traffic": None}
     run.transport.silent -= {node.minion for node in members}  # a patch may have restarted the minion
     return {
         name: cast(Vitals, response)

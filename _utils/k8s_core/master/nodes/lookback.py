@@ -34,7 +34,7 @@ class Doubt:
 
     checks: list[str] = field(default_factory=list)
     pods: list[Ailment] = field(default_factory=list)
-    exits: int = 0  # how often systemd has had to restart its programs since the gate
+    exits: dict[str, int] = field(default_factory=dict)  # by unit, how often systemd has had to restart it since the gate
 
 
 def inherited(run: Run, course: Course) -> list[Turn]:
@@ -69,9 +69,9 @@ def doubts(run: Run, course: Course, outlook: Outlook) -> dict[str, Doubt]:
     if 2 * sum(PRESSURE in doubt.checks for doubt in result.values()) < len(turns):  # some node of many is always short of memory
         for doubt in result.values():
             doubt.checks = [check for check in doubt.checks if check != PRESSURE]
-    exits = {name: count for name, report in reports.items() if (count := report["exits"] - turns[name].trial["exits"]) > 0}
-    for name, count in exits.items():
-        result[name].exits = count if count > 1 or 2 * len(exits) >= len(reports) else 0
+    exits = {name: counts for name, report in reports.items() if (counts := _new_exits(turns[name], report))}
+    for name, counts in exits.items():
+        result[name].exits = counts if sum(counts.values()) > 1 or 2 * len(exits) >= len(reports) else {}
     witnesses = {name: turn.trial["baseline"]["pods"] for name, turn in turns.items()}
     excused = {name: turn.trial["excused"] for name, turn in turns.items()}
     ailments = {name: own for name, own in outlook["ailments"].items() if name in turns}
@@ -88,6 +88,12 @@ def _add_traffic(run: Run, reports: Mapping[str, Vitals]) -> None:
             results = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, "restricted")["namespaces"])
             for name, report in reports.items():
                 report["checks"] |= results.get(name, {})
+
+
+def _new_exits(turn: Turn, report: Vitals) -> dict[str, int]:
+    """Return by unit how often it has exited since the node's gate."""
+    counts = {unit: report["exits"].get(unit, 0) - turn.trial["exits"].get(unit, 0) for unit in node_health.UNITS}
+    return {unit: count for unit, count in counts.items() if count > 0}
 
 
 def _is_watched(run: Run, turn: Turn) -> bool:
@@ -160,10 +166,9 @@ class LookBack(Step):
         timeout_s = min(run.config["worker"]["ready_timeout_s"], URGENT_S if is_urgent else math.inf)
         verdicts = gate.wait(run, [*turns.values()], timeout_s, may_stop=False)
         for name, verdict in verdicts.items():
-            if (count := found[name].exits) and not verdict.losses:
-                verdict.losses = {
-                    KUBELET: f"the kubelet or a program beside it has exited {'once' if count == 1 else f'{count} times'}"
-                }
+            if found[name].exits and not verdict.losses:
+                times = {unit: "once" if count == 1 else f"{count} times" for unit, count in found[name].exits.items()}
+                verdict.losses = {KUBELET: " and ".join(f"{unit} has exited {text}" for unit, text in times.items())}
             if not verdict.losses:
                 turns[name].trial["excused"] += map(_key, found[name].pods)  # or a pod that flaps would delay every wave
                 turns[name].close(run, is_watched=True)

@@ -25,6 +25,7 @@ POD_TRAFFIC, INBOUND, SERVICES, NAMES = "pod traffic", "inbound traffic", "Servi
 LARGE_PACKETS, OTHER_FAMILY = "large packets", "dual stack"
 OF_TRAFFIC = (POD_TRAFFIC, SERVICES, INBOUND, LARGE_PACKETS, OTHER_FAMILY, NAMES)
 OF_OBJECT = (READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED)
+UNITS = (KUBELET, PROXY, FLANNEL, "containerd")  # whose exits count against a change
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 NO_TABLE = "the nftables table of kube-proxy is gone, as after `nft flush ruleset`"

@@ -67,7 +67,7 @@ class Vitals(TypedDict):
     checks: dict[str, str]  # an error or "" for each check of ``node_health`` that the machine makes
     sandbox_image: str  # "" if it is not known
     pod_ranges: list[str]  # that its pod network has set up
-    exits: int  # how often systemd has restarted kubelet, kube-proxy, flanneld and containerd since they were started
+    exits: dict[str, int]  # by unit, how often systemd has restarted it since it was started
     traffic: list[Trip] | None  # of its running pods; None unless it was asked for
 
 

@@ -27,14 +27,14 @@ class Trial(TypedDict):
     observed: float  # when the baseline was taken; 0 if it is only assumed
     is_drained: bool  # the pods of the baseline were moved off the node
     needs_drain: bool  # the change, and so its rollback
-    exits: int  # how often systemd had restarted its programs when it passed
+    exits: dict[str, int]  # by unit, how often systemd had restarted it when the node passed
     error: str
 
 
 def new(action: str, change: str, baseline: Baseline, observed: float, stage: Stage = "observed") -> Trial:
     return {
         "stage": stage, "changes": {action: change}, "cordons": [], "baseline": baseline, "excused": [], "observed": observed,
-        "is_drained": False, "needs_drain": False, "exits": 0, "error": "",
+        "is_drained": False, "needs_drain": False, "exits": {}, "error": "",
     }  # fmt: skip
 
 

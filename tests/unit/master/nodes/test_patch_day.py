@@ -354,6 +354,12 @@ def test_late_damage_on_drained_nodes_is_rolled_back_with_drains_that_wait_for_t
     assert (trace.outcome, len(waves(trace)) < 8, cordoned(cluster)) == (Outcome.FAILED, True, [])
 
 
+def test_look_back_names_the_unit_that_has_exited(cluster):
+    cluster.update_s = LATE_S
+    configure(cluster, harm="exits-later")
+    assert re.search(r"w1: some time after its update, containerd has exited (once|\d+ times)\.", cluster.run("deploy").text)
+
+
 def test_node_that_was_changed_without_its_drain_is_not_rolled_back_as_a_precaution(cluster):
     cluster.declare(worker={"runtime": {"release": "2.3.9"}}, rollout={"ignore": ["drain:w1"]})
     configure(cluster, harm="exits-later")
