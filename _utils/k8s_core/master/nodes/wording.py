@@ -40,11 +40,15 @@ def override(run: Run, checks: Override | Sequence[Override], names: Collection[
     """
     Return the advice on how to ignore checks for one run, in addition to the checks that this run ignores.
 
-    With ``names``, the override applies only to these nodes, unless they are too many to list.
+    With ``names``, the override applies only to these nodes, unless they are too many to list, which the advice then says.
     """
     suffixes = [f":{name}" for name in names] if 0 < len(names) <= MAX_NAMES else [""]
     entries = [f"{check}{suffix}" for check in ([checks] if isinstance(checks, str) else checks) for suffix in suffixes]
-    return messages.override({"ignore": [*dict.fromkeys([*run.config["rollout"]["ignore"], *entries])]})
+    advice = messages.override({"ignore": [*dict.fromkeys([*run.config["rollout"]["ignore"], *entries])]})
+    if len(names) <= MAX_NAMES:
+        return advice
+    scope = f"The following override applies to all nodes, not only to these {len(names)}."
+    return f"{scope} To limit it, write `{entries[0]}:GLOB`. {advice}"
 
 
 def leave_out(run: Run, names: Collection[str]) -> str:
