@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.errors import FormulaError
+from k8s_core.model.config.derive import coredns
 from k8s_core.model.config.node_schema import CNI_LISTS
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR
@@ -25,10 +26,6 @@ WEBHOOKS = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "A
 CLUSTER_WIDE = re.compile(rf"Cluster\w+|\w+Class|Namespace|PersistentVolume|CSIDriver|{CRD}|{'|'.join(WEBHOOKS)}")
 # An exported object has these, but only the API server may set them.
 GENERATED = ("creationTimestamp", "generation", "managedFields", "resourceVersion", "selfLink", "uid")
-OF_COREDNS = (
-    *(("v1", "ServiceAccount"), ("v1", "Service"), ("apps/v1", "Deployment"), ("policy/v1", "PodDisruptionBudget")),
-    *(("rbac.authorization.k8s.io/v1", "ClusterRole"), ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding")),
-)
 OWN_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 FORMS = {  # a pattern, and its words
     "apiVersion": (r"([a-z0-9.-]+/)?[a-z0-9]+", "a version such as v1 or apps/v1"),
@@ -209,10 +206,10 @@ def _declared(body: Any, place: str) -> dict[str, Any]:
 
 def reserved(cfg: Shared) -> list[Manifest]:
     """Return the objects that other keys of the pillar maintain. The ``entry`` of each is that key."""
-    own = [(*pair, "kube-dns" if pair[1] == "Service" else "coredns") for pair in OF_COREDNS if cfg["coredns"]["managed"]]
     bodies = [
-        {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "kube-system"}}
-        for version, kind, name in own
+        {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": namespace}}
+        for (kind, namespace, name), version in coredns.OWN_OBJECTS.items()
+        if cfg["coredns"]["managed"]
     ]
     return [
         *(Manifest(f"objects:{name}", "", body) for name, body in cfg["objects"].items()),

@@ -42,9 +42,8 @@ def test_copied_block_keeps_its_own_plugin_for_errors():
 def test_pillar_knows_the_objects_that_it_must_not_declare_twice():
     server = coredns.server(config())
     documents = [*dns_objects.access(), dns_objects.service(server), dns_objects.budget(2), dns_objects.deployment({}, 2)]
-    assert {(own["kind"], own["metadata"].get("namespace"), own["metadata"]["name"]) for own in documents} == {
-        *coredns.OWN_OBJECTS
-    }
+    versions = {(own["kind"], own["metadata"].get("namespace"), own["metadata"]["name"]): own["apiVersion"] for own in documents}
+    assert versions == coredns.OWN_OBJECTS
 
 
 def test_service_has_the_address_and_families_of_the_cluster():

@@ -14,11 +14,14 @@ KEY = f"{PILLAR}:coredns"
 HEALTH_PORT, READY_PORT, METRICS_PORT = 8080, 8181, 9153
 LAMEDUCK_S = 10  # a terminating pod responds until all nodes have stopped sending it queries
 NAMESPACE, NAME, SERVICE = "kube-system", "coredns", "kube-dns"
-OWN_OBJECTS = (
-    ("Service", NAMESPACE, SERVICE),
-    *((kind, NAMESPACE, NAME) for kind in ("ServiceAccount", "PodDisruptionBudget", "Deployment")),
-    *((kind, None, NAME) for kind in ("ClusterRole", "ClusterRoleBinding")),
-)
+OWN_OBJECTS = {  # the API version, by kind, namespace and name
+    ("Service", NAMESPACE, SERVICE): "v1",
+    ("ServiceAccount", NAMESPACE, NAME): "v1",
+    ("Deployment", NAMESPACE, NAME): "apps/v1",
+    ("PodDisruptionBudget", NAMESPACE, NAME): "policy/v1",
+    ("ClusterRole", None, NAME): "rbac.authorization.k8s.io/v1",
+    ("ClusterRoleBinding", None, NAME): "rbac.authorization.k8s.io/v1",
+}
 MOST_FORWARDERS = 15  # CoreDNS takes no more
 
 
