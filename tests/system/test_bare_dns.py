@@ -96,22 +96,6 @@ def pods(cluster):
     return {pod["metadata"]["name"]: pod["spec"].get("nodeName") for pod in items if "deletionTimestamp" not in pod["metadata"]}
 
 
-def start_client(cluster):
-    """Start a pod on the controller that logs the result of each lookup. It borrows the node's Python, and never retries."""
-    mounts = [{"name": name, "mountPath": target, "readOnly": True} for name, (_, target) in webhook.HOST.items()]
-    command = ["/usr/bin/python3", "-u", "-c", CLIENT]
-    spec = {
-        "nodeName": "controller-1",
-        "restartPolicy": "Never",
-        "dnsConfig": {"options": [{"name": "attempts", "value": "1"}]},
-        "containers": [{"name": "client", "image": worker.POD_IMAGE, "command": command, "volumeMounts": mounts}],
-        "volumes": [{"name": name, "hostPath": {"path": source}} for name, (source, _) in webhook.HOST.items()],
-    }
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": spec}
-    cluster.kubectl("create", "--filename=-", input=json.dumps(pod))
-    cluster.wait_for("the first lookup", lambda: cluster.kubectl("logs", "client", check=False).stdout)
-
-
 def address_of(cluster, name):
     program = f"import socket; print(socket.gethostbyname({name!r}))"
     return cluster.kubectl("exec", "client", "--", "/usr/bin/python3", "-c", program, check=False).stdout.strip()
@@ -131,7 +115,7 @@ def no_failed_lookup(cluster):
 def test_first_deploy_ends_with_names_and_the_second_changes_nothing(cluster):
     assert "CoreDNS is installed" in run(cluster)
     assert sorted(pods(cluster).values()) == ["worker-1", "worker-2"]
-    start_client(cluster)
+    webhook.start_client(cluster, CLIENT)
     assert (address_of(cluster, "kubernetes.default"), address_of(cluster, "any.test.")) == ("10.32.0.1", ADDRESSES[UPSTREAM])
     assert "Nothing to do" in run(cluster)
     enforcing = ["label", "--dry-run=server", "namespace", "kube-system", "pod-security.kubernetes.io/enforce=restricted"]

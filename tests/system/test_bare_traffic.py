@@ -51,21 +51,9 @@ def usual_pillar(cluster):
 
 @contextlib.contextmanager
 def no_failed_request(cluster):
-    """Let a pod on the controller look the Service up and fetch its page all the time. It borrows the node's Python."""
-    mounts = [{"name": name, "mountPath": target, "readOnly": True} for name, (_, target) in webhook.HOST.items()]
-    command = ["/usr/bin/python3", "-u", "-c", CLIENT]
-    spec = {
-        "nodeName": "controller-1",
-        "restartPolicy": "Never",
-        "activeDeadlineSeconds": 3 * TIMEOUT_S,
-        "terminationGracePeriodSeconds": 0,
-        "dnsConfig": {"options": [{"name": "attempts", "value": "1"}]},
-        "containers": [{"name": "client", "image": worker.POD_IMAGE, "command": command, "volumeMounts": mounts}],
-        "volumes": [{"name": name, "hostPath": {"path": source}} for name, (source, _) in webhook.HOST.items()],
-    }
-    busy.create(cluster.kubectl, busy.document("v1", "Pod", "default", "client", spec=spec))
+    """Let a pod on the controller look the Service up and fetch its page all the time."""
+    webhook.start_client(cluster, CLIENT, activeDeadlineSeconds=3 * TIMEOUT_S, terminationGracePeriodSeconds=0)
     try:
-        cluster.wait_for("the first request", lambda: cluster.kubectl("logs", "client", check=False).stdout)
         yield
         lines = cluster.kubectl("logs", "client").stdout.splitlines()
         print(f"{len(lines)} lookups and requests")

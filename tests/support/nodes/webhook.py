@@ -105,6 +105,22 @@ def serve(kubectl, replicas=2):
     return kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}").stdout, certificate
 
 
+def start_client(cluster, program, **fields):
+    """Start the pod ``client`` on the controller, and wait until its Python program prints. It never repeats a lookup."""
+    mounts = [{"name": name, "mountPath": place, "readOnly": True} for name, (_, place) in HOST.items()]
+    command = ["/usr/bin/python3", "-u", "-c", program]
+    spec = {
+        "nodeName": "controller-1",
+        "restartPolicy": "Never",
+        "dnsConfig": {"options": [{"name": "attempts", "value": "1"}]},
+        "containers": [{"name": "client", "image": worker.POD_IMAGE, "command": command, "volumeMounts": mounts}],
+        "volumes": [{"name": name, "hostPath": {"path": path}} for name, (path, _) in HOST.items()],
+    }
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": spec | fields}
+    cluster.kubectl("create", "--filename=-", input=json.dumps(pod))
+    cluster.wait_for("the client's first line", lambda: cluster.kubectl("logs", "client", check=False).stdout)
+
+
 def spread(cluster):
     """Give each worker one pod again. A drain leaves a node empty, and a roll prefers a node with pods as its canary."""
     names = [node.name for node in cluster.lab.workers]
