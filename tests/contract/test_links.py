@@ -38,18 +38,25 @@ def targets():
     return links
 
 
+@pytest.fixture(scope="module")
+def former_targets():
+    """The invisible anchors that stand for headings which were renamed."""
+    pages = ROOT.glob("docs/*.md")
+    return {f"docs/{page.name}#{name}" for page in pages for name in re.findall(r'<a id="([\w-]+)">', page.read_text())}
+
+
 @pytest.mark.parametrize("version", RELEASES)
-def test_released_links_resolve(version, targets, tmp_path):
+def test_released_links_resolve(version, targets, former_targets, tmp_path):
     interface.export(RELEASES[version]["commit"], tmp_path)
     links = printed_links(tmp_path)
     assert links
-    broken = {link.removeprefix("docs/") for link in links - targets}
+    broken = {link.removeprefix("docs/") for link in links - targets - former_targets}
     assert broken == ({"reference.md"} if version == "0.2.0" else set())  # that page is gone since 1.0.0
 
 
 def test_current_links_resolve_without_the_index(targets):
     links = printed_links(ROOT)
-    assert "docs/runbook-etcd.md#a-member-of-etcd-is-broken" in links
+    assert "docs/runbook-etcd.md#an-etcd-member-is-broken-corrupt-data" in links
     assert links - targets == set()
     assert [link for link in links if link.startswith("docs/runbook.md#")] == []
 

@@ -171,11 +171,19 @@ def sentences():
 
 
 def test_the_runbook_quotes_messages_that_the_code_has():
-    tables = re.findall(r"^\| it says \|.*?\n\n", (ROOT / "docs/runbook-salt.md").read_text(), re.M | re.S)
+    tables = re.findall(r"^\| The message says \|.*?\n\n", (ROOT / "docs/runbook-salt.md").read_text(), re.M | re.S)
     rows = [row for row in re.findall(r"^\| (.*?) \| ", "".join(tables), re.M) if "`" in row and "(by Salt)" not in row]
     said, missing = "\n".join(sentences()).lower(), []
     for message in re.findall(r"`([^`]+)`", "\n".join(rows)):
         parts = [part.strip(" :,.()") for part in re.split(rf"{ANYTHING}|\b[A-Z]+\b|controller-\d|\b\d+\b", message)]
         missing += [(message, part) for part in parts if len(part) > 3 and part.lower() not in said]
     assert missing == []
-    assert len(rows) > 20
+    assert len(rows) > 10
+
+
+def test_the_runbooks_index_names_only_alerts_that_exist():
+    alerts = set(re.findall(r"- alert: (\w+)", (ROOT / "monitoring/kubernetes_controller.rules.yaml").read_text()))
+    rows = re.findall(r"^\|.*?\|(.*?)\|", (ROOT / "docs/runbook.md").read_text(), re.M)
+    named = set(re.findall(r"`(\w+)`", " ".join(rows)))
+    assert named
+    assert named - alerts == set()

@@ -263,7 +263,7 @@ def test_rehearsal_blames_the_cluster_if_the_live_configuration_fails(cluster, h
 
 def test_drill_proves_a_backup(cluster):
     assert run(cluster, "backup").returncode == 0
-    follow(cluster, documented({"runbook": "docs/runbook-keys.md#a-backup-is-overdue"}))
+    follow(cluster, documented({"runbook": "docs/runbook-keys.md#a-backup-fails-or-is-overdue"}))
     assert status(cluster)["status"]["backup"]["proven"]
 
 

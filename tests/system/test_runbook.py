@@ -57,7 +57,7 @@ def test_components_that_were_stopped_are_started_again(cluster, entries, serves
     assert (status, table[second.name]["kube-apiserver"].startswith("NOT OK  no process")) == (1, True), table
     assert problem(cluster, "Stopped")["next"] == first(entries, "A component is down")
 
-    new_master.run(cluster.lab.master, entries["The members of etcd differ"])
+    new_master.run(cluster.lab.master, entries["etcd members are inconsistent"])
     assert cluster.kubectl("get", "namespaces", check=False).returncode
     for node in cluster.nodes:
         node.exec(["systemctl", "kill", "--signal=KILL", *components], check=False)
@@ -103,7 +103,7 @@ def test_an_operator_whom_rbac_does_not_know_gets_his_rights_back(cluster, entri
         assert "kube-system" in cluster.kubectl("--kubeconfig", str(emergency), "get", "namespaces").stdout
     finally:
         emergency.unlink()
-    new_master.run(cluster.lab.master, first(entries, "kubectl is refused"))
+    new_master.run(cluster.lab.master, first(entries, "kubectl gets Unauthorized or Forbidden"))
     cluster.wait_for("the operator's rights", lambda: cluster.kubectl("get", "nodes", check=False).returncode == 0)
 
 
@@ -111,7 +111,7 @@ def test_controller_can_be_started_and_checked_without_salt(cluster, entries, se
     node = cluster.nodes[0]
     node.exec(["systemctl", "stop", "kube-scheduler"])
     serves.append((node.name, "kube-scheduler"))
-    new_master.run(node, entries["Start what is stopped by hand"])
+    new_master.run(node, entries["Start the control plane by hand"])
     said = new_master.run(node, entries["Salt is down"])
     assert said.count("Active: active (running)") == 4
     assert "readyz check passed" in said

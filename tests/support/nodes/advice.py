@@ -8,7 +8,7 @@ from tests.support import COMMAND_TIMEOUT_S, ROOT
 from tests.support.nodes import new_master
 
 SECTIONS = {
-    f"docs/{page.name}#" + title.lower().replace(",", "").replace(" ", "-"): text
+    f"docs/{page.name}#" + re.sub("[,()]", "", title.lower()).replace(" ", "-"): text
     for page in ROOT.glob("docs/runbook-*.md")
     for title, _, text in (section.partition("\n") for section in re.split(r"^## ", page.read_text(), flags=re.M)[1:])
 }

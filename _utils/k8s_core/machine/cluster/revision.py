@@ -64,7 +64,7 @@ def regression(component: Component, access: etcdctl.Access | None = None) -> st
             return ""
     return (
         f"etcd's data have gone back: they are at revision {position.revision}, and lack what this controller saw at revision "
-        f'{saved.revision}. Start etcd on the current data (docs/runbook-etcd.md, "The data have gone back"). '
+        f'{saved.revision}. Start etcd on the current data (docs/runbook-etcd.md, "etcd has stale data"). '
         f"{messages.override('identity').rstrip('.')}"
     )
 

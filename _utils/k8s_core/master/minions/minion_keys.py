@@ -20,7 +20,7 @@ ADVICE = {
     ACCEPTED: (
         "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
         "(`salt {minion} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
-        "If the machine is gone, docs/runbook-controllers.md, 'A controller is gone', says how to replace it and "
+        "If the machine is gone, docs/runbook-controllers.md, 'A controller does not respond', says how to replace it and "
         "how to change the others meanwhile."
     ),
     "minions_pre": "Its key is not accepted yet: `salt-key -a {minion}`.",

@@ -100,7 +100,7 @@ def _different_data(reports: Mapping[str, Mapping[str, Any]]) -> str:
     return (
         f"the controllers serve different data ({listed}), so clients see one or the other. Change nothing, and "
         "find out which are right: servers of an external etcd (kubernetes_controller:etcd:servers) have to be of one cluster; "
-        'otherwise see docs/runbook-etcd.md, "The members of etcd differ"'
+        'otherwise see docs/runbook-etcd.md, "etcd members are inconsistent"'
     )
 
 

@@ -10,6 +10,7 @@ and a finding needs only services below those that it breaks, so two findings ca
 """
 
 import enum
+import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
@@ -119,20 +120,24 @@ class Advice(NamedTuple):
     def link(self) -> str:
         """Return the page and the anchor of the runbook's section."""
         page = next(page for page, sections in RUNBOOK_PAGES.items() if self.section in sections)
-        return f"{page}#{self.section.lower().replace(',', '').replace(' ', '-')}"
+        return f"{page}#{re.sub('[,()]', '', self.section.lower()).replace(' ', '-')}"
 
 
 LOG = "Its log: "
 RUN = "salt-run k8s_rollout."
 JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
-DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A controller is gone"
-HOST, STALE = "A component would not survive a restart", "A backup is overdue"
-UNATTENDED, NODE = "A renewal or drill is overdue", "A node is not ready"
-NO_PODS, NO_DNS = "A node is ready but does not work", "The DNS server of the cluster is down"
-NO_TRAFFIC = "The traffic of pods fails"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
-CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
-LEFT = "A certificate of the former installer is due"
+# The headings of the runbook.
+DOWN, GONE = "A component is down", "A controller does not respond"
+HOST, ADDRESS = "A component would not survive a restart", "The shared address (virtual IP) does not work"
+BROKEN, CUT_OFF = "An etcd member is broken (corrupt data)", "An etcd member cannot reach its peers"
+FULL, DIFFER = "etcd is out of space (quota)", "etcd members are inconsistent"
+CORRUPT, DECRYPTION = "An object is corrupt, or its key is lost", "Decryption or decoding fails"
+NODE, NO_PODS = "A node is not ready", "A node is ready but does not work"
+NO_TRAFFIC, NO_DNS = "Pod networking fails", "Cluster DNS is down"
+EXPIRED, LEFT = "Certificates have expired or expire soon", "A certificate left by kubeadm expires"
+STALE, UNATTENDED = "A backup fails or is overdue", "A renewal or drill fails or is overdue"
+UNCHECKED = "A check could not run"
 NO_RESTART = "Restart no API server: it may not become ready."
 OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
@@ -173,23 +178,25 @@ TABLE = {
         CUT_OFF,
         breaks=(ETCD,),
     ),
-    Cause.MEMBERS_DIFFER: Advice("", "salt {node} k8s_etcd.members", "The members of etcd differ"),
-    Cause.ETCD_FULL: Advice("", RUN + "defragment", "etcd is full", breaks=(WRITES,)),
+    Cause.MEMBERS_DIFFER: Advice("", "salt {node} k8s_etcd.members", DIFFER),
+    Cause.ETCD_FULL: Advice("", RUN + "defragment", FULL, breaks=(WRITES,)),
     Cause.DISK_FULL: Advice("", "salt {node} disk.usage", "A disk is full"),
     Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", "A disk is slow", breaks=(ETCD,)),
     Cause.UNREADABLE_OBJECT: Advice(
         f"A stored object cannot be read. {NO_RESTART} Bring its key back, or move it aside.",
         "salt {node} k8s_etcd.quarantine {subject}",
-        "An object cannot be read",
+        CORRUPT,
         True,
     ),
     Cause.MISSING_KEY: Advice(
         f"This API server lacks what it needs to decrypt an object. {NO_RESTART} Delete nothing.",
         "salt {node} k8s_encryption.live",
-        SOUND,
+        DECRYPTION,
     ),
     Cause.READ_FAILS: Advice(
-        f"This API server fails to read objects whose stored bytes may be intact. {NO_RESTART} Delete nothing.", JOURNAL, SOUND
+        f"This API server fails to read objects whose stored bytes may be intact. {NO_RESTART} Delete nothing.",
+        JOURNAL,
+        DECRYPTION,
     ),
     Cause.RBAC_DEFAULTS: Advice(
         "Kubernetes' default RBAC objects are missing.", RUN + "repair", "RBAC defaults are missing", True
@@ -260,11 +267,11 @@ TABLE = {
         "kubectl get daemonsets --all-namespaces",
         NODE,
     ),
-    Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
+    Cause.CERTIFICATE: Advice("", RUN + "renew", EXPIRED),
     Cause.LEFTOVER: Advice("Renew these files of the former installer, or delete them:", RUN + "renew_leftovers", LEFT),
     Cause.LEFTOVER_IN_USE: Advice("It needs a restart:", "salt {node} cmd.run {subject}", LEFT),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
-    Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
+    Cause.ENDPOINT: Advice("", RUN + "deploy", ADDRESS),
     Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),
     Cause.RENEWAL: Advice("", RUN + "scheduled renewal", UNATTENDED),
     Cause.BACKUP_FAILED: Advice("", "salt {subject} cmd.run 'journalctl -n 50 -u kubernetes-backup'", STALE),
@@ -281,8 +288,8 @@ TABLE = {
 }
 RUNBOOK_PAGES = {
     "docs/runbook-api.md": (
-        "An object cannot be read",
-        SOUND,
+        CORRUPT,
+        DECRYPTION,
         "A conversion webhook fails",
         "An aggregated API is unavailable",
         "A webhook blocks writes",
@@ -294,10 +301,10 @@ RUNBOOK_PAGES = {
         GONE,
         "A disk is full",
         "A disk is slow",
-        "The shared address has several holders, or none",
+        ADDRESS,
     ),
-    "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", "etcd is full", "The members of etcd differ"),
-    "docs/runbook-keys.md": ("Everything has expired", LEFT, STALE, UNATTENDED),
+    "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", FULL, DIFFER),
+    "docs/runbook-keys.md": (EXPIRED, LEFT, STALE, UNATTENDED),
     "docs/runbook-nodes.md": (NODE, NO_PODS, NO_TRAFFIC, NO_DNS),
     "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
 }

@@ -15,7 +15,7 @@ from k8s_core.model.util import grouping, net
 
 PAGE = "docs/controllers.md"
 REPAIR = "`salt-run k8s_rollout.repair` does that."
-DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook-etcd.md, "The members of etcd differ").'
+DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook-etcd.md, "etcd members are inconsistent").'
 
 
 def unwell(controllers: dict[str, str], cluster: MemberSurvey) -> dict[str, str | None]:

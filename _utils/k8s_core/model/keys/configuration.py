@@ -97,8 +97,8 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
 
     return [
         f"{controller}: it reports an encryption key that this master never had. Compare `salt {controller} k8s_encryption.live` "
-        "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook-keys.md, The master is "
-        "older than the cluster) and list it last in that pillar key; if not, somebody may have taken over a controller "
+        "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook-keys.md, The master "
+        "has outdated keys) and list it last in that pillar key; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."
         for controller, response in responses.items()
         if not is_valid(response)

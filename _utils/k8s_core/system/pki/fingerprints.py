@@ -18,7 +18,7 @@ from k8s_core.model.util import encoding
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 
-RUNBOOK = 'docs/runbook-keys.md, "The master is older than the cluster"'
+RUNBOOK = 'docs/runbook-keys.md, "The master has outdated keys"'
 Texts = Mapping[str, str]  # a directory of certificates: {relative path: content}
 Reports = Mapping[str, InUse]  # by minion
 
