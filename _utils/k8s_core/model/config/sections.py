@@ -145,8 +145,8 @@ class ComponentRollout(TypedDict):
     """Holds the keys of ``rollout`` that are copied into each component."""
 
     #: What a highstate or `state.apply` does with a pending change. `automatic`: roll it out. `manual`: only prepare, rehearse
-    #: and report it. `renewals`: like `manual`, but roll out renewed certificates. `salt-run k8s_rollout.deploy` rolls out in
-    #: every mode. For scheduled renewals, see docs/schedule.md.
+    #: and report it. `renewals`: like `manual`, but roll out renewed certificates. `deploy` rolls out in every mode
+    #: (docs/salt.md).
     mode: Annotated[Mode, "automatic"]
     #: `true`: take over a component, or a declared node's kubelet, that the formula did not start. Its systemd unit must have the
     #: name that the formula uses. For one run only.
@@ -163,12 +163,11 @@ class ComponentRollout(TypedDict):
     #: `true`: allow removing or replacing an encryption key that is in use. Objects encrypted with that key become unreadable.
     #: For one run only.
     drop_encryption_keys: Annotated[bool, False]
-    #: The names of the safety checks to override, as listed in docs/overrides.md. `CHECK:NODE` limits the override of a check
-    #: of nodes to a Node's name, a minion ID or a glob. For one run only.
+    #: The names of the safety checks to override, as listed in docs/overrides.md. For one run only.
     ignore: Annotated[list[str], overrides, []]
     #: How many generations to keep of each component, including the live and the good one.
     keep_generations: Annotated[int, number(least=1), 5]
-    preflight: Preflight  #: Limits for the checks that run before anything is changed (docs/preflight.md).
+    preflight: Preflight  #: Limits for the checks that run before anything is changed (docs/overrides.md).
     turn: LockSettings  #: The restart lock in etcd. Only the controller that holds it may restart a serving component.
     rehearsal: Rehearsal  #: The rehearsal, which tests a change in a sandbox beside the live components (docs/rehearsal.md).
     gate: Gate  #: The gate, which is the health check after a component starts, reloads or restarts.
@@ -354,7 +353,7 @@ class Etcd(ComponentSection):
 
 class Authority(TypedDict, total=False):
     #: `true`: the master creates the CA and issues its certificates. `false`: you supply your own in `brought/` below
-    #: `pki:directory`.
+    #: `pki:directory`, as you always do for an external etcd.
     managed: Annotated[bool, True]
     common_name: str  #: The common name of a newly created CA. A rotation with overlap keeps the name of the existing CA.
     days_valid: Annotated[int, days, 3650]  #: The lifetime of a newly created CA.
@@ -368,7 +367,7 @@ OF_SIGNER = ["enabled", "key_on_nodes"]
 AUTHORITIES = {
     "kubernetes": section(Authority, without=OF_SIGNER, doc="The CA of the API servers and their clients."),
     "signer": section(Authority, doc="The CA that signs CertificateSigningRequests."),
-    "etcd": section(Authority, without=OF_SIGNER, doc="The CA of etcd. For an external etcd, you always supply it yourself."),
+    "etcd": section(Authority, without=OF_SIGNER, doc="The CA of etcd."),
     "front-proxy": section(Authority, without=OF_SIGNER, doc="The CA of the API aggregation layer."),
 }
 
@@ -385,7 +384,7 @@ class EncryptionKeys(TypedDict):
 class KeyType(TypedDict):
     #: The algorithm of new private keys: `ec` or `rsa`. A change does not replace existing keys.
     algorithm: Annotated[Literal["ec", "rsa"], "ec"]
-    #: The size of new private keys: 256, 384 or 521 for `ec`; 2048, 3072 or 4096 for `rsa`.
+    #: The size of new private keys: 256, 384 or 521 for `ec`. With `rsa`, you have to set 2048, 3072 or 4096.
     key_size_bits: Annotated[int, number("bits"), 256]
 
 
@@ -406,7 +405,8 @@ class PkiSettings(KeyType):
     #: The health check fails if a certificate expires within this time. A short-lived certificate fails it only in the last sixth
     #: of its lifetime.
     days_warning: Annotated[int, number("days"), 14]
-    #: The cluster's four CAs. Editing these keys never replaces an existing CA; a rotation does (docs/ca-rotation.md).
+    #: The cluster's four CAs, by `NAME`: `kubernetes`, `signer`, `etcd` and `front-proxy`. Editing these keys never replaces an
+    #: existing CA; a rotation does (docs/ca-rotation.md).
     authorities: Annotated[dict[str, Authority], Section(AUTHORITIES)]
     service_account: ServiceAccountKey  #: The key that signs service account tokens.
     encryption: EncryptionKeys  #: The keys for encryption at rest, whose names are in the general key `encryption`.
@@ -448,8 +448,8 @@ class RuntimeSettings(TypedDict):
     #: The containerd release, 2.2 or newer, which the formula downloads together with runc. Empty: use the distribution's
     #: package. A change of the minor release drains the node.
     release: Annotated[str, optional(values.release), ""]
-    #: The runc release to download. It applies only if `runtime:release` is set. If `binaries:checksums` pins only the former
-    #: default, 1.5.3, nodes keep that.
+    #: The runc release to download. It applies only if `runtime:release` is set. If you leave it out, and `binaries:checksums`
+    #: pins runc 1.5.3 but not the default, nodes get 1.5.3.
     runc_release: Annotated[str, values.release, "1.5.4"]
     #: The base URL of containerd's downloads, which must serve `/vRELEASE/containerd-RELEASE-linux-ARCH.tar.gz`.
     mirror: Annotated[str, values.mirror, "https://github.com/containerd/containerd/releases/download"]
@@ -571,7 +571,7 @@ class WorkerSettings(NodeSettings):
     release_dir: Annotated[str, directory, "/opt/kubernetes-node"]
     #: The URL at which workers reach the API. Empty: the URL in the admin kubeconfig (see `admin:server`).
     server: Annotated[str, optional(values.https_url("https://10.8.0.100:6443")), ""]
-    #: The most workers that are changed at once, in one wave. The workloads may allow fewer (docs/node-changes.md). Write a
+    #: The most workers that are changed at once, in one wave. The workloads may allow fewer (docs/waves.md). Write a
     #: number, or a percentage such as `25%`, which applies to all workers and to each pool, and gives at most 50.
     batch_size: Annotated[int | str, node_values.batch_size, 1]
     #: How long a drain waits for pods and volumes to leave a node, and then for the replacement pods to be ready. If the drain
@@ -584,7 +584,7 @@ class WorkerSettings(NodeSettings):
     #: `k8s_rollout.reboot`.
     install_timeout_s: Annotated[float, timeout, 3600]
     #: Conditions on Kubernetes objects that must hold before each wave of nodes, each under a name that you choose. Use them to
-    #: wait for replicated storage (docs/storage.md). `null` removes an entry.
+    #: wait for replicated storage (docs/waves.md). `null` removes an entry.
     between_waves: Annotated[dict[str, WaveCondition], Table(CONDITION, condition_values.name), {}]
 
 
@@ -663,14 +663,12 @@ class CoreDns(TypedDict):
 class Shared(TypedDict):
     """Holds the keys that have the same type in every form of the configuration."""
 
-    #: The Kubernetes release, 1.35 to 1.37. Always set it: otherwise an existing cluster keeps the release that it runs, and a
-    #: new cluster gets the formula's default. Change it by one minor release at a time.
+    #: The Kubernetes release, 1.35 to 1.37. Always set it, and change it by one minor release at a time (docs/upgrade.md).
     release: Annotated[str, values.release, "1.37.2"]
     #: Required. The control plane machines, as `minion ID: IP address`, in the order of a rollout. With a managed etcd, each
     #: controller also runs a member.
     controllers: Annotated[dict[str, str], Table(values.address), {}]
-    #: The network interface that has the controller's address. If you leave this key out, the formula finds the interface by that
-    #: address.
+    #: The network interface that has the controller's address. You need this key only if several interfaces have that address.
     interface: Annotated[str, values.word, "tap0"]
     #: The directory of the API server's generations. After a change, the next rollout needs `rollout:adopt`.
     conf_dir: Annotated[str, directory, "/var/lib/kubernetes"]
@@ -699,9 +697,8 @@ class Shared(TypedDict):
     #: Options for the systemd units of all components, by section: `Unit`, `Service` or `Install`. A list repeats the option for
     #: each item. A change restarts all components.
     unit: Annotated[Unit, compounds.unit]
-    #: What is encrypted at rest, written like the `resources` of an EncryptionConfiguration (docs/encryption.md). List only the
-    #: names of the keys, because the master creates the keys themselves. A key cannot be renamed. A change restarts the API
-    #: server.
+    #: What is encrypted at rest, written like the `resources` of an EncryptionConfiguration. List only the names of the keys,
+    #: because the master creates the keys themselves. To change it, follow docs/encryption.md.
     encryption: Annotated[list[EncryptionRule], Many(RULE, separator="")]
     #: The machines that run pods, in the order of a rollout. Write `minion ID: IP address`, or give the minion ID a dictionary
     #: with its address, pool, labels and taints.
@@ -721,8 +718,7 @@ class Shared(TypedDict):
     #: that you do not declare are left alone, but declare a list with all its items. If you set an entry to `null`, the formula
     #: stops maintaining its objects, but does not delete them.
     objects: Annotated[dict[str, dict[str, Any]], Table(OBJECT)]
-    #: Pillar keys, such as `cluster:pod_cidr`, for which commands no longer print notes about a valid but unusual value. The
-    #: pillar that an adoption generates lists the keys for which the cluster already has such a value.
+    #: Pillar keys, such as `cluster:pod_cidr`, for which commands no longer print notes about a valid but unusual value.
     accepted_notes: Annotated[list[str], Many(values.word, optional=True), []]
     unsaid: list[str]  # the release keys that the pillar does not set
     manifests: dict[str, ManifestFile]  # the entries of ``objects`` that are files; in the configuration, ``objects`` lacks them
