@@ -129,7 +129,7 @@ def salt_run(runners, monkeypatch):
 @pytest.fixture(scope="module")
 def removed():
     """The functions of 0.1.0 that the upgrade notes list with their replacement."""
-    section = (ROOT / "docs/compatibility.md").read_text().partition("## Removed functions")[2]
+    section = (ROOT / "CHANGELOG.md").read_text().partition("#### Removed functions")[2].partition("\n#")[0]
     rows = re.findall(r"^\| `(k8s_\w+)` \| (.+) \| \S.+ \|$", section, re.M)
     return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
 
