@@ -19,6 +19,7 @@ nav:
       - Performance: docs/performance.md
   - Install:
       - gitfs and spm: docs/install.md
+      - Remove everything: docs/uninstall.md
       - Existing Salt setups: docs/salt.md
       - Salt's settings: docs/salt-settings.md
       - Without a master: docs/masterless.md

@@ -53,8 +53,8 @@ def test_named_recipe_exists(name, label):
 @pytest.mark.parametrize(
     ("page", "pattern", "count"),
     [
-        ("README.md", r"\Abash on-master", 3),
-        ("README.md", r"\Ayaml file=", 2),
+        ("docs/install.md", r"\Abash on-master", 3),
+        ("docs/install.md", r"\Ayaml file=", 2),
         ("docs/masterless.md", r"\Abash masterless", 3),
         ("docs/masterless.md", r"\Ayaml file=", 3),
         ("docs/networking.md", r"kubectl.*10\.96\.0\.0/16", 1),

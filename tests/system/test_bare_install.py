@@ -1,11 +1,12 @@
 """
-The three ways to install, word for word from the README and docs/install.md: from accepted minions to a control plane, on to
-the next release, and from a clone on to pods. The master runs as the user salt, has settings of its own, and cannot see the
-checkout. Root's umask is 077.
+The three ways to install, word for word from docs/install.md: from accepted minions to a control plane, on to the next release,
+and from a clone on to pods. Then the pillar of docs/production.md, and its removal by docs/uninstall.md. The master runs as the
+user salt, has settings of its own, and cannot see the checkout. Root's umask is 077.
 """
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import tarfile
@@ -17,7 +18,7 @@ from kclab import binaries, network, packages, worker
 from kclab import master as lab_master
 
 from tests.support.nodes import new_master
-from tests.support.nodes.variants import UNREHEARSED
+from tests.support.nodes.variants import UNREHEARSED, merge
 
 KUBECONFIG = "/srv/kubernetes_controller/pki/admin/kubeconfig"
 URL = "file:///srv/git/kubernetes_controller"
@@ -35,10 +36,18 @@ FILES = {
     "/srv/pillar/top.sls": "base:\n  '*':\n    - site\n",
     "/srv/pillar/site.sls": "site: kept\n",
 }
+DESTINATION = "/mnt/backups"
+# The state of the system and of Salt, and the file of adapt_to_lab.
+MAY_STAY = re.compile(r"/var/(cache|lib/(apt|dpkg|systemd)|log/(apt|journal|salt|dpkg|alternatives))|/srv/pillar/offline")
 
 
 def publish(repository):
-    """Make ``repository`` a git repository without tags. Returns its commit, and a function that adds a release."""
+    """
+    Make ``repository`` a git repository without tags. Its newest release has the present files, and the commits before and after
+    that release are broken. Returns the release's commit, and a function that adds another release.
+    """
+    defaults = repository / "kubernetes_controller/defaults.yaml"
+    working = defaults.read_text()
 
     def git(*words):
         identity = ["-c", "user.name=test", "-c", "user.email=test@example.invalid"]
@@ -49,23 +58,28 @@ def publish(repository):
         git("commit", "--quiet", f"--message={message}")
         return git("rev-parse", "HEAD")
 
+    def commit_broken(message):
+        defaults.write_text("This is not the newest release, so nobody may get it.")
+        commit(message)
+
+    def release(version):
+        defaults.write_text(re.sub(r"(?m)^version: .*", f"version: {version}", working))
+        subprocess.check_call([repository / "tools/stamp-version"])
+        released = commit(f"Release {version}")
+        commit_broken("Release the lock earlier")
+        return released
+
     def next_release():
         """Its runner and its modules need a file that the first release lacks."""
-        subprocess.check_call(
-            ["sed", "-i", f"s/^version: .*/version: {NEXT}/", repository / "kubernetes_controller/defaults.yaml"]
-        )
-        subprocess.check_call([repository / "tools/stamp-version"])
         (repository / "_utils/k8s_core/model/added.py").write_text('"""New."""\n')
         for name in ("_runners/k8s_rollout.py", "_modules/k8s_health.py"):
             with open(repository / name, "a") as file:
                 file.write("\nimport k8s_core.model.added\n")
-        release = commit(f"Release {NEXT}")
-        (repository / "kubernetes_controller/defaults.yaml").write_text("Not released, so nobody may get it.")
-        commit("work in progress")
-        return release
+        return release(NEXT)
 
     git("init", "--quiet", "--initial-branch=main")
-    return commit("first"), next_release
+    commit_broken("Release 0.0.1")
+    return release(yaml.safe_load(working)["version"]), next_release
 
 
 @pytest.fixture
@@ -73,7 +87,7 @@ def site(bare, code_blocks):
     lab, master = bare.lab, bare.lab.master
     packages.offer(lab, ["git"])
     new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install git")
-    pages = ("docs/install.md", "docs/upgrade.md", "README.md")
+    pages = ("docs/install.md", "docs/upgrade.md", "docs/production.md", "docs/uninstall.md")
     blocks = {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
 
     def run(text, release=None):
@@ -94,18 +108,19 @@ def site(bare, code_blocks):
         stack.callback(master.exec, ["rm", "-rf", "/etc/salt/spm.repos.d", "/var/cache/salt/spm"])
         master.exec(["mount", "-t", "tmpfs", "none", "/srv/checkout"])
         stack.callback(master.exec, ["umount", "/srv/checkout"])
-        readme = [(words, text) for words, text in code_blocks("README.md") if "on-master" in words or "file=" in words]
-        yield SimpleNamespace(cluster=bare, master=master, run=run, blocks=blocks, readme=readme, next_release=next_release)
+        stack.callback(master.exec, ["rm", "-f", "/usr/local/bin/kubectl"])
+        steps = [text for words, text in code_blocks("docs/install.md") if "on-master" in words or "file=" in words]
+        yield SimpleNamespace(cluster=bare, master=master, run=run, blocks=blocks, steps=steps, next_release=next_release)
 
 
 def roll_out(site):
-    """Do the README's steps after the first two, and check the cluster and the master's own settings."""
-    (_, pillar), (_, top), (_, deploy) = site.readme[2:]
+    """Declare the cluster and roll it out, and check the cluster and the master's own settings."""
+    pillar, top, deploy = site.steps[2:]
     assert new_master.RELEASE in pillar
     pillar = pillar.replace(new_master.RELEASE, new_master.OFFLINE[new_master.RELEASE])
     site.master.write("/srv/pillar/kubernetes_controller.sls", pillar)
     site.master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"] + top.removeprefix("base:\n"))
-    site.run(deploy)
+    assert "No problems" in site.run(deploy)
     status, table = site.cluster.health()
     assert (status, len(table)) == (0, 3), table
     kubeconfig = (site.master.root / KUBECONFIG.lstrip("/")).read_text()
@@ -138,22 +153,21 @@ def finish_update(site):
 
 
 def offer_images(lab, directory):
-    """Let each node import stand-ins for the README's images when its containerd starts."""
+    """Let each node import stand-ins for the manual's images when its containerd starts."""
     server = "mkdir /www; echo 'Welcome to the stand-in' >/www/index.html; exec httpd -f -h /www"
     commands = {"nginx:1.29": ["sh", "-c", server], "busybox:1.37": ["sh"]}
     images = {f"docker.io/library/{name}": {"Cmd": command, "Env": ["PATH=/bin"]} for name, command in commands.items()}
     with tarfile.open(binaries.default_cache() / worker.CACHED_IMAGES / "busybox.tar") as tar:
-        worker.save(directory / "readme.tar", tar.extractfile("layer.tar").read(), images)
+        worker.save(directory / "manual.tar", tar.extractfile("layer.tar").read(), images)
     for node in lab.minions:
-        shutil.copy(directory / "readme.tar", node.root / "root")
-        unit = "[Service]\nExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false /root/readme.tar\n"
-        node.write("/etc/systemd/system/containerd.service.d/readme.conf", unit)
+        shutil.copy(directory / "manual.tar", node.root / "root")
+        unit = "[Service]\nExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false /root/manual.tar\n"
+        node.write("/etc/systemd/system/containerd.service.d/manual.conf", unit)
         node.write("/etc/resolv.conf", f"nameserver {network.GATEWAY}\n")  # as real machines have one
 
 
-def run_pods(site):
-    """Do the README's "Run pods". A further pillar file has what the lab needs, and saves the time of a rehearsal."""
-    master, path = site.master, "/srv/pillar/kubernetes_controller.sls"
+def adapt_to_lab(site, *layers):
+    """Assign a further pillar file, which has what the lab's nodes need, and saves the time of a rehearsal."""
     offline = {
         "worker": {
             "containerd": {"plugins": {"io.containerd.grpc.v1.cri": worker.CONTAINERD}},
@@ -162,12 +176,30 @@ def run_pods(site):
         "flannel": {"mirror": worker.FLANNEL_MIRROR},
         "coredns": {"image": worker.COREDNS_IMAGE},
     }
-    master.write("/srv/pillar/offline.sls", yaml.safe_dump({"kubernetes_controller": offline | UNREHEARSED}))
-    master.write("/srv/pillar/top.sls", (master.root / "srv/pillar/top.sls").read_text() + "    - offline\n")
+    site.master.write("/srv/pillar/offline.sls", yaml.safe_dump({"kubernetes_controller": merge(offline, UNREHEARSED, *layers)}))
+    assign(site, "offline")
+
+
+def assign(site, name):
+    """Add a file to the last entry of the pillar's top.sls."""
+    site.master.write("/srv/pillar/top.sls", (site.master.root / "srv/pillar/top.sls").read_text() + f"    - {name}\n")
+
+
+def install_kubectl(site):
+    """Return the line by which a later shell uses the admin kubeconfig."""
+    block = site.blocks["kubectl: master"].replace("https://dl.k8s.io", new_master.MIRROR).replace("amd64", binaries.ARCH)
+    assert site.run(block) == "ok"
+    return re.search(r"^export .*\n", block, re.M)[0]
+
+
+def run_pods(site):
+    """Do the section "Run pods"."""
+    master, path = site.master, "/srv/pillar/kubernetes_controller.sls"
+    kubectl = install_kubectl(site)
+    adapt_to_lab(site)
     master.write(
         path, (master.root / path[1:]).read_text() + site.blocks["pods: pillar"].removeprefix("kubernetes_controller:\n")
     )
-    kubectl = f"export KUBECONFIG={KUBECONFIG} PATH=$PATH:/srv/mirror/v{lab_master.RELEASE}/bin/linux/{binaries.ARCH}\n"
     *serve, fetch = site.blocks["pods: commands"].splitlines(keepends=True)
     site.run(kubectl + "".join(serve))
     # So the client has to run on another node than the server.
@@ -186,7 +218,7 @@ def machines(bare, tmp_path):
 
 
 def test_clone(machines, site):
-    for _, text in site.readme[:2]:
+    for text in site.steps[:2]:
         site.run(text)
     roll_out(site)
     site.run("salt-run saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
@@ -195,6 +227,77 @@ def test_clone(machines, site):
     site.run(site.blocks["clone: update"], release)
     finish_update(site)
     run_pods(site)
+
+
+def run_production_pillar(site):
+    """Follow "A complete pillar", with a directory in the place of the bucket, until there are a pod and a proven backup."""
+    master, key = site.master, "/srv/kubernetes_controller/backup.key"
+    site.run(f"apt-get -qqy install age rclone; age-keygen -o {key}; chown salt {key} /srv/pillar")
+    for machine in (master, *site.cluster.nodes):
+        machine.exec(["install", "-d", f"--owner={'salt' if machine is master else 'root'}", DESTINATION])
+    pillar = site.blocks["production: pillar"].replace("age1…", site.run(f"age-keygen -y {key}").strip())
+    master.write("/srv/pillar/kubernetes_controller.sls", pillar)
+    master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"] + site.steps[3].removeprefix("base:\n"))
+    mirrors = {"binaries": {"mirror": new_master.MIRROR}, "etcd": {"mirror": f"{new_master.MIRROR}/etcd"}}
+    adapt_to_lab(site, mirrors, {"backups": {"destination": DESTINATION, "remotes": {"offsite": None}}})
+    # The lab's mirror is plain HTTP, so the deploy would refuse any download that this does not pin.
+    site.run(site.blocks["production: pins"].replace("path=", "verify=False path="))
+    assign(site, "kubernetes_pins")
+    site.run(site.blocks["production: deploy"])
+    site.run(install_kubectl(site) + "".join(site.blocks["pods: commands"].splitlines(keepends=True)[1:]))
+    site.run(f"salt-run k8s_rollout.backup; salt-run k8s_rollout.drill identity={key}")
+    site.cluster.nodes[0].exec(["systemctl", "start", "kubernetes-backup.service"])
+    assert "No problems" in site.run("salt-run k8s_rollout.status")
+
+
+def inventory(machine):
+    """Return a machine's accounts, groups and paths, without the files of packages and what may stay."""
+
+    def lines(command):
+        return set(machine.exec(["bash", "-c", command]).stdout.splitlines())
+
+    paths = lines("find /etc /opt /root /srv /usr/local /usr/libexec /var -xdev -ignore_readdir_race")
+    paths -= lines("cat /var/lib/dpkg/info/*.list")
+    kept = {path for path in paths if MAY_STAY.match(path) and not re.search("k8s_|kube", path)}
+    return (paths - kept) | lines("cut -d: -f1 /etc/passwd /etc/group")
+
+
+def reboot(site, machines, block):
+    """Run a block that ends with a reboot, and wait for the machines."""
+    before = {machine.name: machine.pid for machine in machines}
+    for machine in machines:
+        machine.exec(["bash", "-euc", block], check=False)  # the reboot may end the shell
+    site.cluster.wait_for("the reboots", lambda: all(machine.pid not in (None, before[machine.name]) for machine in machines))
+    for machine in machines:
+        machine.wait()
+
+
+def test_production_pillar_runs_and_uninstalling_leaves_nothing(machines, site):
+    lab, blocks = site.cluster.lab, site.blocks
+    packages.offer(lab, ["age", "rclone"])
+    before = {machine.name: inventory(machine) for machine in lab.machines}
+    for text in site.steps[:2]:
+        site.run(text)
+    run_production_pillar(site)
+
+    site.run(blocks["uninstall: control plane"])
+    reboot(site, lab.minions, blocks["uninstall: kubelet"])
+    for machine in lab.minions:
+        new_master.run(machine, blocks["uninstall: node"])
+    for machine in lab.nodes:
+        new_master.run(machine, blocks["uninstall: controller"])
+    site.master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"])
+    site.run(blocks["uninstall: master"])
+    lab_master.wait_for_minions(lab.master, lab.minions, 120)
+    site.run(blocks["uninstall: caches"])
+
+    left = {machine.name: sorted(inventory(machine) - before[machine.name]) for machine in lab.machines}
+    assert left == {machine.name: [] for machine in lab.machines}
+    for machine in lab.machines:
+        assert machine.exec(["pgrep", "-l", "^(kube|etcd|flanneld|containerd|haproxy|keepalived)"], check=False).stdout == ""
+        assert machine.exec(["grep", "-rl", "PRIVATE KEY-----", "/var/cache/salt"], check=False).stdout == ""
+    assert "kubernetes_" not in site.run("salt '*' pillar.ls")
+    assert site.run("salt-run site.hello").strip() == "kept"
 
 
 def test_gitfs(site):

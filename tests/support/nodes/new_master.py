@@ -1,4 +1,4 @@
-"""A salt-master as packages install it, in the place of the lab's own, with what the README says to do there."""
+"""A salt-master as packages install it, in the place of the lab's own, with what docs/install.md says to do there."""
 
 import contextlib
 import re
@@ -14,10 +14,11 @@ from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
 CLONE = "/root/clone"
 # What differs from the documents, as the lab has no internet: where the formula comes from, and the binaries.
 GIT, COPY = 'git clone "$url" ', f"mkdir -p /srv/formulas && cp -rT {CLONE} "
+SWITCH = """git switch --detach "$(git log -1 --format=%H --grep='^Release [0-9.]*$' origin/main)"\n"""  # a copy has no commits
 RELEASE = f"    release: {salt_master.ETCD_RELEASE}\n"
 MIRROR = salt_master.MIRROR
 MIRRORS = f"    mirror: {MIRROR}/etcd\n  binaries:\n    mirror: {MIRROR}\n  rollout: {{ignore: [plain-mirror]}}\n"
-OFFLINE = {GIT: COPY, RELEASE: RELEASE + MIRRORS}
+OFFLINE = {GIT: COPY, SWITCH: "", RELEASE: RELEASE + MIRRORS}
 # What Salt's packages leave behind, which run the master as a user of its own. The lab's minions are hardened, and can log in
 # only to a master with the same algorithms.
 FRESH_CONFIG = "user: salt\nencryption_algorithm: OAEP-SHA224\nsigning_algorithm: PKCS1v15-SHA224\n"
@@ -97,14 +98,14 @@ def run(node, text):
 
 
 def configure(master, blocks):
-    """Do steps 1 and 2 of the installation, and write top.sls, as the README's ``blocks`` say it."""
+    """Install the formula, and write top.sls, as the ``blocks`` of docs/install.md say it."""
     steps = [(words, text) for words, text in blocks if "on-master" in words or "file=" in words]
     (top,) = [step for step in steps if step[0].endswith("/top.sls")]
     for words, text in [*steps[:2], top]:
         if "file=" in words:
             master.write(words.partition("file=")[2], text)
         else:
-            run(master, text.replace(GIT, COPY))
+            run(master, text.replace(GIT, COPY).replace(SWITCH, ""))
 
 
 def accept(lab):
@@ -120,13 +121,13 @@ def accept(lab):
 
 @contextlib.contextmanager
 def another_master(cluster, made, code_blocks, name=SET):
-    """A new salt-master of packages, set up by the README, with the set in /root; the docs' blocks by their names."""
+    """A new salt-master of packages, set up by the manual, with the set in /root; the docs' blocks by their names."""
     lab = cluster.lab
     former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
     blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/restore.md")}
     try:
         with installed(lab, keys=False) as master:
-            configure(master, code_blocks("README.md"))
+            configure(master, code_blocks("docs/install.md"))
             (master.root / "root" / name).write_bytes(made.content)
 
             def run_block(block):
