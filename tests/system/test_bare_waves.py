@@ -218,7 +218,7 @@ def test_step_of_a_ci_pod_that_finishes_during_the_gate_blocks_nothing(cluster):
 
 
 def test_condition_of_the_site_holds_the_next_wave(cluster, code_blocks):
-    (recipe,) = [text for words, text in code_blocks("docs/storage.md") if words.endswith("recipe: deployments")]
+    (recipe,) = [text for words, text in code_blocks("docs/waves.md") if words.endswith("recipe: deployments")]
     condition = merge(yaml.safe_load(recipe)["kubernetes_controller"], {"worker": {"between_waves": {"queue": {"timeout_s": 5}}}})
     # Without replicas it is available. With one it is not, as its pod fits no node.
     queue = busy.manifest("Deployment", "queue", "queue", busy.ON_PHANTOM, replicas=0)

@@ -1,5 +1,5 @@
 """
-The recipes of docs/storage.md, as printed, against a real kube-apiserver on the loopback. No nodes.
+The recipes of docs/waves.md, as printed, against a real kube-apiserver on the loopback. No nodes.
 
 Neither Longhorn nor Rook runs here. The CustomResourceDefinitions have only the fields that the recipes read.
 """
@@ -103,7 +103,7 @@ def wait(api, code_blocks, resolve, monkeypatch):
     """Return a function that runs the step for a recipe, with ``keys`` changed. ``events`` has functions by their second."""
 
     def run_step(recipe, events=None, **keys):
-        (text,) = [text for words, text in code_blocks("docs/storage.md") if words == f"yaml recipe: {recipe}"]
+        (text,) = [text for words, text in code_blocks("docs/waves.md") if words == f"yaml recipe: {recipe}"]
         pillar = yaml.safe_load(text)["kubernetes_controller"]
         (condition,) = pillar["worker"]["between_waves"].values()
         condition.update(keys)
@@ -153,7 +153,8 @@ def test_longhorn_stops_the_run_with_the_message_of_the_manual(client, wait, hel
     result = wait("longhorn")
     assert (result.passed, result.seconds) == (False, 3600)
     quoted = result.message.rpartition("\n")[0].replace(robustness, "degraded")
-    assert f"```\n{quoted}\n```" in (helpers.root / "docs/storage.md").read_text()
+    page = (helpers.root / "docs/waves.md").read_text()
+    assert " ".join(f"``` {quoted} ```".split()) in " ".join(page.split())  # the page wraps the message
 
 
 def test_degraded_volume_is_found_on_a_later_page(client, wait):

@@ -50,7 +50,7 @@ def describe(action: str, forecast: Forecast) -> list[str]:
     waves, nodes = forecast["waves"], [name for wave in forecast["waves"] for name in wave]
     lines = [f"The {action} of {count(nodes, 'node')} takes {count(waves, 'wave')}." if waves else f"No node gets the {action}."]
     for heading, blocks in (
-        ("These nodes are set aside, unless that changes (docs/waves.md):", True),
+        ("These nodes are set aside, unless that changes (docs/node-changes.md):", True),
         ("These drains will be felt:", False),
     ):
         if found := [(own["node"], f"{own['said']}.") for own in forecast["blockers"] if own["blocks"] is blocks]:
