@@ -4,6 +4,8 @@ use_directory_urls: false
 theme: {name: readthedocs, highlightjs: false}
 extra_css: [docs/tools/site.css]
 plugins: [search]
+markdown_extensions:
+  - codehilite: {guess_lang: false, noclasses: true} # highlights while the site is built, so it loads nothing from elsewhere
 hooks: [docs/tools/hooks.py] # makes all paths relative to the repository
 strict: true
 validation: {omitted_files: warn, absolute_links: warn, unrecognized_links: warn, anchors: warn}
@@ -21,7 +23,6 @@ nav:
       - gitfs and spm: docs/install.md
       - Remove everything: docs/uninstall.md
       - Existing Salt setups: docs/salt.md
-      - Salt's settings: docs/salt-settings.md
       - Without a master: docs/masterless.md
       - Mirrors and air gaps: docs/air-gap.md
       - External etcd: docs/external-etcd.md

@@ -96,7 +96,7 @@ def deploy(
         Cluster name. Required only if the master manages several clusters (docs/multi-cluster.md). Every command that acts on one
         cluster takes ``cluster=NAME``.
     pillar
-        Values that override the stored pillar for this run only (dict; see the last example).
+        Values that override the stored pillar for this run only (dict; see the last example of ``deploy``).
     test
         True: dry run; show what would change. False: apply changes even on minions configured with ``test: True``.
     saltenv, pillarenv
@@ -532,7 +532,7 @@ def drill(file: OptionalName = None, identity: Name = "", signer: Name = "", **c
     Test a backup: start an API server on it in a sandbox on one controller, and read all encrypted data with the backup's keys.
 
     file
-        A name that ``k8s_rollout.backups`` lists, or a path on the master (default: the newest complete backup, from the
+        A name that ``k8s_rollout.backups`` lists, or a path on the master (default: the newest good backup, from the
         destination if possible).
     identity, signer
         The path of the private key that decrypts the backup, and the signer to trust; see ``restore``. The private key never
@@ -579,8 +579,9 @@ def extract(
     cluster, pillar, test, saltenv, pillarenv, ignore
         See ``deploy``.
 
-    Prints what was extracted and what was left out (docs/restore.md), but never the content of an object. Exits with 1 if nothing
-    matches, or if an object cannot be read. In the second case, the file still has the readable objects.
+    Prints what was extracted and what was left out (docs/backup.md, "What extract leaves out"), but never the content of an
+    object. Exits with 1 if nothing matches, or if an object cannot be read. In the second case, the file still has the readable
+    objects.
 
     CLI Example:
 
@@ -601,7 +602,8 @@ def unpack(
     file: Name, directory: Annotated[str, arguments.output_path], identity: Name = "", signer: Name = "", **environments: Any
 ) -> str | Record:
     """
-    Verify a backup and extract ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json``, to set up a new master.
+    Verify a backup and extract ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json``, to set up a new master
+    (docs/restore.md).
 
     file
         Path of the backup.
@@ -650,9 +652,9 @@ def restore(
         the running cluster if a controller is installed, shows what would be lost, and exits with 0 unless a check fails. The
         token expires after an hour.
     former
-        Instead of ``file``: the name of an earlier restore. Brings back the data that it moved aside.
+        Instead of ``file``: the token that confirmed an earlier restore. Brings back the data that it moved aside.
     identity
-        Path on the master of the private key that decrypts the file.
+        Path on the master of the private key that decrypts a backup. The key never leaves the master.
     signer
         Names the key with which a master signed the backup's keys and pillar. Required only if neither this master nor the
         identity file knows that key; the refusal then prints the value to check. ``none`` accepts an unsigned backup.

@@ -1,4 +1,4 @@
-"""This module finds the settings of Salt with which the formula cannot work. docs/salt-settings.md also lists supported ones."""
+"""This module finds the settings of Salt with which the formula cannot work."""
 
 import fnmatch
 import re
