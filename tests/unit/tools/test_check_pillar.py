@@ -340,3 +340,12 @@ def test_python_without_salt_restarts_with_the_python_of_salt(write):
     command = [sys.executable, "-S", ROOT / "tools/check-pillar", "good.sls"]
     process = subprocess.run(command, env={"PATH": str(Path(sys.executable).parent)}, capture_output=True, text=True, check=False)
     assert process.returncode == 0, process.stderr
+
+
+def test_error_that_quotes_other_characters_is_printed_in_an_ascii_locale(write):
+    write({"p.sls": f"{GOOD}  rollout: {{mode: manüal}}\n"})
+    environment = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    command = [sys.executable, ROOT / "tools/check-pillar", "p.sls"]
+    process = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (process.returncode, process.stderr) == (1, "")
+    assert r"'man\xfcal'" in process.stdout
