@@ -275,6 +275,8 @@ def reboot(site, machines, block):
 def test_production_pillar_runs_and_uninstalling_leaves_nothing(machines, site):
     lab, blocks = site.cluster.lab, site.blocks
     packages.offer(lab, ["age", "rclone"])
+    for machine in lab.nodes:
+        machine.exec(["mkdir", "-p", "/var/lib/prometheus/node-exporter"])  # as the node exporter's package does
     before = {machine.name: inventory(machine) for machine in lab.machines}
     for text in site.steps[:2]:
         site.run(text)
