@@ -10,82 +10,79 @@ hooks: [docs/tools/hooks.py] # makes all paths relative to the repository
 strict: true
 validation: {omitted_files: warn, absolute_links: warn, unrecognized_links: warn, anchors: warn}
 
-nav:
-  - Start: README.md
-  - Understand:
-      - Tour of the lab: docs/tour.md
-      - How a rollout works: docs/concepts.md
-      - Glossary: docs/glossary.md
-      - Alternatives: docs/alternatives.md
-      - Security: docs/security.md
-      - Performance: docs/performance.md
-  - Install:
-      - gitfs and spm: docs/install.md
-      - Remove everything: docs/uninstall.md
-      - Existing Salt setups: docs/salt.md
-      - Without a master: docs/masterless.md
-      - Mirrors and air gaps: docs/air-gap.md
-      - External etcd: docs/external-etcd.md
-      - Several clusters: docs/multi-cluster.md
-  - Set up:
-      - Production checklist: docs/production.md
-      - API endpoint: docs/endpoint.md
-      - Workers: docs/workers.md
-      - Pod network: docs/pod-network.md
-      - Runtime and registries: docs/runtime.md
-      - DNS: docs/dns.md
-      - Add-ons: docs/add-ons.md
-      - User access: docs/access.md
-      - Backups: docs/backup.md
-      - Renewals and drills: docs/schedule.md
-      - Monitoring: docs/monitoring.md
-  - Change:
-      - Roll out a change: docs/change.md
-      - Rehearse a change: docs/rehearsal.md
-      - How nodes are changed: docs/node-changes.md
-      - Waves: docs/waves.md
-      - Check a pillar: docs/validate.md
-      - Flags and files: docs/flags.md
-      - Upgrade: docs/upgrade.md
-      - Reboot and patch: docs/reboot.md
-      - Wait for storage: docs/storage.md
-      - Controllers: docs/controllers.md
-      - Ranges, ports and issuers: docs/networking.md
+nav: # A page has no label here, so that the sidebar shows its title.
+  - README.md
+  - Start here:
+      - docs/install.md
+      - docs/concepts.md
+      - docs/production.md
+      - docs/change.md
+      - docs/status.md
+      - docs/reboot.md
+      - docs/upgrade.md
+      - docs/backup.md
+      - docs/restore.md
+  - Evaluate:
+      - docs/tour.md
+      - docs/alternatives.md
+      - docs/compatibility.md
+      - docs/performance.md
+  - Outages:
+      - docs/runbook.md
+      - docs/runbook-controllers.md
+      - docs/runbook-etcd.md
+      - docs/runbook-api.md
+      - docs/runbook-nodes.md
+      - docs/runbook-keys.md
+      - docs/runbook-salt.md
+      - docs/runbook-by-hand.md
+      - docs/operations.md
+      - docs/eviction.md
+  - Other installations:
+      - docs/adopt.md
+      - docs/salt.md
+      - docs/masterless.md
+      - docs/air-gap.md
+      - docs/external-etcd.md
+      - docs/multi-cluster.md
+  - Pods:
+      - docs/workers.md
+      - docs/pod-network.md
+      - docs/dns.md
+      - docs/runtime.md
+      - docs/add-ons.md
+  - Production:
+      - docs/endpoint.md
+      - docs/access.md
+      - docs/schedule.md
+      - docs/monitoring.md
+      - docs/security.md
+      - docs/cis.md
+  - Changes:
+      - docs/flags.md
+      - docs/rehearsal.md
+      - docs/node-changes.md
+      - docs/waves.md
+      - docs/controllers.md
+      - docs/networking.md
+      - docs/uninstall.md
   - Keys:
-      - Certificates: docs/certificates.md
-      - CA rotation: docs/ca-rotation.md
-      - Encryption at rest: docs/encryption.md
-  - Repair:
-      - Status and repair: docs/status.md
-      - Unfinished operations: docs/operations.md
-      - Restore: docs/restore.md
-      - Evict a machine: docs/eviction.md
-  - Runbook:
-      - Runbook index: docs/runbook.md
-      - Controllers: docs/runbook-controllers.md
-      - etcd: docs/runbook-etcd.md
-      - API: docs/runbook-api.md
-      - Nodes: docs/runbook-nodes.md
-      - Keys: docs/runbook-keys.md
-      - Salt: docs/runbook-salt.md
-      - By hand: docs/runbook-by-hand.md
-  - Migrate:
-      - Adopt a cluster: docs/adopt.md
+      - docs/certificates.md
+      - docs/ca-rotation.md
+      - docs/encryption.md
   - Look up:
-      - Commands: docs/commands.md
-      - Write the pillar: docs/pillar.md
-      - Pillar keys: docs/pillar-keys.md
-      - Example pillar: pillar.example.md
-      - Overrides: docs/overrides.md
-      - Preflight checks: docs/preflight.md
-      - Files: docs/files.md
-      - CIS benchmark: docs/cis.md
-      - Compatibility: docs/compatibility.md
-      - Changelog: CHANGELOG.md
+      - docs/glossary.md
+      - docs/commands.md
+      - docs/pillar.md
+      - docs/pillar-keys.md
+      - pillar.example.md
+      - docs/overrides.md
+      - docs/files.md
+      - CHANGELOG.md
   - Develop:
-      - Contributing: CONTRIBUTING.md
-      - Report a vulnerability: SECURITY.md
-      - Architecture: docs/architecture.md
-      - Tests: tests/README.md
-      - Benchmarks: tests/bench/README.md
-      - Lab: lab/README.md
+      - CONTRIBUTING.md
+      - docs/architecture.md
+      - tests/README.md
+      - tests/bench/README.md
+      - lab/README.md
+      - SECURITY.md

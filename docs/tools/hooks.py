@@ -44,5 +44,5 @@ def _code_block(match: re.Match[str]) -> str:
     """Rewrite a code block for Python-Markdown, which accepts neither words after the language nor a fence inside a list."""
     indent, language, code = match.groups()
     if indent:
-        return "\n" + textwrap.indent(textwrap.dedent(code), " " * 8)
+        return "\n" + textwrap.indent(f":::{language or 'text'}\n{textwrap.dedent(code)}", " " * 8)
     return f"```{language}\n{code}```"

@@ -31,6 +31,7 @@ PROGRAMS = {
     "render/test_sls.py": ["systemd-analyze"],
     "contract/test_generations.py": ["git"],
     "contract/test_links.py": ["git"],
+    "contract/test_newest_release.py": ["git"],
     "privileged": ["age", "age-keygen", "rclone", "ip", "ps", "systemd-analyze"],
     "functional": ["ip"],
     "salted": ["git", "ip"],
