@@ -232,7 +232,7 @@ def test_clone(machines, site):
 def run_production_pillar(site):
     """Follow "A complete pillar", with a directory in the place of the bucket, until there are a pod and a proven backup."""
     master, key = site.master, "/srv/kubernetes_controller/backup.key"
-    site.run(f"apt-get -qqy install age rclone; age-keygen -o {key}; chown salt {key} /srv/pillar")
+    site.run(f"apt-get -qq update; apt-get -qqy install age rclone; age-keygen -o {key}; chown salt {key} /srv/pillar")
     for machine in (master, *site.cluster.nodes):
         machine.exec(["install", "-d", f"--owner={'salt' if machine is master else 'root'}", DESTINATION])
     pillar = site.blocks["production: pillar"].replace("age1…", site.run(f"age-keygen -y {key}").strip())
