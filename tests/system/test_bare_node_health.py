@@ -25,7 +25,8 @@ from tests.support.nodes.two_workers import (
 )
 
 CONFIG = "/etc/containerd/config.toml"
-SERVER = ["sh", "-c", "mkdir -p /tmp/www; echo ok >/tmp/www/index.html; exec httpd -f -p 8080 -h /tmp/www"]
+# Without the trap, a reboot waits 90 s for the pod of a DaemonSet.
+SERVER = ["sh", "-c", "trap exit TERM; mkdir -p /tmp/www; echo ok >/tmp/www/index.html; httpd -f -p 8080 -h /tmp/www & wait"]
 
 
 @pytest.fixture(scope="module")

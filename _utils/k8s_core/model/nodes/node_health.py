@@ -74,7 +74,7 @@ CHECKS = {  # causes come before their symptoms
     KUBELET: NodeCheck(Impact.DOWN, Cause.KUBELET, KUBELET, (RUNTIME,)),
     ADDRESS: NodeCheck(Impact.CUT_OFF, Cause.NODE_ADDRESS, cure=Cure.UPDATE),
     FORWARDING: NodeCheck(Impact.CUT_OFF, Cause.NODE_FORWARDING, cure=Cure.DEPLOY),
-    FLANNEL: NodeCheck(Impact.UNFIT, Cause.FLANNEL, FLANNEL, (KUBELET, RUNTIME)),
+    FLANNEL: NodeCheck(Impact.UNFIT, Cause.FLANNEL, FLANNEL, (KUBELET, RUNTIME, ADDRESS)),
     READY: NodeCheck(Impact.CUT_OFF, Cause.NODE_NOT_READY, needs=(KUBELET, RUNTIME, FLANNEL)),
     NETWORK: NodeCheck(Impact.CUT_OFF, Cause.NO_POD_NETWORK, needs=RUNNING),
     PROXY: NodeCheck(Impact.UNFIT, Cause.PROXY, PROXY, (KUBELET, RUNTIME)),

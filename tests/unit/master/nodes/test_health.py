@@ -124,6 +124,12 @@ def test_lost_address_fails_a_deploy_last_and_holds_up_nothing(cluster):
     assert advice(cluster) == [("w2", "NodeAddressMissing", "salt-run k8s_rollout.deploy")]
 
 
+def test_lost_address_explains_the_flanneld_that_cannot_find_it():
+    errors = {node_health.FLANNEL: "flanneld keeps exiting", node_health.READY: "its Node is NotReady"}
+    assert [*node_health.roots(errors)] == [node_health.FLANNEL]
+    assert [*node_health.roots(errors | {node_health.ADDRESS: "it is gone"})] == [node_health.ADDRESS]
+
+
 def test_manual_node_gets_no_command_that_passes_it_over(cluster):
     cluster.machines["w5"] = Machine()
     cluster.run("worker", worker=WorkerArguments("w5", address("w5")))
