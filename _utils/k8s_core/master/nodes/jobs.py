@@ -6,7 +6,7 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.engine.step import Run, error_of
+from k8s_core.master.engine.step import Report, Run, error_of
 from k8s_core.master.report.record import as_number, word
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes.inventory import Node
@@ -26,6 +26,13 @@ ACTIVITIES = {
     "evict": "report that the pods have left",
 }
 QUESTION_S = 60  # the time limit of a job that only reads
+
+
+@dataclass(frozen=True)
+class NodeReport(Report):
+    """Reports a result under the heading of nodes."""
+
+    part = "nodes"
 
 
 def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:

@@ -3,10 +3,11 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import drain, gate, judgement
 from k8s_core.master.nodes.action import Action
 from k8s_core.master.nodes.course import Course
+from k8s_core.master.nodes.jobs import NodeReport
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model.nodes.inventory import Node
@@ -27,7 +28,7 @@ def steps(
         names = some(turn.name for turn in own)
         title = f"Check that {names} works as before its {action}"
         if run.test:
-            yield Report(title, Result(f"{names} would be checked after its {action}.", Outcome.PLANNED, {names: "checked"}))
+            yield NodeReport(title, Result(f"{names} would be checked after its {action}.", Outcome.PLANNED, {names: "checked"}))
         else:
             yield Recheck(title, own, timeout_s, is_required)
             passed = [turn for turn in own if not turn.trial["error"]]

@@ -175,7 +175,7 @@ def prepare(run: Run, members: Sequence[Node]) -> Iterator[Step]:
     """Yield the steps that give machines their runtime, kernel settings and programs, and then survey the nodes again."""
     if run.test:
         for line in by_reason({node.name: f"would get {', '.join(lacks(node))}." for node in members if lacks(node)}):
-            yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
+            yield jobs.NodeReport("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
         return
     locks = {node.name: node.machine["package_lock"] for node in members if node.machine and node.machine["package_lock"]}
     for line in by_reason({name: f"waiting for {holder}, which holds the lock of apt." for name, holder in locks.items()}):

@@ -309,6 +309,13 @@ def test_removal_needs_a_confirmation_by_hand(cluster):
     assert (own.files, own.marks, own.has_pods, "w4" in shares.names(cluster.config["pki"])) == ({}, None, False, False)
 
 
+def test_plan_lists_its_changes_of_nodes_under_their_heading(cluster):
+    cluster.declare(workers={"w4": None})
+    cluster.machines["w2"].kubelet.facts["unprepared"] = ["nftables"]
+    trace = cluster.run("deploy", test=True)
+    assert [step.subject for step, result in zip(trace.steps, trace.results, strict=True) if result.changes] == ["nodes"] * 2
+
+
 def test_confirmation_names_the_nodes(cluster):
     cluster.declare(workers={"w4": None})
     assert "To drain and remove: salt-run k8s_rollout.deploy remove=w4" in cluster.run("deploy").text
