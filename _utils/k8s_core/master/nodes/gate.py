@@ -147,7 +147,8 @@ def take_baselines(run: Run, action: Action, members: Sequence[Node]) -> Baselin
             raise FormulaError(f"{name} was not changed, as {_without_test_pod(run, reason)}")
     for name, observation in observations.items():
         node, baseline = run.nodes[name], node_gate.baseline(observation)
-        baseline["pods"] = baseline["pods"] if action.affects_pods else {}
+        # A removal has no gate, but the wait for its workloads counts the pods.
+        baseline["pods"] = baseline["pods"] if action.affects_pods or action.removes else {}
         turn = result.turns[name] = Turn.observed(run, node, action.name, action.change(node), observation, baseline)
         gaps = node_gate.unchecked(turn.trial["baseline"], observation) if action.has_test_pod else ()
         result.unchecked.extend((name, text) for text in gaps)
@@ -248,6 +249,12 @@ def forget_killed(turns: Mapping[str, Turn], verdicts: Mapping[str, GateVerdict]
             turns[name].trial["baseline"]["pods"].pop(key, None)
 
 
+def _taken(baseline: Baseline) -> collections.Counter[str]:
+    """Count the ready pods that a drain takes, by workload. If the baseline has dropped a workload's pods, it may be all."""
+    counts = collections.Counter(pod["workload"] for pod in baseline["pods"].values())
+    return collections.Counter({key: counts[key] or own["ready"] for key, own in baseline["workloads"].items()})
+
+
 @dataclass(frozen=True)
 class AwaitWorkloads(Step):
     """Waits until the workloads that had pods on drained nodes are as ready as before."""
@@ -269,8 +276,8 @@ class AwaitWorkloads(Step):
         }
         if not before:
             return Result("Nothing to wait for.")
-        taken = collections.Counter(pod["workload"] for turn in turns for pod in turn.trial["baseline"]["pods"].values())
-        early, short = Deadline(min(OPERATOR_S, timeout_s / 2)), dict[str, str]()
+        taken = sum((_taken(turn.trial["baseline"]) for turn in turns), collections.Counter[str]())
+        early, short, awaited = Deadline(min(OPERATOR_S, timeout_s / 2)), dict[str, str](), len(before)
 
         def owners() -> list[Turn]:
             return [turn for turn in turns if short.keys() & turn.trial["baseline"]["workloads"].keys()]
@@ -311,4 +318,4 @@ class AwaitWorkloads(Step):
         finally:
             for turn in (turn for turn in owners() if turn.is_open):
                 turn.record(run, some(short.values()))
-        return Result("They are as ready as before.")
+        return Result(SEE_WARNING if len(before) < awaited else "They are as ready as before.")

@@ -9,7 +9,7 @@ from k8s_core.model.config import node_schema
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import NEW, WORKERS, batches, configure, founded, of_kubelets, problems
-from tests.support.simulated.simulated_nodes import Nodes
+from tests.support.simulated.simulated_nodes import WORKLOAD, Nodes
 from tests.support.simulated.simulation import Interruption, Machine, address
 
 CONTAINERD_2 = {"runtime": {"release": "2.3.9"}}
@@ -112,6 +112,45 @@ def test_removal_that_strands_a_volume_is_refused_before_the_drain(cluster):
     assert ("claim shop/data-db-0" in trace.errors[0][0], cluster.snapshot()) == (True, before)
     cluster.declare(rollout={"ignore": ["local-volumes"]})
     assert (cluster.run("deploy", remove=["w4"]).errors, cluster.machines["w4"].kubelet.marks) == ([], None)
+
+
+def lose_all_pods(cluster, monkeypatch, replicas):
+    """Let the workload have so many pods, of which none is ready after the first eviction."""
+
+    def readiness(nodes, *_):
+        return {WORKLOAD: {"ready": 0 if nodes.cluster.replaced_at else replicas, "desired": replicas, "generation": 1}}
+
+    monkeypatch.setattr(Nodes, "readiness", readiness)
+    cluster.declare(worker={"drain_timeout_s": 5})
+
+
+def remove(cluster, name):
+    cluster.declare(workers={name: None})
+    return cluster.run("deploy", remove=[name])
+
+
+@pytest.mark.parametrize("command", [reboot, remove])
+def test_drain_that_takes_the_only_pod_for_good_stops_the_run(cluster, monkeypatch, command):
+    lose_all_pods(cluster, monkeypatch, replicas=1)
+    assert "w4: ReplicaSet shop/web has 0 of 1 pods ready." in command(cluster, "w4").errors[0][0]
+    assert cluster.machines["w4"].kubelet.marks
+
+
+@pytest.mark.parametrize("command", [reboot, remove])
+def test_workload_that_also_fails_on_other_nodes_stops_no_run(cluster, monkeypatch, command):
+    lose_all_pods(cluster, monkeypatch, replicas=2)
+    trace = command(cluster, "w4")
+    assert (trace.errors, "also on the nodes that were not drained" in trace.text) == ([], True)
+    assert "as ready as before" not in trace.text
+
+
+def test_drained_rollback_that_takes_the_only_pod_for_good_stops_the_run(cluster, monkeypatch):
+    own = interrupt_w1(cluster)
+    own.has_pods, own.cordon, cluster.replaced_at = True, "", 0
+    shutil.rmtree(cluster.state / "nodes.d")
+    lose_all_pods(cluster, monkeypatch, replicas=1)
+    cluster.declare(worker={"runtime": None})
+    assert "w1: ReplicaSet shop/web has 0 of 1 pods ready." in cluster.run("deploy").errors[0][0]
 
 
 def test_missing_replacement_comes_with_the_schedulers_reason(cluster):
