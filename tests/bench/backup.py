@@ -1,8 +1,8 @@
 #!/usr/bin/env -S tests/run --python
 """
-Measure backups and restores side by side with etcdctl and with the runbook's manual restore.
+Measure backups and restores side by side with etcdctl, with a release, and with the runbook's manual restore.
 
-The lab must be up and new (``./lab/lab --name LAB up``). It keeps the Secrets that are made here. See tests/bench/README.md.
+See tests/bench/README.md.
 """
 
 import argparse
@@ -12,6 +12,7 @@ import contextlib
 import json
 import os
 import re
+import statistics
 import subprocess
 import sys
 import threading
@@ -21,11 +22,13 @@ from kclab import master, network, packages
 from kclab.lab import Lab
 from kclab.shell import LabError, last_lines, say
 
+from tests.bench import size, speed
 from tests.bench.size import data_mb, held_mb
 from tests.support import ROOT
 
 SECRET_BYTES, SECRETS_AT_ONCE = 900_000, 10
 IDENTITY, TOOLS = "/root/backup.key", "/root/floor"
+SCANS = "etcd_mvcc_hash_rev_duration_seconds_count"
 
 
 class Peak(threading.Thread):
@@ -89,28 +92,65 @@ def fill(lab, size_mb):
             lab.kubectl("create", "--raw=/api/v1/namespaces/default/secrets", "-f", "-", input=json.dumps(secret()))
 
 
+FILLS = {"secrets": fill, "objects": size.fill}
+
+
+def etcdctl(lab, node, *words):
+    access = [f"--cacert={TOOLS}/etcd-ca.crt", f"--cert={TOOLS}/peer.crt", f"--key={TOOLS}/peer.key"]
+    return lab.master.exec([f"{TOOLS}/etcdctl", f"--endpoints={node.address}:2379", *access, *words]).stdout
+
+
 def floor_s(lab):
     """Return the median seconds of ``etcdctl snapshot save`` on the master."""
-    access = [f"--cacert={TOOLS}/etcd-ca.crt", f"--cert={TOOLS}/peer.crt", f"--key={TOOLS}/peer.key"]
     samples = []
     for node in lab.nodes:
         began = time.monotonic()
-        lab.master.exec([f"{TOOLS}/etcdctl", f"--endpoints={node.address}:2379", *access, "snapshot", "save", f"{TOOLS}/db"])
+        etcdctl(lab, node, "snapshot", "save", f"{TOOLS}/db")
         samples.append(time.monotonic() - began)
         lab.master.exec(["rm", f"{TOOLS}/db"])
-    return sorted(samples)[len(samples) // 2]
+    return statistics.median(samples)
 
 
-def measure(lab):
-    """A delivery lasts from opening the file until all controllers have verified the snapshot."""
-    row = {"mb": data_mb(lab), "floor_s": floor_s(lab)}
+def scans(lab):
+    """Return how often the members have read all their data for a hash, which pauses their writes."""
+    script = f"curl -s --cacert {TOOLS}/etcd-ca.crt --cert {TOOLS}/peer.crt --key {TOOLS}/peer.key https://$1:2379/metrics"
+    texts = [lab.master.exec(["sh", "-c", script, "sh", node.address]).stdout for node in lab.nodes]
+    return sum(int(re.search(rf"^{SCANS} (\d+)", text, re.M)[1]) for text in texts)
+
+
+def compact(lab):
+    """Compact twice as API servers do, so that the members have hashes to compare, as after a quarter of an hour."""
+
+    def put(value):
+        return json.loads(etcdctl(lab, lab.nodes[0], "put", "compact_rev_key", str(value), "-w", "json"))["header"]["revision"]
+
+    revision = put(0)
+    for _ in range(2):
+        former, revision = revision, put(revision)
+        etcdctl(lab, lab.nodes[0], "compaction", "--physical", "--command-timeout=5m", str(former))
+
+
+def sample(lab):
+    """A delivery lasts from opening the file until the snapshot is verified, and its rehearsal begins."""
+    os.sync()
+    row = {"floor_s": floor_s(lab), "scans": -scans(lab)}
     record, row["backup_s"], backup_peaks = command(lab, "backup")
-    preview, _, restore_peaks = command(lab, "restore", record["backup"], f"identity={IDENTITY}")
+    row["scans"] += scans(lab)
+    preview, row["preview_s"], restore_peaks = command(lab, "restore", record["backup"], f"identity={IDENTITY}")
     opening, trial = preview["steps"][0], preview["steps"][-1]
     row["delivery_s"] = opening["seconds"] + preview["progress"][0]["after_s"] - trial["after_s"]
-    row |= {"preview_s": preview["seconds"], "memory_mb": [*backup_peaks, *restore_peaks]}
-    say(json.dumps(row))
+    row["master_mb"], row["controller_mb"] = map(max, backup_peaks, restore_peaks)
+    say(json.dumps({name: round(value, 1) for name, value in row.items()}))
     return row, record["backup"], re.search(r"confirm=\w+", preview["summary"])[0]
+
+
+def measure(bench, contender):
+    """Return the medians of a contender's samples."""
+    say(f"measuring the {contender} with {data_mb(bench.lab)} MB")
+    bench.install(contender)
+    command(bench.lab, "backups")  # which syncs the code
+    samples = [sample(bench.lab)[0] for _ in range(bench.options.runs)]
+    return {name: statistics.median(row[name] for row in samples) for name in samples[0]} | {"mb": data_mb(bench.lab)}
 
 
 @contextlib.contextmanager
@@ -151,41 +191,70 @@ def compare_outages(lab, backup, confirm):
     return results
 
 
-def show(rows, outages, controllers):
-    base = rows[0]
-    print("\n| Secrets | etcdctl | backup | delivery, each controller | more memory: master, controller |\n|---|---|---|---|---|")
-    for row in rows[1:]:
-        floor, backup, delivery = (row[key] - base[key] for key in ("floor_s", "backup_s", "delivery_s"))
-        more = [now - before for now, before in zip(row["memory_mb"], base["memory_mb"], strict=True)]
-        cells = [f"{row['mb'] - base['mb']} MB", f"{floor:.1f} s"]
-        cells += [f"{seconds:.1f} s ({seconds / floor:.1f} x)" for seconds in (backup, delivery / controllers)]
-        print(f"| {' | '.join(cells)} | {max(more[::2]):.0f} MB, {max(more[1::2]):.0f} MB |")
-    print(f"Without Secrets: backup {base['backup_s']:.1f} s, delivery {base['delivery_s']:.1f} s")
-    if outages:
-        ratio = outages["command"] / outages["manual"]
-        print(f"API unavailable: {outages['command']:.1f} s by the command, {outages['manual']:.1f} s by hand ({ratio:.2f} x)")
+def show(results):
+    """Print what the data add to each contender's first row, except for the preview, whose whole time counts."""
+    print("\n| Code | Data | etcdctl | Backup | Delivery | Preview | More memory: master, controller | Scans |")
+    print("|---" * 8 + "|")
+    for contender, (base, *rows) in results.items():
+        for row in rows:
+            more = {name: row[name] - base[name] for name in row}
+            cells = [contender, f"{more['mb']} MB", f"{more['floor_s']:.1f} s"]
+            cells += [f"{more[name]:.1f} s ({more[name] / more['floor_s']:.1f} x)" for name in ("backup_s", "delivery_s")]
+            cells += [f"{row['preview_s']:.0f} s", f"{more['master_mb']:.0f} MB, {more['controller_mb']:.0f} MB"]
+            print(f"| {' | '.join(cells)} | {row['scans']:.0f} |")
+    for contender, (base, *_) in results.items():
+        times = ", ".join(f"{name} {base[f'{name}_s']:.1f} s" for name in ("backup", "delivery", "preview"))
+        print(f"The {contender} without these data: {times}")
+    if "release" in results:
+        print(f"The preview takes {results['tree'][-1]['preview_s'] / results['release'][-1]['preview_s']:.2f} x the release's")
+
+
+def compare(bench):
+    """Build a cluster with the older contender, and measure each on it as its data grow."""
+    lab, options = bench.lab, bench.options
+    results = {contender: [] for contender in (["release", "tree"] if options.release else ["tree"])}
+    bench.boot(speed.SMALL)
+    bench.install(next(iter(results)))
+    command(lab, "deploy")
+    set_up(lab)
+    command(lab, "backup")  # which makes the signing key
+    empty_mb = data_mb(lab)
+    for size_mb in [0, *options.mb]:
+        say(f"filling etcd with {size_mb} MB of {options.kind}")
+        FILLS[options.kind](lab, empty_mb + size_mb)
+        compact(lab)
+        for contender, rows in results.items():
+            rows.append(measure(bench, contender))
+    show(results)
+
+
+def restore(bench):
+    """Restore an almost empty cluster by the command and by hand."""
+    bench.boot(speed.SMALL)
+    command(bench.lab, "deploy")
+    set_up(bench.lab)
+    row, backup, confirm = sample(bench.lab)
+    by_command, by_hand = compare_outages(bench.lab, backup, confirm).values()
+    print(f"Preview: {row['preview_s']:.1f} s")
+    print(f"API unavailable: {by_command:.1f} s by the command, {by_hand:.1f} s by hand ({by_command / by_hand:.2f} x)")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--name", default="lab", help="of the lab (default: lab)")
-    parser.add_argument(
-        "--mb", type=int, nargs="*", default=[100, 1000], help="sizes of the Secrets, growing (default: 100 1000)"
-    )
-    parser.add_argument("--no-outage", action="store_true", help="leave out the two restores")
+    parser.add_argument("--name", default="backup", help="of the lab that this creates and removes (default: backup)")
+    parser.add_argument("--release", metavar="COMMIT", help="measure this release, too")
+    parser.add_argument("--mb", type=int, nargs="+", default=[1000], help="sizes of the data, growing (default: 1000)")
+    parser.add_argument("--kind", choices=FILLS, default="secrets", help="only objects can be compressed (default: secrets)")
+    parser.add_argument("--runs", type=int, default=3, help="of each measurement (default: 3)")
+    parser.add_argument("--outage", action="store_true", help="measure the outage of a restore instead")
     options = parser.parse_args()
     lab = Lab(options.name)
-    if not lab.nodes:
-        raise LabError(f"There is no lab {lab.name}; `./lab/lab --name {lab.name} up` makes it.")
-    set_up(lab)
-    command(lab, "backup")  # which also syncs the code, and makes the signing key
-    base, backup, confirm = measure(lab)
-    rows, outages = [base], {} if options.no_outage else compare_outages(lab, backup, confirm)
-    for size_mb in options.mb:
-        say(f"filling etcd with {size_mb} MB of Secrets")
-        fill(lab, base["mb"] + size_mb)
-        rows.append(measure(lab)[0])
-    show(rows, outages, len(lab.nodes))
+    if lab.record:
+        raise LabError(f"Lab {lab.name} exists already. Take it down first.")
+    try:
+        (restore if options.outage else compare)(speed.Bench(lab, options))
+    finally:
+        lab.down()
 
 
 if __name__ == "__main__":

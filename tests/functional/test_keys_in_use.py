@@ -46,7 +46,7 @@ def cluster(node, minions, resolve, components, tmp_path):
         this.steps.append((what, nodes))
         if (what, *nodes) in this.faults:
             raise FormulaError(this.faults[(what, *nodes)])
-        facts = {"revision": 7, "quorum": True, "totalKey": 5, "hash": 1, "binaries": {}}
+        facts = {"revision": 7, "quorum": True, "totalKey": 5, "hash": 1, "binaries": {}, "size": len(SNAPSHOT)}
         facts["encryption"] = this.config()["encryption"]
         return dict.fromkeys(nodes, facts | {"whole": True, "joins": False, "keys": this.keys, "seconds": 1, "step": None})
 
@@ -66,15 +66,21 @@ def cluster(node, minions, resolve, components, tmp_path):
             store.promote(component["home"], node.run(store.prepare, component))
         this.keys = keys.in_use(resolved)
 
+    def step_or_error(*arguments):
+        try:
+            return step(*arguments), []
+        except FormulaError as exc:
+            return {}, [str(exc)]
+
     def go_back(copy):
         shutil.rmtree(root)
         shutil.copytree(copy, root)
 
     minions.functions |= {"k8s_controller.survey": survey, "k8s_controller.holds": survey}
     node.fake(orders.ask, side_effect=step)
-    node.fake(orders.ask_any, side_effect=lambda *arguments: (step(*arguments), []))
-    node.fake(transfer.fetch, side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(SNAPSHOT))
-    node.fake(transfer.deliver, side_effect=lambda *arguments: bool(Path(arguments[-1]).read_bytes()))
+    node.fake(orders.ask_any, side_effect=step_or_error)
+    node.fake(transfer.stream, side_effect=lambda *arguments: arguments[-1](SNAPSHOT))
+    node.fake(transfer.deliver, side_effect=lambda *arguments: bool(Path(arguments[3]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
     this.backup = lambda test=False: node.state("k8s_backup.made", str(directory), test=test, cfg=this.config())

@@ -243,7 +243,7 @@ def new_master(resolve, identity, tmp_path):
         sealed = part.seal(config, own, {"formula": name})
         members = {path: file.data for path, file in sealed.items()}
         return SimpleNamespace(
-            config=config, part=own, members=members, archive=part.as_archive(sealed), signer=signing.own_signer(directory)
+            config=config, part=own, members=members, archive=archives.pack(sealed), signer=signing.own_signer(directory)
         )
 
     return new_master
@@ -511,8 +511,8 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
     etcd, in_use, facts = {}, {"encryption": {}, "trusted": {}}, {"cluster": "aa", "etcd_cluster": "e1", "quorum": True}
 
     def save(component, path, sources):
-        Path(path).write_bytes(SNAPSHOT)
-        return {"revision": 7, "totalKey": 5, **facts}
+        Path(f"{path}.gz").write_bytes(gzip.compress(SNAPSHOT))
+        return {"revision": 7, "totalKey": 5, "sha256": "0", **facts}
 
     node.fake(source.members, return_value=[backup.SnapshotSource("url", True, 7, "aa", "e1")])
     node.fake(records.read, side_effect=lambda _: {records.TAKEN: {}, **etcd})

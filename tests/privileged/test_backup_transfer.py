@@ -14,15 +14,17 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.backup import packing
 from k8s_core.machine.backup import transfer as node_transfer
 from k8s_core.machine.operations import orders as node_steps
 from k8s_core.master.backup import making, transfer
 from k8s_core.master.engine.step import Run, Stopped
-from k8s_core.model.backups import sealed
+from k8s_core.model.backups import backup, sealed
 from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.util.job import Job
+from k8s_core.system import files
 
 DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
 NODES = ["controller-1", "controller-2"]
@@ -36,6 +38,7 @@ class Network:
         self.opts = {"cachedir": str(root / "cache"), "file_recv": True, "file_recv_max_size": 100}
         self.opts["file_roots"] = {"base": [str(root / "served")]}
         self.jobs, self.wire, self.channels, self.alter, self.refuses = [], [], set(), lambda data: data, False
+        self.loses_notices = False  # that a window is uploaded
         for name in ("cache", "served", "master", *NODES):
             (root / name).mkdir()
         functions = {"cp.push": self._push, "cp.get_file": self._get_file, "event.fire_master": self._fire}
@@ -47,7 +50,7 @@ class Network:
         return responses
 
     def step(self, node, step, order):
-        self.jobs.append((step, order.get("offset")))
+        self.jobs += [(step, window.get("offset")) for window in order.get("windows", [order])]
         self.job.opts["id"] = node
         self._monkeypatch.setattr(node_transfer, "PRIVATE_KEY", str(self.root / f"{node}.key"))
         path = self.root / node / "snapshot"
@@ -55,7 +58,8 @@ class Network:
             order["data"] = sealed.as_text(self._carry("jobs", base64.b64decode(order["data"])))
         if step == "save":
             path.write_bytes(DATA)
-            return {"revision": 7, "quorum": True, **node_transfer.compress(str(path))}
+            sha256 = packing.pack(str(path))
+            return {"revision": 7, "quorum": True, **node_transfer.offer(f"{path}.gz", sha256)}
         if step == "offer":
             return node_transfer.offer(f"{path}.gz")
         if step == "clear":
@@ -94,12 +98,16 @@ class Network:
 
     def _fire(self, event, tag, preload):
         assert len(json.dumps(event)) < 1 << 20  # Salt's max_event_size
-        self._listener({**event, "piece": sealed.as_text(self._carry("events", base64.b64decode(event["piece"])))})
+        if "piece" in event:
+            self._listener({**event, "piece": sealed.as_text(self._carry("events", base64.b64decode(event["piece"])))})
+        elif not self.loses_notices:
+            self._listener(event)
 
 
 @pytest.fixture
 def network(tmp_path, monkeypatch):
     monkeypatch.setattr(transfer, "WINDOW", 2 * PIECE)
+    monkeypatch.setattr(transfer, "PUSHES", 2)
     monkeypatch.setattr(transfer, "EVENT_WINDOW", 2 * PIECE)
     return Network(tmp_path, monkeypatch)
 
@@ -186,9 +194,26 @@ def test_fetch_resumes(fetch, run, network, tmp_path):
 
 
 @pytest.mark.parametrize("fetch", ["push"], indirect=True)
-def test_controller_with_little_room_uploads_one_window_at_a_time(fetch, run, network):
-    interrupt(run, lambda: fetch(free=3 * PIECE))
+def test_master_with_little_room_takes_one_window_at_a_time(fetch, run, network, monkeypatch):
+    monkeypatch.setattr(backup, "RESERVE", 0)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=5 * PIECE))
+    interrupt(run, fetch)
     assert len(network.wire) == 1
+
+
+@pytest.mark.parametrize("fetch", ["push"], indirect=True)
+def test_window_is_taken_before_the_next_is_uploaded(fetch, network):
+    cached = []
+    network.alter = lambda data: cached.append(network.files("cache")) or data
+    assert fetch() == DATA
+    assert cached == [[], [], []]
+
+
+@pytest.mark.parametrize("fetch", ["push"], indirect=True)
+def test_windows_are_taken_without_their_notices(fetch, network):
+    network.loses_notices = True
+    assert fetch() == DATA
+    assert (network.offsets("give"), network.channels) == ([0, 2, 4], {"push"})
 
 
 @pytest.mark.parametrize("fetch", ["push"], indirect=True)
@@ -280,6 +305,30 @@ def test_node_refuses_garbage(deliver, network, tmp_path):
     assert deliver.received() == [DATA, DATA]
 
 
+def test_controller_that_gets_the_file_later_gets_nothing_now_but_needs_the_room(deliver, run, network, tmp_path, monkeypatch):
+    assert transfer.deliver(run, NODES[:1], {}, str(tmp_path / "source"), NODES[1:])
+    assert (network.files(NODES[0]), network.files(NODES[1])) == (["snapshot", "snapshot.sha256"], [])
+    fill_disk(monkeypatch)
+    with pytest.raises(FormulaError, match=f"{NODES[1]} has 0.7 MiB free"):
+        transfer.deliver(run, NODES[:1], {}, str(tmp_path / "source"), NODES[1:])
+
+
+@pytest.mark.parametrize("deliver", ["served"], indirect=True)
+@pytest.mark.parametrize(("free", "served"), [(100 * PIECE, [2, 1]), (20 * PIECE, [1, 1, 1])], ids=["room", "little room"])
+def test_next_window_is_encrypted_during_a_job_if_there_is_room(deliver, network, monkeypatch, free, served):
+    counts, call = [], network.call
+
+    def counting(*arguments, meanwhile, **keywords):
+        return call(*arguments, meanwhile=lambda: (meanwhile(), counts.append(len(network.files("served")))), **keywords)
+
+    network.call = counting
+    monkeypatch.setattr(backup, "RESERVE", 0)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
+    assert deliver()
+    assert deliver.received() == [DATA, DATA]
+    assert counts[1:] == served
+
+
 def test_deliver_to_full_disk(deliver, network, monkeypatch):
     fill_disk(monkeypatch)
     with pytest.raises(FormulaError, match=f"{NODES[0]} has 0.7 MiB free"):
@@ -303,6 +352,21 @@ def test_make_resumes(run, network, tmp_path, case):
     assert os.stat(result.path).st_mode & 0o777 == 0o600
 
 
+def test_make_starts_over_if_what_it_resumes_is_damaged(run, network, tmp_path):
+    interrupt(run, lambda: making.make(run, True))
+    (partial,) = (tmp_path / "master").glob(".*.part")
+    partial.write_bytes(flipped(partial.read_bytes()))
+    result = making.make(run, True)
+    with tarfile.open(result.path) as archive:
+        assert gzip.decompress(archive.extractfile("etcd.db.gz").read()) == DATA
+    assert ["its checksum differs" in warning for warning in result.warnings] == [True]
+
+
+def test_interrupted_make_leaves_no_backup(run, network):
+    interrupt(run, lambda: making.make(run, True))
+    assert [name for name in network.files("master") if not name.startswith(".")] == []
+
+
 def test_make_asks_next_node(run, network):
     network.alter = lambda data: flipped(data) if network.job.minion == NODES[0] else data
     result = making.make(run, True)
@@ -311,12 +375,15 @@ def test_make_asks_next_node(run, network):
 
 
 def test_failed_make_leaves_nothing(run, network, monkeypatch):
-    def add(*_, **__):
-        raise OSError(28, "No space left on device")
+    def write(data):
+        if len(network.wire) == 2:
+            raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(tarfile.TarFile, "add", add)
+    monkeypatch.setattr(files, "flushing", lambda *_: write)
     with pytest.raises(OSError, match="No space"):
         making.make(run, True)
+    assert network.files("cache", "master", *NODES) == []
+    network.wire.clear()
     fill_disk(monkeypatch)
     with pytest.raises(FormulaError, match="free"):
         making.make(run, True)

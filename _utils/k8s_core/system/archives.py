@@ -1,36 +1,51 @@
 """Write and read the tar archives of backups."""
 
 import contextlib
-import io
 import os
 import tarfile
 import time
-from collections.abc import Collection, Iterator, Mapping
-from typing import IO
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from k8s_core.model.backups.backup import ArchivedFile
-from k8s_core.model.util.units import MIB
 from k8s_core.system import files
 from k8s_core.system.pki import tree
 
+Write = Callable[[bytes], object]
+
+
+def pack(members: Mapping[str, ArchivedFile]) -> bytes:
+    """Return an archive of these files."""
+    entries = _entries(members)
+    return entries + _end(len(entries))
+
 
 @contextlib.contextmanager
-def writing(stream: IO[bytes]) -> Iterator[tarfile.TarFile]:
-    with tarfile.open(fileobj=stream, mode="w|", bufsize=MIB) as archive:
-        vars(archive)["copybufsize"] = MIB  # an argument that the types of tarfile.open lack
-        yield archive
+def ending_with(write: Write, members: Mapping[str, ArchivedFile], name: str, size: int) -> Iterator[None]:
+    """Write an archive of ``members`` and one more file, whose ``size`` bytes the block passes to ``write`` as it gets them."""
+    head = _entries(members) + _entry(name, 0o600, size).tobuf()
+    write(head)
+    yield
+    write(_padding(size) + _end(len(head) + size + len(_padding(size))))
 
 
-def add(archive: tarfile.TarFile, members: Mapping[str, ArchivedFile]) -> None:
-    """Add files, and the directories above them, which only their owner may enter."""
-    directories: set[str] = set()
+def _entries(members: Mapping[str, ArchivedFile]) -> bytes:
+    """Return the entries of files, and of the directories above them, which only their owner may enter."""
+    entries: dict[str, bytes] = {}
     for path, file in members.items():
         parts = path.split("/")
         for directory in ["/".join(parts[:depth]) for depth in range(1, len(parts))]:
-            if directory not in directories:
-                directories.add(directory)
-                archive.addfile(_entry(directory, 0o700, 0, tarfile.DIRTYPE))
-        archive.addfile(_entry(path, file.mode, len(file.data)), io.BytesIO(file.data))
+            entries.setdefault(directory, _entry(directory, 0o700, 0, tarfile.DIRTYPE).tobuf())
+        entries[path] = _entry(path, file.mode, len(file.data)).tobuf() + file.data + _padding(len(file.data))
+    return b"".join(entries.values())
+
+
+def _padding(size: int) -> bytes:
+    return bytes(-size % tarfile.BLOCKSIZE)
+
+
+def _end(size: int) -> bytes:
+    """Return what ends an archive of ``size`` bytes: two empty blocks, and the rest of the last record."""
+    return bytes(2 * tarfile.BLOCKSIZE + -(size + 2 * tarfile.BLOCKSIZE) % tarfile.RECORDSIZE)
 
 
 def text(content: str) -> ArchivedFile:

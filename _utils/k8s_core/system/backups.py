@@ -6,7 +6,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.backups import backup
@@ -35,34 +35,45 @@ def new_stamp(directory: str) -> str:
     return stamp
 
 
-def store(
-    directory: str, stamp: str, snapshot: str, members: Mapping[str, ArchivedFile], recipients: Sequence[str], note: BackupNote
-) -> str:
-    """
-    Write a backup and its note, flush both to disk, and return the backup's path.
+def path_of(directory: str, stamp: str, members: Mapping[str, ArchivedFile], recipients: Sequence[str]) -> str:
+    """Return the path of a new backup. Without ``members``, the backup is the compressed snapshot alone."""
+    name = f"kubernetes-{stamp}.tar" if members else f"etcd-{stamp}.db.gz"
+    return os.path.join(directory, name + (".age" if recipients else ""))
 
-    ``snapshot`` is the path of the compressed snapshot. Without ``members``, the backup is that file alone.
+
+@contextlib.contextmanager
+def storing(
+    path: str, size: int, members: Mapping[str, ArchivedFile], recipients: Sequence[str], note: BackupNote
+) -> Iterator[archives.Write]:
     """
-    name = f"kubernetes-{stamp}" if members else f"etcd-{stamp}"
-    path = os.path.join(directory, name + (".tar" if members else ".db.gz"))
-    if recipients:
-        path += ".age"
+    Yield a function that takes the ``size`` bytes of the compressed snapshot, and archives, encrypts and writes them at once.
+
+    The backup gets its name and its note only if the block succeeds, and both are then flushed to disk.
+    """
     try:
         with (
             open(f"{path}.part", "xb", opener=files.private) as file,
             age.encrypting(recipients, file) if recipients else contextlib.nullcontext(file) as stream,
         ):
-            if members:
-                with archives.writing(stream) as archive:
-                    archives.add(archive, members)
-                    archive.add(snapshot, backup.SNAPSHOT)
-            else:
-                with open(snapshot, "rb") as source:
-                    shutil.copyfileobj(source, stream, MIB)
+            write = files.flushing(file, stream.write)
+            with archives.ending_with(write, members, backup.SNAPSHOT, size) if members else contextlib.nullcontext():
+                yield write
         files.move(f"{path}.part", path)
     finally:
         files.remove(f"{path}.part")
-    files.write(os.path.join(directory, name + backup.INDEX), json.dumps({**note, "size": os.path.getsize(path)}) + "\n")
+    directory, name = os.path.split(path)
+    index = os.path.join(directory, name.partition(".")[0] + backup.INDEX)
+    files.write(index, json.dumps({**note, "size": os.path.getsize(path)}) + "\n")
+
+
+def store(
+    directory: str, stamp: str, snapshot: str, members: Mapping[str, ArchivedFile], recipients: Sequence[str], note: BackupNote
+) -> str:
+    """Write a backup with the compressed snapshot at the path ``snapshot``, as ``storing`` does. Return the backup's path."""
+    path = path_of(directory, stamp, members, recipients)
+    with open(snapshot, "rb") as source, storing(path, os.path.getsize(snapshot), members, recipients, note) as write:
+        while block := source.read(MIB):
+            write(block)
     return path
 
 

@@ -20,13 +20,14 @@ import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import IO, Any
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.util import encoding
 from k8s_core.model.util.paths import holds, lineage
 
 SCRATCH = ".new-"
+FLUSH_BYTES = 16 << 20
 OF_PROCESS = re.compile(r"-(\d+)-\w+$")  # how the name of what a process writes ends until it is whole
 EXACTLY: dict[str, Any] = {"encoding": "utf-8", "errors": "surrogateescape", "newline": ""}  # keeps bytes that are not UTF-8
 
@@ -98,6 +99,25 @@ def sync(path: str) -> None:
             os.fsync(handle)
     finally:
         os.close(handle)
+
+
+def flushing(file: IO[bytes], write: Callable[[bytes], object] | None = None) -> Callable[[bytes], None]:
+    """
+    Return a function that writes to a large file, and lets the disk work at the same time, so that ``sync`` is quick.
+
+    With ``write``, the data reach the file by that function, as through another program.
+    """
+    flushed = 0
+
+    def write_behind(data: bytes) -> None:
+        nonlocal flushed
+        (write or file.write)(data)
+        if (size := os.fstat(file.fileno()).st_size) >= flushed + FLUSH_BYTES:
+            # Linux starts to write the dirty pages in this range, does not wait for them, and so keeps them in its cache.
+            os.posix_fadvise(file.fileno(), flushed, size - flushed, os.POSIX_FADV_DONTNEED)
+            flushed = size
+
+    return write_behind
 
 
 def flush(paths: Iterable[str]) -> None:

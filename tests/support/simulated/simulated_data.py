@@ -28,16 +28,20 @@ class Fault(Exception):
     """A step refuses."""
 
 
-def fetch(run, node, offer, target):
+def content(offer):
     if "objects" in offer:
-        Path(target).write_bytes(gzip.compress("".join(f"{json.dumps(entry)}\n" for entry in offer["objects"]).encode()))
-        return
+        return gzip.compress("".join(f"{json.dumps(entry)}\n" for entry in offer["objects"]).encode(), mtime=0)
     database = META + json.dumps(offer["writes"]).encode().ljust(PAGE)
-    Path(target).write_bytes(gzip.compress(database + hashlib.sha256(database).digest()))
+    return gzip.compress(database + hashlib.sha256(database).digest(), mtime=0)
 
 
-def deliver(run, nodes, order, source):
-    if silent := {*nodes} - run.transport.call(nodes, "test.ping").keys():
+def stream(run, node, offer, partial, write):
+    Path(partial).write_bytes(content(offer))
+    write(content(offer))
+
+
+def deliver(run, nodes, order, source, later=()):
+    if silent := {*nodes, *later} - run.transport.call([*nodes, *later], "test.ping").keys():
         raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not respond.")
     for node in nodes if order["what"] == "snapshot" else ():
         run.transport.machines[node].snapshots[order["name"]] = writes_in(source)
@@ -78,7 +82,13 @@ class Node:
         if index is None or self.machine.damaged or self.order.get("quorum") and not self.cluster.has_quorum():
             raise Fault("there are no data")
         writes, quorum = [*self.cluster.etcds[index].writes], self.cluster.has_quorum()
-        facts = {"revision": len(writes), "totalKey": len(writes) + 1, "quorum": quorum, "cluster": "uid", "size": 1}
+        facts = {
+            "revision": len(writes),
+            "totalKey": len(writes) + 1,
+            "quorum": quorum,
+            "cluster": "uid",
+            "size": len(content({"writes": writes})),
+        }
         return {**facts, "writes": writes, "encryption": self.cluster.config["encryption"]}
 
     def check(self):

@@ -240,7 +240,7 @@ class Cluster:
         with (
             mock.patch.multiple(minion_keys, **keys),
             mock.patch.object(making, "make", make),
-            mock.patch.multiple(transfer, fetch=simulated_data.fetch, deliver=simulated_data.deliver),
+            mock.patch.multiple(transfer, stream=simulated_data.stream, deliver=simulated_data.deliver),
             _fast(),
             self._clock(),
         ):

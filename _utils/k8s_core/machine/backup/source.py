@@ -1,10 +1,11 @@
 """Take the snapshot of a backup, for the master and for the timer: choose the member, and find out whose data it has."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.machine.backup import packing
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.cluster import identity
 from k8s_core.machine.etcd import quota, snapshot, survey
@@ -23,7 +24,8 @@ def members(component: Component, neighbours: Sequence[str] = (), scan: bool = F
     Return the members that respond, the best source first. Raises FormulaError if there is none.
 
     ``neighbours`` has the URLs of the other controllers' members, which the flags of ``component`` may lack. To hash their data
-    pauses the members' writes, so that is done for a large etcd only with ``scan``.
+    pauses the members' writes. So the members of a large etcd are compared by the hashes that they kept from a compaction. With
+    ``scan``, they do hash their data if those give no majority, as after a restart.
     """
     access = etcdctl.environment(component)
     servers = etcdctl.own_first(component, access)
@@ -37,52 +39,51 @@ def members(component: Component, neighbours: Sequence[str] = (), scan: bool = F
     if others and len(sources) == 1 and known.get("etcd_cluster") not in (None, sources[0].etcd_cluster):
         diverged = [sources[0].url]  # one member of several cannot vouch for a new cluster ID
     revisions = {url: revision for url, revision in revisions.items() if url not in diverged}
-    digests = survey.digests(component, access, revisions, scan or quota.is_small(component)) if len(revisions) > 1 else {}
+    digests = _digests(component, access, revisions, scan) if len(revisions) > 1 else {}
     sources = [member._replace(digest=digests.get(member.url, ""), diverged=member.url in diverged) for member in sources]
     return backup.rank(sources, len(servers), known)
 
 
 def save(component: Component, path: str, sources: list[SnapshotSource]) -> dict[str, Any]:
-    """Save and verify a snapshot of the first source that gives one. Returns ``snapshot.facts``, and fields on its origin."""
-    for member in sources:
-        try:
-            snapshot.save(component, path, server=member.url)
-            break
-        except snapshot.Unanswered as exc:
-            if member is sources[-1]:
-                raise
-            log_ignored(exc)
-    facts = snapshot.facts(component, path)
-    if not facts.get("totalKey"):
-        raise FormulaError("the snapshot is empty")
+    """
+    Save and verify a snapshot of the first source that gives one, as ``path``.gz.
+
+    Returns ``snapshot.facts``, the ``sha256`` of that file, and fields on its origin.
+    """
+    try:
+        for member in sources:
+            try:
+                sha256 = packing.save(component, path, member.url)
+                break
+            except snapshot.Unanswered as exc:
+                if member is sources[-1]:
+                    raise
+                log_ignored(exc)
+        if not (facts := snapshot.facts(component, path)).get("totalKey"):
+            raise FormulaError("the snapshot is empty")
+    except (FormulaError, OSError):
+        files.remove(f"{path}.gz")
+        raise
+    finally:
+        files.remove(path)
     origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
-    return facts | origin
+    return facts | origin | {"sha256": sha256}
 
 
 def save_compared(component: Component, path: str, neighbours: Sequence[str], needs_quorum: bool) -> dict[str, Any]:
-    """
-    Save a snapshot of a member whose data was compared with that of the others. The result also lists the ``diverged`` members.
+    """Compare the members, and ``save`` the snapshot of the best. The result also lists the ``diverged`` members."""
+    candidates = members(component, neighbours, scan=True)
+    if not (sources := [member for member in candidates if member.quorum or not needs_quorum]):
+        raise FormulaError("it reaches no member of the cluster's quorum.")
+    return {**save(component, path, sources), "diverged": [member.url for member in candidates if member.diverged]}
 
-    Hashing a large etcd takes as long as a snapshot, so both run at once. The snapshot is taken again if its member turns out
-    not to be among the best.
-    """
 
-    def save_early() -> dict[str, Any]:
-        with suppress(FormulaError):  # the second attempt reports it
-            if neighbours and not quota.is_small(component):
-                return save(component, path, members(component, neighbours)[:1])
-        return {}
-
-    tasks: list[Callable[[], Any]] = [save_early, lambda: members(component, neighbours, scan=True)]
-    facts, candidates = observations.parallel(lambda task: task(), tasks).values()
-    sound = [member for member in candidates if member.quorum and not member.diverged]
-    best = [member.url for member in sound if member.digest == candidates[0].digest]
-    if not facts.get("quorum") or facts["member"] not in best:
-        files.remove(path)
-        if not (sources := [member for member in candidates if member.quorum or not needs_quorum]):
-            raise FormulaError("it reaches no member of the cluster's quorum.")
-        facts = save(component, path, sources)
-    return {**facts, "diverged": [member.url for member in candidates if member.diverged]}
+def _digests(component: Component, access: etcdctl.Access, revisions: Mapping[str, int], scan: bool) -> dict[str, str]:
+    if not quota.is_small(component):
+        kept = survey.digests(component, access, revisions, scan=False)
+        if not scan or backup.has_majority(kept, len(revisions)):
+            return kept
+    return survey.digests(component, access, revisions, scan=True)
 
 
 def _out_of_step(component: Component, access: etcdctl.Access, revisions: Mapping[str, int]) -> list[str]:

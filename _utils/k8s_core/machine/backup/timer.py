@@ -19,7 +19,7 @@ from typing import Any, cast
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.machine.backup import part, records, source, transfer
+from k8s_core.machine.backup import part, records, source
 from k8s_core.machine.generation import disk, keys
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import SnapshotSource
@@ -146,7 +146,7 @@ class ScheduledBackup:
         with _scratch(directory) as scratch:
             stamp = backups.new_stamp(directory)
             facts = source.save(self._component, f"{scratch}/snapshot.db", sources)
-            transfer.gzip(f"{scratch}/snapshot.db")
+            facts.pop("sha256", None)
             members, lack = part.for_backup(self._conf_dir, recipients, keys.in_use(self._settings["components"]))
             if members:
                 made = tasks.moment(backup.epoch(f"etcd-{stamp}"))

@@ -2,7 +2,6 @@
 
 import base64
 import glob
-import hashlib
 import io
 import os
 import shutil
@@ -11,15 +10,14 @@ import time
 from typing import IO, Any
 
 from k8s_core.errors import FormulaError
+from k8s_core.machine.backup import packing
 from k8s_core.machine.etcd import snapshot
 from k8s_core.model.backups import backup, sealed
 from k8s_core.model.config.types import Components
 from k8s_core.model.runs.order import Order
 from k8s_core.model.util.job import Job
-from k8s_core.model.util.units import MIB
-from k8s_core.system import backups, checksums, files, run
+from k8s_core.system import backups, checksums, files
 
-TIMEOUT_S = 600
 OLD_S = 7200
 PUSH_BYTES = 2 << 20
 PREFIX = "restore-"  # of a snapshot while it is on its way
@@ -33,45 +31,27 @@ def public_key() -> str:
     return sealed.public(bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
-def compress(path: str) -> dict[str, Any]:
-    """Replace a snapshot by its compressed form, and offer that."""
-    sha256 = gzip(path)
-    files.write(f"{path}.gz.sha256", sha256)
-    return offer(f"{path}.gz", sha256)
-
-
-def gzip(path: str) -> str:
-    """Replace a file by ``path``.gz, and return the SHA-256 of that."""
-    digest = hashlib.sha256()
-    with open(path, "rb") as source, open(f"{path}.gz", "wb", opener=files.private) as target:
-        while block := source.read(MIB):
-            member = backup.compress(block)
-            digest.update(member)
-            target.write(member)
-    os.unlink(path)
-    return digest.hexdigest()
-
-
 def offer(path: str, sha256: str = "") -> dict[str, Any]:
     """Return what the master needs to fetch a file."""
-    sizes = {"size": os.path.getsize(path), "free": shutil.disk_usage(path).free}
-    return {"path": path, **sizes, "sha256": sha256 or _sha256(path), "public": public_key()}
+    return {"path": path, "size": os.path.getsize(path), "sha256": sha256 or _sha256(path), "public": public_key()}
 
 
 def give(job: Job, order: Order) -> dict[str, Any]:
-    """Send the window from ``offset`` to ``end``: by ``cp.push`` to the name ``upload``, or else by events."""
+    """Send ``windows``, each from its ``offset`` to its ``end``: by ``cp.push`` to the name ``upload``, or else by events."""
     with open(order["path"], "rb") as file:
-        pieces = sealed.seal(file, _window_key(job, order), order["offset"], order["end"])
-        if not order["upload"]:
-            for number, piece in enumerate(pieces):
-                # With a preload, the call waits for the master. Otherwise the pieces would pile up in the minion.
-                event = {"offset": order["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)}
-                job.functions["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
-            return {"sent": True}
-        with _scratch(order["path"]) as window:
-            window.writelines(pieces)
-            window.flush()
-            return {"sent": _push(job, window.name, order["upload"])}
+        for window in order["windows"]:
+            pieces = sealed.seal(file, _window_key(job, window), window["offset"], window["end"])
+            if not window["upload"]:
+                for number, piece in enumerate(pieces):
+                    _fire(job, {"offset": window["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)})
+                continue
+            with _scratch(order["path"]) as scratch:
+                scratch.writelines(pieces)
+                scratch.flush()
+                if not _push(job, scratch.name, window["upload"]):
+                    return {"sent": False}
+            _fire(job, {"upload": window["upload"]})
+    return {"sent": True}
 
 
 def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
@@ -114,8 +94,7 @@ def received(components: Components, order: Order) -> str:
     """Return the path of a snapshot that was received, unpacked."""
     path = snapshot_path(components, order)
     if os.path.exists(f"{path}.gz"):  # which goes when it is unpacked
-        command = ["gzip", "--force", "--synchronous", "--decompress", f"{path}.gz"]
-        run.output(run.program(command, timeout_s=TIMEOUT_S, within="system.slice"))
+        packing.unpack(path)
     if not os.path.exists(path):
         raise FormulaError("the snapshot is not on this controller. Run this again.")
     return path
@@ -135,6 +114,11 @@ def clear(path: str) -> None:
         os.unlink(file)
 
 
+def _fire(job: Job, event: dict[str, Any]) -> None:
+    """Send an event. With a preload, the call waits for the master. Otherwise pieces would pile up in the minion."""
+    job.functions["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
+
+
 def _push(job: Job, path: str, name: str) -> bool:
     """Send a file to the master in large requests. With the default of 256 KiB, most time goes into authenticating them."""
     usual = job.opts["file_buffer_size"]
@@ -151,7 +135,7 @@ def _complete(path: str, target: str, sha256: str) -> None:
         raise FormulaError("the file arrived damaged. Run this again.")
     if os.path.dirname(path) != os.path.dirname(target):  # maybe another file system
         path = shutil.move(path, f"{target}.part")
-    files.move(path, target)
+    (os.replace if target.endswith(".gz") else files.move)(path, target)  # a snapshot is flushed when it is unpacked
     files.write(f"{target}.sha256", sha256)
 
 

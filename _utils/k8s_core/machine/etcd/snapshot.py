@@ -9,8 +9,8 @@ import shutil
 import stat
 import tempfile
 import time
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import IO, Any
 
 from salt.exceptions import CommandExecutionError
 
@@ -44,13 +44,14 @@ def save(
     directory: str | None = None,
     verified: bool = False,
     server: str = "",
+    beside: Callable[[IO[bytes]], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
 ) -> str:
     """
     Save a snapshot as root's file ``target``, in an existing directory, and return that path.
 
     It comes from ``server``, or else from any member, this controller's first. With ``directory``, it has the data that this
     prepared generation will read. ``max_mib`` limits the copy for a rehearsal. Unless it is ``verified``, damage shows only in a
-    restore.
+    restore. ``beside`` is entered while etcdctl runs, with the file that it writes.
 
     Raises FormulaError if the data are too large, Unanswered if etcd gives no snapshot, and etcdctl.PermissionDenied.
     """
@@ -62,7 +63,8 @@ def save(
             _refuse_too_large(int(etcdctl.status(component, member)["dbSize"]) / MIB, os.path.dirname(target), max_mib)
             with _place(target, account) as place:
                 command = ["snapshot", "save", DRAFT]
-                etcdctl.ask(component, command, member, timeout_s=ALL_S, within="system.slice", directory=place)
+                with _growing(place, account) as file, beside(file):
+                    etcdctl.ask(component, command, member, timeout_s=ALL_S, within="system.slice", directory=place)
                 if verified:
                     _verify(component, target, place, account)
                 _take_over(place, target)
@@ -166,6 +168,14 @@ def _place(target: str, account: run.Credentials) -> Iterator[str]:
     with tempfile.TemporaryDirectory(prefix=f"{PLACE}{name}-", dir=directory, ignore_cleanup_errors=True) as place:
         os.chown(place, *account)
         yield place
+
+
+@contextlib.contextmanager
+def _growing(place: str, account: run.Credentials) -> Iterator[IO[bytes]]:
+    """Create the file that etcdctl fills and then renames (go.etcd.io/etcd, client/v3/snapshot), and yield it for reading."""
+    with open(f"{place}/{DRAFT}.part", "x+b", buffering=0, opener=files.private) as file:
+        os.fchown(file.fileno(), *account)
+        yield file
 
 
 @contextlib.contextmanager

@@ -46,8 +46,10 @@ def member_lists(etcd: Component, responses: Answers) -> dict[str, list[Member]]
 
 def digests(component: Component, access: Access, revisions: Mapping[str, int], scan: bool) -> dict[str, str]:
     """Return comparable hashes of the members at these URLs, as far as they give any. ``scan`` is as for ``survey``."""
+    if not scan:
+        return _kept_hashes(component, access, [*revisions])
     responses: Answers = {url: {"revision": revision} for url, revision in revisions.items()}
-    (_hash if scan else _kept_hash)(component, access, responses, [*responses])
+    _hash(component, access, responses, [*responses])
     return {url: digest for url, response in responses.items() if (digest := response.get("hash"))}
 
 
@@ -153,22 +155,27 @@ def _hash(etcd: Component, access: Access, responses: Answers, voters: list[str]
 
 
 def _kept_hash(etcd: Component, access: Access, responses: Answers, voters: list[str]) -> None:
-    """
-    Add ``hash`` to the responses if the members computed different ones in the compaction before the last.
+    """Add ``hash`` to the responses if the members have kept different ones. To have none is no difference."""
+    hashes = _kept_hashes(etcd, access, voters)
+    if len({*hashes.values()}) > 1:
+        for url, digest in hashes.items():
+            responses[url]["hash"] = digest
 
-    A member keeps these in memory. Asked for one that it lacks, it scans its data, unless it has compacted beyond that revision:
-    so only such members are asked. One that has restarted since has no hash, which is no difference.
+
+def _kept_hashes(etcd: Component, access: Access, voters: list[str]) -> dict[str, str]:
+    """
+    Return the hashes of all their data that the members computed in the compaction before the last.
+
+    A member keeps these in memory, so one that has restarted since has none. Asked for one that it lacks, it scans its data,
+    unless it has compacted beyond that revision: so only such members are asked.
     """
     revision = _previous_compaction(etcd, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
     if not revision:
-        return
+        return {}
     hashes = _hashes(etcd, access, [url for url in voters if _has_compacted(etcd, access, url, revision)], revision)
     starts = [entry.get("compact_revision", 0) for entry in hashes.values()]  # a member that missed a compaction hashes more
     usual = max(starts, key=starts.count, default=0)
-    comparable = {url: str(entry["hash"]) for url, entry in hashes.items() if entry.get("compact_revision", 0) == usual}
-    if len({*comparable.values()}) > 1:
-        for url, digest in comparable.items():
-            responses[url]["hash"] = digest
+    return {url: str(entry["hash"]) for url, entry in hashes.items() if entry.get("compact_revision", 0) == usual}
 
 
 def _previous_compaction(etcd: Component, access: Access) -> int:

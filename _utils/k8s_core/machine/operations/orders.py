@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.machine.backup import part, scheduled, source, transfer
+from k8s_core.machine.backup import packing, part, scheduled, source, transfer
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.etcd import exchange, members, snapshot
@@ -30,7 +30,8 @@ from k8s_core.system import backups, files, mounts, pillar, processes
 NAME = re.compile(r"\d{8}T\d{6}Z")
 LOCK = "/run/kubernetes-backup.lock"
 RESTORE = ("check", "known", "rehearse", "prepare", "stop", "replace", "start", "rollback", "finish")
-READ_ONLY = ("known", "offer")
+# These write at most files in transit, which their checksum protects. To flush those would take as long as to transfer them.
+UNFLUSHED = ("known", "offer", "save", "expect")
 T = TypeVar("T")
 Handler = Callable[[T, Order], dict[str, Any]]
 
@@ -48,7 +49,7 @@ def step(job: Job, what: str, order: Order) -> dict[str, Any]:
         with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for finishes first
             fcntl.flock(lock, fcntl.LOCK_EX)
             result = WITH_CONFIG[what](cfg, order) if what in WITH_CONFIG else STEPS[what](cfg["components"], order)
-            if what not in READ_ONLY:
+            if what not in UNFLUSHED:
                 files.flush(mounts.disks())
             return result
     except OSError as exc:
@@ -74,6 +75,8 @@ def save(components: Components, order: Order) -> dict[str, Any]:
         facts = snapshot.facts(members.managed(components), path)
         if not facts.get("totalKey"):
             raise FormulaError("the snapshot is empty")
+        facts["sha256"] = packing.pack(path)
+        os.unlink(path)
     else:
         clients = stamps.sources(components)
         if not clients:
@@ -84,7 +87,8 @@ def save(components: Components, order: Order) -> dict[str, Any]:
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = encrypted.configured(components[API])
     installed = {name: binary._asdict() for name, binary in binaries.items() if binary}
-    return {**facts, **transfer.compress(path), "binaries": installed}
+    files.write(f"{path}.gz.sha256", facts["sha256"])
+    return {**facts, **transfer.offer(f"{path}.gz", facts["sha256"]), "binaries": installed}
 
 
 def clear(components: Components, order: Order) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Takes a backup on the master: it fetches a snapshot, adds the master's part, and stores the file."""
+"""Takes a backup on the master: it stores the master's part and a snapshot in one file, while that snapshot arrives."""
 
 import glob
 import itertools
@@ -6,6 +6,7 @@ import json
 import math
 import os
 import time
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError
@@ -29,6 +30,13 @@ UNFINISHED = (f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.
 RESUME_S = 3600  # the fetch of an older snapshot is not resumed, because the operator expects current data
 URGENT_S = 60  # for the upload before a repair or an eviction
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
+Pending = dict[
+    str, Any
+]  # a snapshot: its ``name``, the ``node`` that has it, ``at`` what time, with which ``keys``, its ``offer``
+
+
+class Unfetched(FormulaError):
+    """A controller's snapshot did not arrive. That of another controller may."""
 
 
 class WrittenBackup(NamedTuple):
@@ -85,11 +93,14 @@ def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
     if settings["recipients"] and not encrypt:
         warnings.append(f"{NOT_ENCRYPTED}: {age.MISSING}")
     catalog.provide(settings["sets"])
-    pending = _fetch_snapshot(run, controllers, warnings, resume)
+    warnings += signing.ensure_key(run.config["pki"]["directory"]) if encrypt else []
     try:
-        path = _write(run, pending, encrypt, warnings)
-    finally:
-        _remove_unfinished(settings["sets"])
+        path, pending = _write_first(run, controllers, encrypt, warnings, resume)
+    except (FormulaError, OSError) as exc:
+        if not isinstance(exc, Stopped):
+            _remove_unfinished(settings["sets"])
+        raise
+    _remove_unfinished(settings["sets"])
     offer = pending["offer"]
     for url in offer.get("diverged", ()):
         warnings.append(f"{_owner(run.config, url)}: its etcd member {backup.DIVERGED}")
@@ -98,7 +109,7 @@ def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
     return WrittenBackup(path, _origin(run.config, pending), warnings, backups.prune(path, settings["keep"]) if prune else [])
 
 
-def _origin(config: Config, pending: dict[str, Any]) -> str:
+def _origin(config: Config, pending: Pending) -> str:
     """Return the controller whose member gave the snapshot. Another controller may have fetched it from there."""
     owner = _owner(config, pending["offer"].get("member", ""))
     return owner if owner in config["controllers"] else str(pending["node"])
@@ -122,56 +133,60 @@ def upload(run: Run, path: str, urgent: bool = False) -> Upload:
     return result
 
 
-def _fetch_snapshot(run: Run, minions: list[str], warnings: list[str], resume: bool) -> dict[str, Any]:
-    """Fetch a snapshot to the master, preferably from a member with a quorum. Return its ``name``, ``node`` and ``offer``."""
-    directory, errors = run.config["backups"]["sets"], []
+def _write_first(run: Run, minions: list[str], encrypt: bool, warnings: list[str], resume: bool) -> tuple[str, Pending]:
+    """Write a backup of the first snapshot that arrives whole. Return the backup's path, and where the snapshot came from."""
+    errors: list[str] = []
+    for pending in _snapshots(run, minions, resume, errors):
+        try:
+            path = _write(run, pending, encrypt, warnings)
+        except Unfetched as exc:
+            errors.append(str(exc))
+        except Stopped:
+            raise
+        except (FormulaError, OSError):
+            _clear(run, pending)
+            raise
+        else:
+            _clear(run, pending)
+            warnings += dict.fromkeys(errors)
+            return path, pending
+        _clear(run, pending)
+    raise FormulaError("\n".join(dict.fromkeys(errors)))
+
+
+def _snapshots(run: Run, minions: list[str], resume: bool, errors: list[str]) -> Iterator[Pending]:
+    """Yield the snapshot of an interrupted backup, then new ones of a member with a quorum, and then those of any member."""
+    directory = run.config["backups"]["sets"]
     pending = files.load(os.path.join(directory, PENDING)) if resume else {}
     is_recent = pending.get("node") in minions and 0 <= time.time() - pending["at"] < RESUME_S
     if is_recent and pending["keys"] == _keys(run, pending["node"]):
         minion = pending["node"]
         if offer := orders.ask_any(run.transport, [minion], "offer", {"name": pending["name"]})[0].get(minion):
-            return _fetch(run, {**pending, "offer": {**pending["offer"], **offer}})
+            yield {**pending, "offer": {**pending["offer"], **offer}}
     for quorum, minion in itertools.product((True, False), minions):
         _remove_unfinished(directory)
-        name = backups.new_stamp(directory)
-        try:
-            pending = {"name": name, "node": minion, "at": time.time(), "keys": _keys(run, minion)}
-            pending["offer"] = orders.ask(run.transport, [minion], "save", {"name": name, "quorum": quorum})[minion]
-            _fetch(run, pending)
-        except Stopped:
-            raise
-        except FormulaError as exc:
-            errors.append(str(exc))
-            continue
-        warnings += dict.fromkeys(errors)
-        return pending
-    raise FormulaError("\n".join(dict.fromkeys(errors)))
+        name, began = backups.new_stamp(directory), time.time()
+        offers, failures = orders.ask_any(run.transport, [minion], "save", {"name": name, "quorum": quorum})
+        errors += failures
+        if offers:
+            yield {"name": name, "node": minion, "at": began, "keys": _keys(run, minion), "offer": offers[minion]}
 
 
-def _fetch(run: Run, pending: dict[str, Any]) -> dict[str, Any]:
-    directory, controller = run.config["backups"]["sets"], pending["node"]
-    try:
-        size = pending["offer"].get("size")
-        backups.require_room(directory, 2 * size if isinstance(size, int) else 0, "the backup")
-    except FormulaError:
-        orders.ask_any(run.transport, [controller], "clear", {"name": pending["name"]})
-        raise
-    files.write(os.path.join(directory, PENDING), json.dumps(pending))
-    transfer.fetch(run, controller, pending["offer"], os.path.join(directory, f".{pending['name']}.db.gz"))
-    orders.ask_any(run.transport, [controller], "clear", {"name": pending["name"]})
-    return pending
+def _clear(run: Run, pending: Pending) -> None:
+    orders.ask_any(run.transport, [pending["node"]], "clear", {"name": pending["name"]})
 
 
 def _keys(run: Run, controller: str) -> Any:
     return json.loads(json.dumps(run.cluster.keys[controller]))
 
 
-def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]) -> str:
-    config, offer = run.config, pending["offer"]
+def _write(run: Run, pending: Pending, encrypt: bool, warnings: list[str]) -> str:
+    """Write a backup while its snapshot is fetched, and return its path. Raises Unfetched if the controller is at fault."""
+    config, offer, controller = run.config, pending["offer"], pending["node"]
     directory, live = config["backups"]["sets"], plan.live_releases(run.cluster)
-    warnings += signing.ensure_key(config["pki"]["directory"]) if encrypt else []
+    if type(size := offer.get("size")) is not int or size < 0:
+        raise Unfetched(f"{controller} did not send the file that it offered: it has no size. Run this again.")
     master_part = part.collect(run, live)
-    warnings += master_part.warnings
     facts: dict[str, Any] = {"made": tasks.moment(pending["at"]), "node": _origin(config, pending)}
     facts |= {key: offer.get(key) for key in ("revision", "totalKey", "hash", "binaries", "cluster", "etcd_cluster", "quorum")}
     facts |= {**part.facts(config, offer.get("encryption", [])), "keys": run.cluster.keys}
@@ -179,9 +194,20 @@ def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]
         backup.FACTS: archives.text(json.dumps(facts, indent=1) + "\n"),
         **(part.seal(config, master_part, facts) if encrypt else master_part.members),
     }
-    snapshot = os.path.join(directory, f".{pending['name']}.db.gz")
     recipients = config["backups"]["recipients"] if encrypt else []
-    return backups.store(directory, pending["name"], snapshot, members, recipients, backup.note(facts, live[API], complete=True))
+    path = backups.path_of(directory, pending["name"], members, recipients)
+    files.remove(f"{path}.part")  # of a run that was killed
+    files.write(os.path.join(directory, PENDING), json.dumps(pending))
+    with backups.storing(path, size, members, recipients, backup.note(facts, live[API], complete=True)) as write:
+        try:
+            backups.require_room(directory, 2 * size, "the backup")
+            transfer.stream(run, controller, offer, os.path.join(directory, f".{pending['name']}.db.gz.part"), write)
+        except Stopped:
+            raise
+        except FormulaError as exc:
+            raise Unfetched(str(exc)) from exc
+    warnings += master_part.warnings
+    return path
 
 
 def _remove_unfinished(directory: str) -> None:

@@ -6,7 +6,6 @@ snapshot without being able to read it, so complete backups continue while the m
 """
 
 import hashlib
-import io
 import json
 import tempfile
 import time
@@ -94,8 +93,8 @@ def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[st
     recipients = config["backups"]["recipients"]
     document = json.dumps({**signed_facts, "sealed": clock.timestamp(time.time())}, indent=1)
     with tempfile.TemporaryFile() as target:
-        with age.encrypting(recipients, target) as stream, archives.writing(stream) as archive:
-            archives.add(archive, {backup.FACTS: archives.text(document), **part.members})
+        with age.encrypting(recipients, target) as stream:
+            stream.write(archives.pack({backup.FACTS: archives.text(document), **part.members}))
         target.seek(0)
         data = target.read()
     signature = signing.sign(config["pki"]["directory"], data) | {
@@ -104,14 +103,6 @@ def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[st
         "keys": fingerprints.held(config["pki"], {path: encoding.plain(file.data) for path, file in part.pki.items()}),
     }
     return {backup.KEYS: ArchivedFile(0o600, data), backup.SIGNATURE: archives.text(json.dumps(signature, indent=1) + "\n")}
-
-
-def as_archive(members: Mapping[str, ArchivedFile]) -> bytes:
-    """Pack files into the archive that a controller keeps. The controller's timer appends the snapshot to a copy of it."""
-    buffer = io.BytesIO()
-    with archives.writing(buffer) as archive:
-        archives.add(archive, members)
-    return buffer.getvalue()
 
 
 def _references(config: Config) -> list[list[str]]:

@@ -6,7 +6,6 @@ The file may be encrypted, compressed or in an archive. It is read once, as a st
 
 import bz2
 import contextlib
-import gzip
 import hashlib
 import io
 import json
@@ -27,9 +26,10 @@ from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile, Contents
 from k8s_core.model.pki import pem
 from k8s_core.model.util.units import MIB
-from k8s_core.system import age, backups, files
+from k8s_core.system import age, backups, compression, files
+from k8s_core.system.archives import Write
 
-DECOMPRESSORS = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
+DECOMPRESSORS = {b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
 UNSUPPORTED = {
     b"\x28\xb5\x2f\xfd": "zstd",
     b"\x04\x22\x4d\x18": "lz4",
@@ -47,6 +47,7 @@ DAMAGE = (
 BOLT_MAGIC = {b"\xed\xda\x0c\xed": "<", b"\xed\x0c\xda\xed": ">"}  # with the byte order, at byte 16 of a database
 HASH_BYTES, SECTOR = 32, 512  # etcd appends a SHA-256 to a snapshot, and detects it by the file size modulo SECTOR
 MAX_LAYERS = 4
+EARLY_BLOCKS = 8  # of gzip, which are held until it is known whether they are the snapshot's
 MAX_PART_BYTES = 512 * MIB  # all but the snapshot is held in memory
 
 
@@ -54,14 +55,14 @@ class Stream:
     """Wraps a binary source, exposes its first bytes as ``head``, and counts the bytes that are read."""
 
     def __init__(self, source: Any) -> None:
-        self._source, self.count = source, 0
+        self.source, self.count = source, 0
         self.head: bytes = source.read(SECTOR)
         self._pending = self.head
 
     def read(self, size: int = -1) -> bytes:
         data, self._pending = (self._pending, b"") if size < 0 else (self._pending[:size], self._pending[size:])
         if size < 0 or len(data) < size:
-            data += self._source.read(size - len(data) if size >= 0 else -1)
+            data += self.source.read(size - len(data) if size >= 0 else -1)
         self.count += len(data)
         return bytes(data)
 
@@ -72,6 +73,40 @@ class Stream:
     @property
     def is_tar(self) -> bool:
         return self.head[257:262] == b"ustar"
+
+
+class Gunzipped:
+    """Reads what a source has in gzip. From ``keep`` on, it also passes on the compressed bytes, with those read before."""
+
+    def __init__(self, source: Stream) -> None:
+        self._blocks, self._rest = compression.decompressed(source, self._copy), b""
+        self._early: list[bytes] | None = []
+        self._write: Write | None = None
+
+    def read(self, size: int = -1) -> bytes:
+        parts, count = [self._rest], len(self._rest)
+        while (size < 0 or count < size) and (block := next(self._blocks, b"")):
+            parts.append(block)
+            count += len(block)
+        data = b"".join(filter(None, parts))
+        data, self._rest = (data, b"") if size < 0 else (data[:size], data[size:])
+        return data
+
+    def keep(self, write: Write) -> bool:
+        """Pass the compressed bytes to ``write``. Return False if it is too late for that."""
+        if self._early is None:
+            return False
+        write(b"".join(self._early))
+        self._early, self._write = None, write
+        return True
+
+    def _copy(self, data: bytes) -> None:
+        if self._write:
+            self._write(data)
+        elif self._early is not None:
+            self._early.append(data)
+            if len(self._early) > EARLY_BLOCKS:
+                self._early = None
 
 
 def read(path: str, staged: str = "", identity: str = "", signers: Collection[str] = (), label: str = "") -> Contents:
@@ -129,6 +164,8 @@ def _unzipped(archive: zipfile.ZipFile, label: str) -> IO[bytes]:
 def _decompressed(stream: Stream, label: str) -> Stream:
     for _ in range(MAX_LAYERS):
         opener: Any = next((opener for magic, opener in DECOMPRESSORS.items() if stream.head.startswith(magic)), None)
+        if stream.head.startswith(compression.MAGIC):
+            opener = Gunzipped
         if not opener:
             break
         stream = Stream(opener(stream))
@@ -174,28 +211,40 @@ def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict
 
 
 def _stage(stream: Stream, staged: str, contents: Contents) -> None:
-    """Verify a database and write it to ``staged``, adding the checksum that a copied ``db`` lacks."""
-    digest, block = hashlib.sha256(), stream.read(MIB)
-    needed = _used_bytes(block)
+    """
+    Verify a database and write it to ``staged`` in gzip, adding the checksum that a copied ``db`` lacks.
+
+    What has come in gzip is written as it came, because compressing takes longer than all else.
+    """
     with open(staged or os.devnull, "wb", opener=files.private) as target:
+        write_behind = files.flushing(target)
 
         def write(data: bytes) -> None:
             if staged:
                 backups.require_room(os.path.dirname(staged), len(data), "the snapshot")
-                target.write(backup.compress(data))
+                write_behind(data)
 
-        while len(following := stream.read(MIB)) > HASH_BYTES:
-            digest.update(block)
-            write(block)
-            block = following
-        block += following
-        has_checksum = stream.count % SECTOR == HASH_BYTES
-        data, checksum = (block[:-HASH_BYTES], block[-HASH_BYTES:]) if has_checksum else (block, None)
-        digest.update(data)
-        if stream.count < needed or (checksum != digest.digest() if has_checksum else stream.count % SECTOR):
-            raise EOFError
-        write(data + digest.digest())
+        is_copied = not staged or isinstance(stream.source, Gunzipped) and stream.source.keep(write)
+        checksum = _verify(stream, lambda block: None if is_copied else write(compression.compress(block)))
+        write(compression.compress(checksum) if checksum else b"")
     contents.size = stream.count
+
+
+def _verify(stream: Stream, write: Write) -> bytes:
+    """Pass a database to ``write``, and return its checksum if it lacks one. Raises EOFError if it is incomplete or damaged."""
+    digest, block = hashlib.sha256(), stream.read(MIB)
+    needed = _used_bytes(block)
+    while len(following := stream.read(MIB)) > HASH_BYTES:
+        digest.update(block)
+        write(block)
+        block = following
+    block += following
+    write(block)
+    has_checksum = stream.count % SECTOR == HASH_BYTES
+    digest.update(block[:-HASH_BYTES] if has_checksum else block)
+    if stream.count < needed or (block[-HASH_BYTES:] != digest.digest() if has_checksum else stream.count % SECTOR):
+        raise EOFError
+    return b"" if has_checksum else digest.digest()
 
 
 def _used_bytes(head: bytes) -> int:

@@ -146,7 +146,7 @@ class PrepareData(ControllersStep):
     """
     Writes the restored data beside the current data on each controller.
 
-    It first sends the snapshot to controllers that lack it, because one may have been reinstalled since the preview.
+    It first sends the snapshot to the controllers that lack it. The preview has sent it to only one.
     """
 
     def execute(self, run: Run) -> Result:

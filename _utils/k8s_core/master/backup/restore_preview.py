@@ -5,7 +5,7 @@ They stage the snapshot and, for a new master, the keys. They change no running 
 """
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -81,8 +81,9 @@ class InstallBinaries(Apply):
 @dataclass(frozen=True)
 class TrySnapshot(PreviewStep):
     """
-    Sends the snapshot to all controllers, rehearses it in the sandbox of one, and writes the plan of the restore.
+    Sends the snapshot to one controller, rehearses it in that sandbox, and writes the plan of the restore.
 
+    The others only show that they have room for it. They get it when the restore is confirmed, before anything is stopped.
     If this fails, an earlier plan stays valid.
     """
 
@@ -136,8 +137,6 @@ class TrySnapshot(PreviewStep):
             facts = RestorePlan(taken=contents.taken, size=contents.size)
         else:
             facts = _fetch_own(run, name, self.source, path)
-        deliver(run, {**facts, "name": name, "path": path}, controllers)
-        facts |= cast(RestorePlan, orders.ask(transport, controllers, "check", order)[controllers[0]])
         states = orders.ask(transport, controllers, "known", {**order, "preview": True})
         in_use = {controller: state["keys"] for controller, state in states.items() if "keys" in state}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
@@ -146,6 +145,9 @@ class TrySnapshot(PreviewStep):
         able = [controller for controller, state in states.items() if state["whole"] and not (adopts and state["joins"])]
         down = [controller for controller, status in run.cluster.controllers.items() if status["member"].get("down")]
         able = sorted(able, key=lambda name: name in down)[:1]  # only a member that responds can tell what would be lost
+        chosen = able or controllers[:1]
+        deliver(run, {**facts, "name": name, "path": path}, chosen, [other for other in controllers if other not in chosen])
+        facts |= cast(RestorePlan, orders.ask(transport, chosen, "check", order)[chosen[0]])
         if contents and not able:
             _refuse_unreadable(config, contents, adopts)
         if any(states[controller]["joins"] for controller in able):
@@ -168,9 +170,10 @@ def opened(run: Run, file: str) -> Contents | None:
     return run.backup
 
 
-def deliver(run: Run, plan: RestorePlan, minions: list[str]) -> None:
-    """Send the snapshot to controllers. Each needs room for the snapshot, and for the data that is restored from it."""
-    transfer.deliver(run, minions, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
+def deliver(run: Run, plan: RestorePlan, minions: Sequence[str], later: Sequence[str] = ()) -> None:
+    """Send the snapshot, as ``transfer.deliver`` does. A controller needs room for it, and for the data restored from it."""
+    order: Order = {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}
+    transfer.deliver(run, minions, order, plan["path"], later)
 
 
 def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None:

@@ -17,7 +17,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import messages
-from k8s_core.system import age
+from k8s_core.system import age, archives
 
 SKIP = "backup"  # in ``rollout:ignore``
 
@@ -133,7 +133,7 @@ class RefreshBackupKeys(Step):
             return Result(message, run.changed, changes)
         making.require_keys(config, run.cluster)  # otherwise an outdated master would replace correct keys with wrong ones
         with tempfile.NamedTemporaryFile() as file:
-            file.write(part.as_archive(part.seal(config, master_part, part.facts(config, _live_encryption(run)))))
+            file.write(archives.pack(part.seal(config, master_part, part.facts(config, _live_encryption(run)))))
             file.flush()
             transfer.deliver(run, controllers, {"what": "keys"}, file.name)
         for controller in controllers:

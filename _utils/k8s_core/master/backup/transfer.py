@@ -1,7 +1,8 @@
 """
 Transfers a file between the master and controllers through Salt's own channels.
 
-The file is split into encrypted pieces. Each job transfers one *window*, which is a range of consecutive pieces.
+The file is split into encrypted pieces. A *window* is a range of consecutive pieces with one key. While one window
+travels, the master works on the one before or after it.
 
 | direction | channel | if the master does not offer it |
 | to the master | ``cp.push``, with ``file_recv: True`` | events |
@@ -12,13 +13,14 @@ A window is deleted as soon as it has arrived. Only the arguments of jobs stay, 
 
 import base64
 import contextlib
+import functools
 import hashlib
 import os
 import secrets
 import shutil
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import IO, Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Stopped
@@ -28,10 +30,12 @@ from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.runs.order import Order
 from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files
+from k8s_core.system.archives import Write
 
 WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
 EVENT_WINDOW = 32 * PIECE  # smaller, because a window that is sent as events is held in memory
-PUSHES = 2  # windows that are uploaded at once: within one upload, minion and master wait for each other
+PUSHES = 5  # windows that one job uploads, if the master's cache has room for them: the start of a job takes as long as a window
+SERVED = 3  # a window on the file server may be so many times as long, for the same reason
 ATTEMPTS = 3  # a fetch fails after this many windows of events without progress
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
@@ -40,107 +44,141 @@ NO_ROOT = (
     "The file server cannot serve this transfer, so it uses jobs: that is slow, and the ciphertext stays in the job cache. "
     "Add a directory to file_roots that the master's user can write to."
 )
+Window = tuple[Order, bytes]  # what asks a controller for it, and its key
 
 
 class TransferProgress:
-    """Prints size and rate now and then, and stops the transfer between two windows if the operator asks for that."""
+    """Prints size and rate now and then, and stops the transfer between two jobs if the operator asks for that."""
 
     def __init__(self, run: Run, activity: str, size: int, offset: int) -> None:
         self._run, self._activity, self._size, self._first = run, activity, size, offset
         self._began = self._shown = time.monotonic()
+        self._last = offset
         if offset:
             run.say(f"{activity}: continuing after {backup.size(offset)}")
 
-    def reached(self, offset: int) -> None:
+    def show(self, offset: int) -> None:
         now = time.monotonic()
-        if now - self._shown > PROGRESS_S or (offset >= self._size and self._size > PIECE):
+        if offset != self._last and (now - self._shown > PROGRESS_S or (offset >= self._size and self._size > PIECE)):
             rate = backup.size((offset - self._first) / max(now - self._began, 0.001))
             self._run.say(f"{self._activity}: {backup.size(offset)} of {backup.size(self._size)}, {rate}/s")
-            self._shown = now
+            self._shown, self._last = now, offset
+
+    def reached(self, offset: int) -> None:
+        self.show(offset)
         if offset < self._size and self._run.stop_requested():
             raise Stopped
 
 
 def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
-    """
-    Fetch the file that a controller offers to the path ``target``, resuming from ``target``.part if that exists.
+    """Fetch the file that a controller offers to the path ``target``. See ``stream``."""
+    stream(run, minion, offer, f"{target}.part", lambda data: None)
+    files.move(f"{target}.part", target)
 
-    Raises FormulaError if the content does not match the offer, since the controller may be compromised.
+
+def stream(run: Run, minion: str, offer: Mapping[str, Any], partial: str, write: Write) -> None:
     """
-    partial = f"{target}.part"
+    Pass the content of the file that a controller offers to ``write``, as it arrives.
+
+    A copy is kept at the path ``partial``, so that a later call fetches only the rest. Raises FormulaError if the content does
+    not match the offer, since the controller may be compromised. Then what ``write`` got must be discarded.
+    """
     try:
         size, digest = int(offer["size"]), hashlib.sha256()
         if size < 0:
             raise ValueError("its size is negative")
         with open(partial, "a+b", opener=files.private) as file:
-            backups.require_room(os.path.dirname(target), size - file.tell(), f"the file from {minion}")
+            backups.require_room(os.path.dirname(partial), size - file.tell(), f"the file from {minion}")
             file.truncate(min(file.tell(), size) // PIECE * PIECE)
             file.seek(0)
             while block := file.read(MIB):
                 digest.update(block)
-            for piece in _pieces(run, minion, offer, file.tell(), size):
+                write(block)
+
+            def take(piece: bytes) -> None:
+                if len(piece) != min(PIECE, size - file.tell()) or not piece:
+                    raise ValueError("a piece has the wrong size")
                 digest.update(piece)
                 file.write(piece)
+                write(piece)
+
+            _receive(run, minion, offer, file.tell, take)
         if digest.hexdigest() != offer["sha256"]:
             raise ValueError("its checksum differs")
     except (KeyError, TypeError, ValueError) as exc:
         files.remove(partial)
         raise FormulaError(f"{minion} did not send the file that it offered: {exc}. Run this again.") from exc
-    files.move(partial, target)
 
 
-def _pieces(run: Run, minion: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:
-    opts, failures = run.transport.opts, 0
+def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable[[], int], take: Write) -> None:
+    """Pass the pieces of a file to ``take`` in their order, until ``position`` is at its end."""
+    opts, failures, size = run.transport.opts, 0, int(offer["size"])
     limit = int(opts.get("file_recv_max_size", 0)) * MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
-    progress, advised = TransferProgress(run, f"fetching from {minion}", size, offset), False
-    while offset < size:
+    progress, advised = TransferProgress(run, f"fetching from {minion}", size, position()), False
+    while (offset := position()) < size:
         if not limit and not advised and size > EVENT_WINDOW:
             run.say(NO_PUSH)
             advised = True
-        before, length = offset, min(WINDOW, limit) or EVENT_WINDOW
-        has_room = limit and min(shutil.disk_usage(opts["cachedir"]).free, offer.get("free", 0)) > 2 * PUSHES * length
+        length = min(WINDOW, limit) or EVENT_WINDOW
+        has_room = limit and shutil.disk_usage(opts["cachedir"]).free > 2 * PUSHES * length
         end = min(size, offset + (PUSHES if has_room else 1) * length)
         windows = [_window(minion, offer, start, min(end, start + length)) for start in range(offset, end, length)]
-        for piece in _pushed(run, minion, windows) if limit else _published(run, minion, *windows[0]):
-            if len(piece) != min(PIECE, end - offset) or not piece:
-                raise ValueError("a piece has the wrong size")
-            offset += len(piece)
-            yield piece
-        if offset == before and limit:  # cp.push failed, as below a syndic or if the master was not restarted; use events
+        if limit:
+            _pushed(run, minion, offer["path"], windows, take, progress)
+        else:
+            for piece in _published(run, minion, offer["path"], *windows[0]):
+                take(piece)
+        if position() == offset and limit:  # cp.push failed, as below a syndic or if the master was not restarted; use events
             limit = 0
-        elif offset == before and (failures := failures + 1) == ATTEMPTS:
+        elif position() == offset and (failures := failures + 1) == ATTEMPTS:
             raise FormulaError(f"The events of {minion} do not reach this master. Is max_event_size below its default of 1 MiB?")
-        progress.reached(offset)
+        progress.reached(position())
 
 
-def _window(minion: str, offer: Mapping[str, Any], offset: int, end: int) -> tuple[Order, bytes]:
+def _window(minion: str, offer: Mapping[str, Any], offset: int, end: int) -> Window:
     """Return the order that asks a controller for a window, and the window's key."""
     key = sealed.new_key()
-    return {"path": offer["path"], "offset": offset, "end": end, "keys": {minion: sealed.wrap(key, offer["public"])}}, key
+    return {"offset": offset, "end": end, "keys": {minion: sealed.wrap(key, offer["public"])}}, key
 
 
-def _pushed(run: Run, minion: str, windows: Sequence[tuple[Order, bytes]]) -> Iterator[bytes]:
-    """Yield the decrypted pieces of windows that the controller uploads with ``cp.push``, up to the first incomplete window."""
+def _pushed(run: Run, minion: str, path: str, windows: Sequence[Window], take: Write, progress: TransferProgress) -> None:
+    """Take the pieces of each window as soon as ``cp.push`` has uploaded it, up to the first incomplete window."""
     cache = run.transport.opts["cachedir"]
-    directory = os.path.join(cache, "minions", minion, "files", DIRECTORY)
-    shutil.rmtree(directory, ignore_errors=True)  # left by a run that was killed
+    uploads = os.path.join(cache, "minions", minion, "files")
+    shutil.rmtree(os.path.join(uploads, DIRECTORY), ignore_errors=True)  # left by a run that was killed
     backups.require_room(cache, sum(order["end"] - order["offset"] for order, _ in windows), "the transfer")
-    uploads = {secrets.token_hex(8): window for window in windows}
+    waiting: list[Window] = [({**order, "upload": f"/{DIRECTORY}/{secrets.token_hex(8)}"}, key) for order, key in windows]
+    failures: list[Exception] = []
+
+    def take_complete(_: object = None) -> None:
+        while waiting and not failures:
+            order, key = waiting[0]
+            upload, size = uploads + order["upload"], sealed.size(order["end"] - order["offset"])
+            try:
+                if not os.path.exists(upload) or os.path.getsize(upload) < size:
+                    return
+                if os.path.getsize(upload) > size:
+                    raise ValueError("a window is too long")
+                with open(upload, "rb") as window:
+                    for piece in sealed.unseal(window, key, order["offset"]):
+                        take(piece)
+                os.unlink(upload)
+            except (OSError, ValueError) as exc:  # raised after the job, which would otherwise fill the cache unnoticed
+                failures.append(exc)
+            else:
+                progress.show(waiting.pop(0)[0]["end"])
+
     try:
-        requests: list[Order] = [{**order, "upload": f"/{DIRECTORY}/{name}"} for name, (order, _) in uploads.items()]
-        orders.ask_at_once(run.transport, minion, "give", requests)
-        for name, (order, key) in uploads.items():
-            path = os.path.join(directory, name)
-            if not os.path.exists(path) or os.path.getsize(path) < order["end"] - order["offset"]:
-                return
-            with open(path, "rb") as window:
-                yield from sealed.unseal(window, key, order["offset"])
-            os.unlink(path)
+        with run.transport.listening(sealed.EVENT, take_complete):
+            orders.ask(run.transport, [minion], "give", {"path": path, "windows": [order for order, _ in waiting]})
+        take_complete()  # events may be lost
     finally:
-        shutil.rmtree(directory, ignore_errors=True)
+        shutil.rmtree(os.path.join(uploads, DIRECTORY), ignore_errors=True)
+    if failures:
+        raise failures[0]
 
 
-def _published(run: Run, minion: str, order: Order, key: bytes) -> Iterator[bytes]:
+def _published(run: Run, minion: str, path: str, order: Order, key: bytes) -> Iterator[bytes]:
     """
     Yield the decrypted pieces of a window that the controller sends as events, up to the first missing piece.
 
@@ -154,62 +192,85 @@ def _published(run: Run, minion: str, order: Order, key: bytes) -> Iterator[byte
                 pieces[event["offset"]] = sealed.decrypt(key, int(event["offset"]), base64.b64decode(event["piece"]))
 
     with run.transport.listening(sealed.EVENT, receive):
-        orders.ask(run.transport, [minion], "give", {**order, "upload": ""})
+        orders.ask(run.transport, [minion], "give", {"path": path, "windows": [{**order, "upload": ""}]})
     for offset in offsets:
         if offset not in pieces:
             return
         yield pieces.pop(offset)
 
 
-def deliver(run: Run, minions: Sequence[str], order: Order, source: str) -> bool:
+def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: Sequence[str] = ()) -> bool:
     """
     Send a file from the master to the controllers that lack it. Return whether any controller lacked it.
 
     ``order`` tells the controller's step ``expect`` what the file is. Its ``unpacked`` says how many additional bytes of disk
-    space are needed there.
+    space are needed there. The controllers in ``later`` only check that they have the space.
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
-    room = size + min(size, WINDOW) + order.get("unpacked", 0)
-    states = orders.ask(run.transport, minions, "expect", {**order, "size": size, "sha256": sha256, "room": room})
-    offsets = {minion: int(state["offset"]) // PIECE * PIECE for minion, state in states.items() if state["offset"] < size}
+    room = size + min(size, SERVED * WINDOW) + order.get("unpacked", 0)
+    states = orders.ask(run.transport, [*minions, *later], "expect", {**order, "size": size, "sha256": sha256, "room": room})
+    offsets = {minion: int(states[minion]["offset"]) // PIECE * PIECE for minion in minions if states[minion]["offset"] < size}
     if not offsets:
         return False
     offset = min(offsets.values())
     progress = TransferProgress(run, f"sending to {', '.join(offsets)}", size, offset)
     with _served_directory(run) as directory, open(source, "rb") as file:
-        served = directory  # becomes None if a controller cannot get a window from the file server
+        windows = Outbox(file, size, directory)
         while offset < size:
-            key, end = sealed.new_key(), min(size, offset + (WINDOW if served else PIECE))
+            window, key = windows.get(offset)
+            end = window["end"]
             waiting = [minion for minion in offsets if offsets[minion] < end]
-            window: Order = {"offset": offset, "size": size, "sha256": sha256}
+            window |= {"size": size, "sha256": sha256}
             window["keys"] = {minion: sealed.wrap(key, states[minion]["public"]) for minion in waiting}
             window["paths"] = {minion: states[minion]["path"] for minion in waiting}
             window["targets"] = {minion: states[minion]["target"] for minion in waiting}
-            pieces = sealed.seal(file, key, offset, end)
-            window |= _serve(*served, pieces) if served else {"data": sealed.as_text(b"".join(pieces))}
-            results = orders.ask(run.transport, waiting, "take", window)
+            results = orders.ask(run.transport, waiting, "take", window, meanwhile=functools.partial(windows.prepare, end))
             offsets |= {minion: end for minion in waiting if results[minion]["received"]}
             if min(offsets.values()) < end:
-                if not served:
+                if not windows.served:
                     raise FormulaError(f"{', '.join(waiting)} did not take the file. Run this again.")
-                served = None
+                windows = Outbox(file, size, None)
             else:
                 offset = end
                 progress.reached(offset)
-            if not served and size > EVENT_WINDOW and NO_ROOT not in run.warnings:
+            if not windows.served and size > EVENT_WINDOW and NO_ROOT not in run.warnings:
                 run.say(NO_ROOT)
                 run.warnings.append(NO_ROOT)
     return True
 
 
-def _serve(saltenv: str, directory: str, pieces: Iterator[bytes]) -> Order:
-    """Replace the window on the file server. Each window gets a new name, because Salt caches checksums by path and time."""
-    for name in os.listdir(directory):
-        os.unlink(os.path.join(directory, name))
-    name = secrets.token_hex(8)
-    with open(os.path.join(directory, name), "wb") as window:
-        window.writelines(pieces)
-    return {"url": f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}", "saltenv": saltenv}
+class Outbox:
+    """Encrypts the windows of a delivery: into the directory ``served`` of the file server, or without one into the orders."""
+
+    def __init__(self, file: IO[bytes], size: int, served: tuple[str, str] | None) -> None:
+        self._file, self._size, self.served = file, size, served
+        self._next: Window | None = None
+        self._has_room = bool(served and shutil.disk_usage(served[1]).free > 4 * SERVED * WINDOW)
+
+    def get(self, offset: int) -> Window:
+        """Return the window that begins at ``offset``, and delete those before it."""
+        window, self._next = self._next, None
+        if self.served:
+            for name in {*os.listdir(self.served[1])} - {os.path.basename(window[0]["url"]) if window else ""}:
+                os.unlink(os.path.join(self.served[1], name))
+        return window or self._seal(offset, WINDOW)  # a short one, because the controllers wait for it
+
+    def prepare(self, offset: int) -> None:
+        """Encrypt the next window already, if there is room for two."""
+        if self._has_room and offset < self._size:
+            self._next = self._seal(offset, SERVED * WINDOW)
+
+    def _seal(self, offset: int, length: int) -> Window:
+        key, end = sealed.new_key(), min(self._size, offset + (length if self.served else PIECE))
+        pieces = sealed.seal(self._file, key, offset, end)
+        if not self.served:
+            return {"offset": offset, "end": end, "data": sealed.as_text(b"".join(pieces))}, key
+        saltenv, directory = self.served
+        name = secrets.token_hex(8)  # always a new one, because Salt caches checksums by path and time
+        with open(os.path.join(directory, name), "wb") as window:
+            window.writelines(pieces)
+        url = f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}"
+        return {"offset": offset, "end": end, "url": url, "saltenv": saltenv}, key
 
 
 @contextlib.contextmanager

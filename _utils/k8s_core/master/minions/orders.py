@@ -17,25 +17,14 @@ ACTIVITIES = {  # each completes "waiting for CONTROLLER to"
 }  # fmt: skip
 
 
-def ask(transport: Transport, minions: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
+def ask(
+    transport: Transport, minions: Sequence[str], step: str, order: Order, meanwhile: Callable[[], object] = lambda: None
+) -> dict[str, dict[str, Any]]:
     """Run a step of ``k8s_backup.step`` on controllers, and return their results. Raises FormulaError if any fails."""
-    results, errors = ask_any(transport, minions, step, order)
+    results, errors = ask_any(transport, minions, step, order, meanwhile=meanwhile)
     if errors:
         raise FormulaError("\n".join(errors))
     return results
-
-
-def ask_at_once(transport: Transport, minion: str, step: str, orders: Sequence[Order]) -> None:
-    """Run a step on one controller once for each order, in concurrent jobs. Raises FormulaError if any fails."""
-    errors: list[str] = []
-
-    def publish(index: int) -> None:
-        if index < len(orders):
-            errors.extend(ask_any(transport, [minion], step, orders[index], meanwhile=lambda: publish(index + 1))[1])
-
-    publish(0)
-    if errors:
-        raise FormulaError("\n".join(dict.fromkeys(errors)))
 
 
 def ask_any(

@@ -8,7 +8,6 @@ import collections
 import datetime
 import json
 import re
-import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypedDict
@@ -24,7 +23,6 @@ NAME = re.compile(r"(kubernetes|etcd)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z") 
 FILE = re.compile(rf"({NAME.pattern})\.(?:tar|db\.gz)(?:\.age)?")
 INDEX, PROOF = ".json", ".proven"  # suffixes of the files beside a backup: its ``BackupNote``, and when it passed a drill
 RESERVE = 64 * MIB  # the disk space that a backup leaves free
-SAMPLE, SAMPLES = 2048, 8
 STAMP = "%Y%m%dT%H%M%SZ"
 ANY_STAMP = f"{'[0-9]' * 8}T{'[0-9]' * 6}Z"  # as a glob pattern; an operator's file with a similar name must not match
 DIVERGED = "does not have the data of the cluster's majority."
@@ -110,7 +108,8 @@ def rank(members: Sequence[SnapshotSource], declared: int, known: Mapping[str, A
 
     A member that was restored or bootstrapped alone has a quorum of its own. So a member must also have the cluster ID of most of
     the ``declared`` members (or else the ``known`` ID), and the ``known`` UID of the namespace kube-system. A member that was
-    started with --force-new-cluster keeps both, but lists too few members. A damaged member differs only in its digest.
+    started with --force-new-cluster keeps both, but lists too few members. A damaged member differs only in its digest,
+    so one without a digest comes after those whose digests agree.
     """
     declared = max(declared, len(members))
     etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
@@ -126,9 +125,15 @@ def rank(members: Sequence[SnapshotSource], declared: int, known: Mapping[str, A
         cluster = uid if member.cluster is None else member.cluster
         return member._replace(quorum=member.quorum and not diverged, diverged=diverged, cluster=cluster)
 
-    return sorted(
-        map(judge, members), key=lambda member: (not member.quorum, member.diverged, 0 if member.quorum else -member.revision)
-    )
+    def preference(member: SnapshotSource) -> tuple[bool, bool, int]:
+        return not member.quorum, member.diverged, int(not member.digest) if member.quorum else -member.revision
+
+    return sorted(map(judge, members), key=preference)
+
+
+def has_majority(digests: Mapping[str, str], members: int) -> bool:
+    """Tell whether most of so many members have the same digest."""
+    return max(collections.Counter(digests.values()).values(), default=0) >= quorum(members)
 
 
 def out_of_step(first: Mapping[str, int], second: Mapping[str, int]) -> list[str]:
@@ -284,20 +289,6 @@ def describe_foreign(directory: str, listing: Listing, newest: str) -> list[str]
 def is_ours(file: str) -> bool:
     """Tell whether a file is a backup, or a note beside one."""
     return bool(FILE.fullmatch(file) or (file.endswith((INDEX, PROOF)) and NAME.fullmatch(file.rpartition(".")[0])))
-
-
-def compress(block: bytes) -> bytes:
-    """
-    Compress a block into a gzip stream that can be appended to others. The same block always gives the same bytes.
-
-    Encrypted Secrets do not shrink, and compressing them takes longer than all the rest of a backup. So a block is stored without
-    compression unless a sample of it shrinks.
-    """
-    step = max(SAMPLE, len(block) // SAMPLES)
-    sample = b"".join(block[start : start + SAMPLE] for start in range(0, len(block), step))
-    shrinks = len(zlib.compress(sample, 1)) < 0.8 * len(sample)
-    compressor = zlib.compressobj(level=1 if shrinks else 0, wbits=31)
-    return compressor.compress(block) + compressor.flush()
 
 
 def size(count: float) -> str:

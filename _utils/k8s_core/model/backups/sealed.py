@@ -2,11 +2,12 @@
 This module encrypts a file for its transfer between the master and a controller.
 
 Other minions can read the master's file server and jobs, and other programs listen on the event bus. So the master makes a key
-for each window, the part of a file that one job transfers, and wraps it with the public key of each controller that takes part. A
+for each window, a part of the file that travels at once, and wraps it with the public key of each controller that takes part. A
 window consists of pieces, and each piece is authenticated together with its offset.
 """
 
 import base64
+import math
 from collections.abc import Iterator
 from typing import IO
 
@@ -18,7 +19,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 PIECE = 700_000  # bytes; encrypted and in base64, a piece is still below the 1 MiB limit of Salt's event bus
 SEALED_PIECE = PIECE + 16
-EVENT = "kubernetes_controller/transfer"
+EVENT = "kubernetes_controller/transfer"  # has a piece, or says that a window is uploaded
 KEY_BYTES = 32
 
 
@@ -53,6 +54,11 @@ def decrypt(key: bytes, offset: int, piece: bytes) -> bytes:
         return AESGCM(key).decrypt(offset.to_bytes(12, "big"), piece, None)
     except InvalidTag:
         raise ValueError(f"the piece at byte {offset} cannot be decrypted") from None
+
+
+def size(length: int) -> int:
+    """Return the size of a window with ``length`` bytes of the file."""
+    return length + math.ceil(length / PIECE) * (SEALED_PIECE - PIECE)
 
 
 def seal(file: IO[bytes], key: bytes, offset: int, end: int) -> Iterator[bytes]:

@@ -38,6 +38,7 @@ class Order(TypedDict, total=False):
     offset: int
     end: int
     upload: str
+    windows: list["Order"]
     url: str
     saltenv: str
     data: str

@@ -1,0 +1,51 @@
+"""Write and read gzip in large blocks. Python's own module reads 8 KiB at a time, and the program gzip is slower still."""
+
+import zlib
+from collections.abc import Callable, Iterator
+from typing import Protocol
+
+from k8s_core.model.util.units import MIB
+
+MAGIC = b"\x1f\x8b"
+GZIP = 31  # zlib's wbits for that format
+SAMPLE, SAMPLES = 2048, 8
+
+
+class Readable(Protocol):
+    def read(self, size: int, /) -> bytes: ...
+
+
+def compress(block: bytes) -> bytes:
+    """
+    Compress a block into a gzip stream that can be appended to others. The same block always gives the same bytes.
+
+    Encrypted Secrets do not shrink, and compressing them takes longer than all the rest of a backup. So a block is stored without
+    compression unless a sample of it shrinks.
+    """
+    step = max(SAMPLE, len(block) // SAMPLES)
+    sample = b"".join(block[start : start + SAMPLE] for start in range(0, len(block), step))
+    shrinks = len(zlib.compress(sample, 1)) < 0.8 * len(sample)
+    compressor = zlib.compressobj(level=1 if shrinks else 0, wbits=GZIP)
+    return compressor.compress(block) + compressor.flush()
+
+
+def decompressed(source: Readable, copy: Callable[[bytes], object] = lambda data: None) -> Iterator[bytes]:
+    """
+    Yield the content of consecutive gzip streams in blocks of at most 1 MiB, and give ``copy`` the compressed bytes.
+
+    Raises zlib.error if they are damaged, and EOFError if they are incomplete. Zeros may follow a stream, as on a tape.
+    """
+    data = b""
+    while data := data or source.read(MIB):
+        if not (data := data.lstrip(b"\0")):
+            continue
+        stream = zlib.decompressobj(GZIP)
+        while not stream.eof:
+            block = stream.decompress(data, MIB)
+            rest = stream.unused_data if stream.eof else stream.unconsumed_tail
+            copy(data[: len(data) - len(rest)])
+            data = rest
+            if block:
+                yield block
+            elif not stream.eof and not (data := data or source.read(MIB)):
+                raise EOFError("the gzip stream is incomplete")
