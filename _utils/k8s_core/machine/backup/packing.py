@@ -48,7 +48,7 @@ def pack(path: str) -> str:
 def unpack(path: str) -> None:
     """Replace ``path``.gz by its content, flushed to disk. Raises FormulaError if it is damaged, and removes it then."""
     try:
-        with open(f"{path}.gz", "rb") as source, open(f"{path}.part", "wb", opener=files.private) as target:
+        with files.naming(path), open(f"{path}.gz", "rb") as source, open(f"{path}.part", "wb", opener=files.private) as target:
             write = files.flushing(target)
             for block in compression.decompressed(source):
                 write(block)
@@ -64,7 +64,7 @@ def unpack(path: str) -> None:
 def _compress(source: IO[bytes], path: str, whole: threading.Event) -> str:
     """Compress a file that grows until it is ``whole``. The blocks do not depend on how fast it grows."""
     digest = hashlib.sha256()
-    with open(path, "wb", opener=files.private) as target:
+    with files.naming(path), open(path, "wb", opener=files.private) as target:
         while True:
             if os.fstat(source.fileno()).st_size - source.tell() < MIB and not whole.wait(POLL_S):
                 continue

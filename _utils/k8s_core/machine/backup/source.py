@@ -14,18 +14,19 @@ from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import SnapshotSource
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
+from k8s_core.model.runs.order import Scan
 from k8s_core.system import files, observations
 
 QUORUM_S = 5  # longer than an election
 
 
-def members(component: Component, neighbours: Sequence[str] = (), scan: bool = False) -> list[SnapshotSource]:
+def members(component: Component, neighbours: Sequence[str] = (), scan: Scan = "never") -> list[SnapshotSource]:
     """
     Return the members that respond, the best source first. Raises FormulaError if there is none.
 
     ``neighbours`` has the URLs of the other controllers' members, which the flags of ``component`` may lack. To hash their data
-    pauses the members' writes. So the members of a large etcd are compared by the hashes that they kept from a compaction. With
-    ``scan``, they do hash their data if those give no majority, as after a restart.
+    pauses the members' writes. So the members of a large etcd are compared by the hashes that they kept from a compaction.
+    ``scan`` says when they hash their data anyway: never, if the kept hashes give no majority (as after a restart), or always.
     """
     access = etcdctl.environment(component)
     servers = etcdctl.own_first(component, access)
@@ -70,18 +71,20 @@ def save(component: Component, path: str, sources: list[SnapshotSource]) -> dict
     return facts | origin | {"sha256": sha256}
 
 
-def save_compared(component: Component, path: str, neighbours: Sequence[str], needs_quorum: bool) -> dict[str, Any]:
+def save_compared(component: Component, path: str, neighbours: Sequence[str], needs_quorum: bool, scan: Scan) -> dict[str, Any]:
     """Compare the members, and ``save`` the snapshot of the best. The result also lists the ``diverged`` members."""
-    candidates = members(component, neighbours, scan=True)
-    if not (sources := [member for member in candidates if member.quorum or not needs_quorum]):
+    candidates = members(component, neighbours, scan)
+    sound = [member for member in candidates if member.quorum]
+    compared = [member for member in sound if member.digest] or sound
+    if not (sources := compared if needs_quorum else candidates):
         raise FormulaError("it reaches no member of the cluster's quorum.")
     return {**save(component, path, sources), "diverged": [member.url for member in candidates if member.diverged]}
 
 
-def _digests(component: Component, access: etcdctl.Access, revisions: Mapping[str, int], scan: bool) -> dict[str, str]:
-    if not quota.is_small(component):
+def _digests(component: Component, access: etcdctl.Access, revisions: Mapping[str, int], scan: Scan) -> dict[str, str]:
+    if scan != "always" and not quota.is_small(component):
         kept = survey.digests(component, access, revisions, scan=False)
-        if not scan or backup.has_majority(kept, len(revisions)):
+        if scan == "never" or backup.has_majority(kept, len(revisions)):
             return kept
     return survey.digests(component, access, revisions, scan=True)
 

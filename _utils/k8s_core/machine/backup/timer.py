@@ -146,7 +146,7 @@ class ScheduledBackup:
         with _scratch(directory) as scratch:
             stamp = backups.new_stamp(directory)
             facts = source.save(self._component, f"{scratch}/snapshot.db", sources)
-            facts.pop("sha256", None)
+            del facts["sha256"]
             members, lack = part.for_backup(self._conf_dir, recipients, keys.in_use(self._settings["components"]))
             if members:
                 made = tasks.moment(backup.epoch(f"etcd-{stamp}"))

@@ -82,7 +82,7 @@ def save(components: Components, order: Order) -> dict[str, Any]:
         if not clients:
             raise FormulaError("no component of the formula is live here, so etcd cannot be queried")
         neighbours = etcdctl.neighbours(components["etcd"]) if "etcd" in components else ()
-        facts = source.save_compared(clients[0], path, neighbours, bool(order.get("quorum")))
+        facts = source.save_compared(clients[0], path, neighbours, bool(order.get("quorum")), order.get("scan", "always"))
     binaries = {name: disk.binary(component["home"]) for name, component in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = encrypted.configured(components[API])

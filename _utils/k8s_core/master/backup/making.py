@@ -20,6 +20,7 @@ from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs.order import Scan
 from k8s_core.model.util import net
 from k8s_core.system import age, archives, backups, files
 from k8s_core.system.destination import Upload
@@ -79,7 +80,7 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
     return ranked, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
-def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
+def make(run: Run, resume: bool, prune: bool = True, scan: Scan = "without majority") -> WrittenBackup:
     """
     Take a backup, and store it in ``backups:sets``.
 
@@ -93,9 +94,10 @@ def make(run: Run, resume: bool, prune: bool = True) -> WrittenBackup:
     if settings["recipients"] and not encrypt:
         warnings.append(f"{NOT_ENCRYPTED}: {age.MISSING}")
     catalog.provide(settings["sets"])
-    warnings += signing.ensure_key(run.config["pki"]["directory"]) if encrypt else []
+    run.warnings += signing.ensure_key(run.config["pki"]["directory"]) if encrypt else []
+    errors: list[str] = []
     try:
-        path, pending = _write_first(run, controllers, encrypt, warnings, resume)
+        path, pending = _write_first(run, _snapshots(run, controllers, resume, scan, errors), encrypt, warnings, errors)
     except (FormulaError, OSError) as exc:
         if not isinstance(exc, Stopped):
             _remove_unfinished(settings["sets"])
@@ -133,10 +135,11 @@ def upload(run: Run, path: str, urgent: bool = False) -> Upload:
     return result
 
 
-def _write_first(run: Run, minions: list[str], encrypt: bool, warnings: list[str], resume: bool) -> tuple[str, Pending]:
+def _write_first(
+    run: Run, snapshots: Iterator[Pending], encrypt: bool, warnings: list[str], errors: list[str]
+) -> tuple[str, Pending]:
     """Write a backup of the first snapshot that arrives whole. Return the backup's path, and where the snapshot came from."""
-    errors: list[str] = []
-    for pending in _snapshots(run, minions, resume, errors):
+    for pending in snapshots:
         try:
             path = _write(run, pending, encrypt, warnings)
         except Unfetched as exc:
@@ -154,7 +157,7 @@ def _write_first(run: Run, minions: list[str], encrypt: bool, warnings: list[str
     raise FormulaError("\n".join(dict.fromkeys(errors)))
 
 
-def _snapshots(run: Run, minions: list[str], resume: bool, errors: list[str]) -> Iterator[Pending]:
+def _snapshots(run: Run, minions: list[str], resume: bool, scan: Scan, errors: list[str]) -> Iterator[Pending]:
     """Yield the snapshot of an interrupted backup, then new ones of a member with a quorum, and then those of any member."""
     directory = run.config["backups"]["sets"]
     pending = files.load(os.path.join(directory, PENDING)) if resume else {}
@@ -166,7 +169,7 @@ def _snapshots(run: Run, minions: list[str], resume: bool, errors: list[str]) ->
     for quorum, minion in itertools.product((True, False), minions):
         _remove_unfinished(directory)
         name, began = backups.new_stamp(directory), time.time()
-        offers, failures = orders.ask_any(run.transport, [minion], "save", {"name": name, "quorum": quorum})
+        offers, failures = orders.ask_any(run.transport, [minion], "save", {"name": name, "quorum": quorum, "scan": scan})
         errors += failures
         if offers:
             yield {"name": name, "node": minion, "at": began, "keys": _keys(run, minion), "offer": offers[minion]}
@@ -181,11 +184,15 @@ def _keys(run: Run, controller: str) -> Any:
 
 
 def _write(run: Run, pending: Pending, encrypt: bool, warnings: list[str]) -> str:
-    """Write a backup while its snapshot is fetched, and return its path. Raises Unfetched if the controller is at fault."""
+    """Write a backup while its snapshot is fetched, and return its path. Raises Unfetched if the snapshot does not arrive."""
     config, offer, controller = run.config, pending["offer"], pending["node"]
     directory, live = config["backups"]["sets"], plan.live_releases(run.cluster)
     if type(size := offer.get("size")) is not int or size < 0:
         raise Unfetched(f"{controller} did not send the file that it offered: it has no size. Run this again.")
+    try:
+        backups.require_room(directory, 2 * size, "the backup")
+    except FormulaError as exc:  # another controller's snapshot may be smaller, or this one may have lied
+        raise Unfetched(str(exc)) from exc
     master_part = part.collect(run, live)
     facts: dict[str, Any] = {"made": tasks.moment(pending["at"]), "node": _origin(config, pending)}
     facts |= {key: offer.get(key) for key in ("revision", "totalKey", "hash", "binaries", "cluster", "etcd_cluster", "quorum")}
@@ -200,7 +207,6 @@ def _write(run: Run, pending: Pending, encrypt: bool, warnings: list[str]) -> st
     files.write(os.path.join(directory, PENDING), json.dumps(pending))
     with backups.storing(path, size, members, recipients, backup.note(facts, live[API], complete=True)) as write:
         try:
-            backups.require_room(directory, 2 * size, "the backup")
             transfer.stream(run, controller, offer, os.path.join(directory, f".{pending['name']}.db.gz.part"), write)
         except Stopped:
             raise

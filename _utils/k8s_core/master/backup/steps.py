@@ -77,7 +77,8 @@ class BackUpFirst(Step):
             making.sources(run.config, run.cluster)
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
-        path, _, warnings, pruned = making.make(run, resume=False, prune=self.required)
+        # Fresh damage may be the reason for the change, and the command's survey has paused etcd for a scan anyway.
+        path, _, warnings, pruned = making.make(run, resume=False, prune=self.required, scan="always")
         copy = ""
         try:
             if run.config["backups"]["destination"]:

@@ -120,7 +120,8 @@ def rank(members: Sequence[SnapshotSource], declared: int, known: Mapping[str, A
     digests = collections.Counter(member.digest for member in related if member.digest)
 
     def judge(member: SnapshotSource) -> SnapshotSource:
-        is_outvoted = len(digests) > 1 and digests[member.digest] < needed
+        votes = digests[member.digest] if member.digest else max(digests.values(), default=0)
+        is_outvoted = len(digests) > 1 and votes < needed
         diverged = member.diverged or member not in related or 0 < member.peers < needed or is_outvoted
         cluster = uid if member.cluster is None else member.cluster
         return member._replace(quorum=member.quorum and not diverged, diverged=diverged, cluster=cluster)

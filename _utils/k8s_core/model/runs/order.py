@@ -5,6 +5,7 @@ from typing import Literal, TypedDict
 from k8s_core.model.controllers.tasks import Task
 
 Payload = Literal["snapshot", "encryption", "keys"]
+Scan = Literal["never", "without majority", "always"]
 
 
 class Order(TypedDict, total=False):
@@ -16,6 +17,7 @@ class Order(TypedDict, total=False):
     own: bool  # of this member's data, with or without a quorum
     former: str  # of the data from before this restore
     quorum: bool  # only from a member of the quorum
+    scan: Scan  # when the members of a large etcd hash all their data
 
     # A restore
     preview: bool

@@ -28,17 +28,21 @@ def component(components):
 
 
 def test_large_etcd_is_not_scanned(etcd, component):
-    assert source.save_compared(component, "db", (), True) == {"member": OWN, "quorum": True, "diverged": []}
+    assert source.save_compared(component, "db", (), True, "without majority") == {"member": OWN, "quorum": True, "diverged": []}
     assert etcd.scans == []
 
 
 def test_member_with_another_kept_hash_gives_no_snapshot(etcd, component):
     etcd.members[OWN] = Member(kept=DAMAGED)
-    assert source.save_compared(component, "db", (), True) == {"member": SECOND, "quorum": True, "diverged": [OWN]}
+    assert source.save_compared(component, "db", (), True, "without majority") == {
+        "member": SECOND,
+        "quorum": True,
+        "diverged": [OWN],
+    }
     assert etcd.scans == []
 
 
-@pytest.mark.parametrize("scan", [True, False], ids=["by the master", "scheduled"])
+@pytest.mark.parametrize("scan", ["without majority", "never"], ids=["by the master", "scheduled"])
 def test_member_that_has_restarted_comes_after_those_that_agree(etcd, component, scan):
     etcd.members[OWN] = Member(kept={}, scanned=2)
     assert [(member.url, member.diverged) for member in source.members(component, scan=scan)] == [
@@ -52,7 +56,22 @@ def test_member_that_has_restarted_comes_after_those_that_agree(etcd, component,
 @pytest.mark.parametrize("kept", [{}, DAMAGED], ids=["one hash", "two that differ"])
 def test_masters_backup_scans_if_the_kept_hashes_give_no_majority(etcd, component, kept):
     etcd.members |= {OWN: Member(kept=kept, scanned=2), SECOND: Member(kept={})}
-    assert source.save_compared(component, "db", (), True) == {"member": SECOND, "quorum": True, "diverged": [OWN]}
+    assert source.save_compared(component, "db", (), True, "without majority") == {
+        "member": SECOND,
+        "quorum": True,
+        "diverged": [OWN],
+    }
+
+
+def test_backup_before_a_change_finds_damage_since_the_compaction(etcd, component):
+    etcd.members[OWN] = Member(scanned=2)
+    assert source.save_compared(component, "db", (), True, "always") == {"member": SECOND, "quorum": True, "diverged": [OWN]}
+
+
+def test_member_that_was_not_compared_is_no_fallback(etcd, component, node):
+    etcd.members[OWN] = Member(kept={})
+    node.fake(source.save, side_effect=lambda _, path, sources: {"urls": [member.url for member in sources]})
+    assert source.save_compared(component, "db", (), True, "without majority")["urls"] == [SECOND, THIRD]
 
 
 def test_scheduled_backup_never_scans_a_large_etcd(etcd, component):
@@ -69,5 +88,5 @@ def test_small_etcd_is_compared_in_full(etcd, component):
 def test_members_that_all_differ_give_no_snapshot_with_a_quorum(etcd, component):
     etcd.members = {url: Member(kept={}, scanned=number) for number, url in enumerate(URLS, 1)}
     with pytest.raises(FormulaError, match="no member of the cluster's quorum"):
-        source.save_compared(component, "db", (), True)
-    assert not source.save_compared(component, "db", (), False)["quorum"]
+        source.save_compared(component, "db", (), True, "without majority")
+    assert not source.save_compared(component, "db", (), False, "without majority")["quorum"]

@@ -57,6 +57,11 @@ def test_source(members, known, best, quorum):
     assert (first.url, first.quorum, first.cluster) == (best, quorum, "aa")
 
 
+def test_member_without_a_hash_is_not_blamed_for_another_members_damage():
+    members = [member(url, peers=5, digest=digest) for url, digest in zip("abcde", ["", "1", "2", "2", "2"], strict=True)]
+    assert [(source.url, source.diverged) for source in backup.rank(members, 5, KNOWN)[3:]] == [("a", False), ("b", True)]
+
+
 @pytest.mark.parametrize(
     ("first", "second", "urls"),
     [((5, 6, 7), (9, 7, 8), ""), ((1, 90, 90), (2, 91, 91), "a"), ((5, 5, 90), (5, 5, 90), "c"), ((1, 90), (1, 90), "ab")],
