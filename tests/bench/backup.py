@@ -28,6 +28,8 @@ from tests.support import ROOT
 
 SECRET_BYTES, SECRETS_AT_ONCE = 900_000, 10
 IDENTITY, TOOLS = "/root/backup.key", "/root/floor"
+# Three API servers that cache all Secrets would leave the one machine of the lab no memory for files.
+UNCACHED = {"apiserver": {"settings": {"watch-cache-sizes": "secrets#0"}}}
 SCANS = "etcd_mvcc_hash_rev_duration_seconds_count"
 
 
@@ -79,7 +81,7 @@ def set_up(lab):
     for name in ("etcd-ca.crt", "peer.crt", "peer.key"):
         lab.master.write(f"{TOOLS}/{name}", node.exec(["cat", f"/var/lib/kubernetes-etcd/live/{name}"]).stdout, 0o600)
     recipient = lab.master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
-    lab.pillar(json.dumps({"kubernetes_controller": {"backups": {"recipients": [recipient], "keep": 1}}}))
+    lab.pillar(json.dumps({"kubernetes_controller": {**UNCACHED, "backups": {"recipients": [recipient], "keep": 1}}}))
 
 
 def fill(lab, size_mb):
@@ -215,6 +217,7 @@ def compare(bench):
     results = {contender: [] for contender in (["release", "tree"] if options.release else ["tree"])}
     bench.boot(speed.SMALL)
     bench.install(next(iter(results)))
+    lab.pillar(json.dumps({"kubernetes_controller": UNCACHED}))
     command(lab, "deploy")
     set_up(lab)
     command(lab, "backup")  # which makes the signing key
@@ -231,6 +234,7 @@ def compare(bench):
 def restore(bench):
     """Restore an almost empty cluster by the command and by hand."""
     bench.boot(speed.SMALL)
+    bench.lab.pillar(json.dumps({"kubernetes_controller": UNCACHED}))
     command(bench.lab, "deploy")
     set_up(bench.lab)
     row, backup, confirm = sample(bench.lab)

@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 import tarfile
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -25,6 +26,7 @@ from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.util.job import Job
 from k8s_core.system import files
+from tests.support import TIMEOUT_S
 
 DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
 NODES = ["controller-1", "controller-2"]
@@ -107,7 +109,8 @@ class Network:
 @pytest.fixture
 def network(tmp_path, monkeypatch):
     monkeypatch.setattr(transfer, "WINDOW", 2 * PIECE)
-    monkeypatch.setattr(transfer, "PUSHES", 2)
+    monkeypatch.setattr(transfer, "UPLOADS", 2)
+    monkeypatch.setattr(node_transfer, "AT_ONCE", 1)  # so that the order on the wire is known
     monkeypatch.setattr(transfer, "EVENT_WINDOW", 2 * PIECE)
     return Network(tmp_path, monkeypatch)
 
@@ -207,6 +210,38 @@ def test_window_is_taken_before_the_next_is_uploaded(fetch, network):
     network.alter = lambda data: cached.append(network.files("cache")) or data
     assert fetch() == DATA
     assert cached == [[], [], []]
+
+
+def overtake(network, monkeypatch, function, is_held):
+    """Hold back the calls of a Salt function for which ``is_held`` is true, until another call has ended."""
+    original, ended = network.job.functions[function], threading.Event()
+
+    def call(*arguments, **keywords):
+        if is_held(*arguments, **keywords):
+            assert ended.wait(TIMEOUT_S)
+            return original(*arguments, **keywords)
+        try:
+            return original(*arguments, **keywords)
+        finally:
+            ended.set()
+
+    monkeypatch.setattr(node_transfer, "AT_ONCE", 2)
+    network.job.functions[function] = call
+
+
+@pytest.mark.parametrize("fetch", ["push"], indirect=True)
+def test_upload_that_overtakes_another_waits_for_its_turn(fetch, network, monkeypatch):
+    names, lock, fire = iter("abc"), threading.Lock(), network.job.functions["event.fire_master"]
+
+    def one_at_a_time(*arguments, **keywords):  # as the master reads its event bus
+        with lock:
+            fire(*arguments, **keywords)
+
+    network.job.functions["event.fire_master"] = one_at_a_time
+    monkeypatch.setattr(transfer.secrets, "token_hex", lambda _: next(names))
+    overtake(network, monkeypatch, "cp.push", lambda path, upload_path: upload_path.endswith("/a"))
+    assert fetch() == DATA
+    assert network.offsets("give") == [0, 2, 4]
 
 
 @pytest.mark.parametrize("fetch", ["push"], indirect=True)
@@ -314,7 +349,7 @@ def test_controller_that_gets_the_file_later_gets_nothing_now_but_needs_the_room
 
 
 @pytest.mark.parametrize("deliver", ["served"], indirect=True)
-@pytest.mark.parametrize(("free", "served"), [(100 * PIECE, [2, 1]), (20 * PIECE, [1, 1, 1])], ids=["room", "little room"])
+@pytest.mark.parametrize(("free", "served"), [(100 * PIECE, [3, 2]), (20 * PIECE, [1, 1, 1])], ids=["room", "little room"])
 def test_next_window_is_encrypted_during_a_job_if_there_is_room(deliver, network, monkeypatch, free, served):
     counts, call = [], network.call
 
@@ -327,6 +362,19 @@ def test_next_window_is_encrypted_during_a_job_if_there_is_room(deliver, network
     assert deliver()
     assert deliver.received() == [DATA, DATA]
     assert counts[1:] == served
+
+
+@pytest.mark.parametrize("deliver", ["served"], indirect=True)
+def test_download_that_overtakes_another_waits_for_its_turn(deliver, run, network, monkeypatch, tmp_path):
+    names = iter(["run", "first", "second", "third"])
+    monkeypatch.setattr(transfer.secrets, "token_hex", lambda _: next(names))
+    get_file = network.job.functions["cp.get_file"]
+    overtake(network, monkeypatch, "cp.get_file", lambda url, *_, **__: url.endswith("/second"))
+    held = network.job.functions["cp.get_file"]
+    network.job.functions["cp.get_file"] = lambda url, *more, **rest: (get_file if "first" in url else held)(url, *more, **rest)
+    assert transfer.deliver(run, NODES[:1], {}, str(tmp_path / "source"))
+    assert (tmp_path / NODES[0] / "snapshot").read_bytes() == DATA
+    assert [len(window) // PIECE for window in network.wire] == [2, 0, 2]
 
 
 def test_deliver_to_full_disk(deliver, network, monkeypatch):

@@ -1,12 +1,17 @@
 """This is a controller's end of a transfer. ``master.backup.transfer`` describes the channels."""
 
 import base64
+import concurrent.futures
+import contextlib
+import contextvars
+import functools
 import glob
 import io
 import os
 import shutil
 import tempfile
 import time
+from collections.abc import Generator, Iterator
 from typing import IO, Any
 
 from k8s_core.errors import FormulaError
@@ -16,8 +21,9 @@ from k8s_core.model.backups import backup, sealed
 from k8s_core.model.config.types import Components
 from k8s_core.model.runs.order import Order
 from k8s_core.model.util.job import Job
-from k8s_core.system import backups, checksums, files
+from k8s_core.system import backups, checksums, files, observations
 
+AT_ONCE = 2  # uploads or downloads: within one, minion and master wait for each other
 OLD_S = 7200
 PUSH_BYTES = 2 << 20
 PREFIX = "restore-"  # of a snapshot while it is on its way
@@ -38,20 +44,16 @@ def offer(path: str, sha256: str = "") -> dict[str, Any]:
 
 def give(job: Job, order: Order) -> dict[str, Any]:
     """Send ``windows``, each from its ``offset`` to its ``end``: by ``cp.push`` to the name ``upload``, or else by events."""
-    with open(order["path"], "rb") as file:
-        for window in order["windows"]:
-            pieces = sealed.seal(file, _window_key(job, window), window["offset"], window["end"])
-            if not window["upload"]:
-                for number, piece in enumerate(pieces):
-                    _fire(job, {"offset": window["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)})
-                continue
-            with _scratch(order["path"]) as scratch:
-                scratch.writelines(pieces)
-                scratch.flush()
-                if not _push(job, scratch.name, window["upload"]):
-                    return {"sent": False}
-            _fire(job, {"upload": window["upload"]})
-    return {"sent": True}
+    path, windows = order["path"], order["windows"]
+    if not windows[0]["upload"]:
+        for window in windows:
+            for number, piece in enumerate(_pieces(job, path, window)):
+                _fire(job, {"offset": window["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)})
+        return {"sent": True}
+    has_room = shutil.disk_usage(path).free > 2 * AT_ONCE * (windows[0]["end"] - windows[0]["offset"])
+    with _large_requests(job):
+        sent = observations.parallel(lambda at: _push(job, path, windows[at]), range(len(windows)), AT_ONCE if has_room else 1)
+    return {"sent": all(sent.values())}
 
 
 def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
@@ -75,19 +77,39 @@ def partial_path(directory: str, sha256: str) -> str:
 
 
 def take(job: Job, order: Order) -> dict[str, Any]:
-    """Receive a window: the file ``url`` of the file server, or else ``data``. The last one completes the file."""
-    path, offset = order["paths"][job.minion], order["offset"]
+    """Receive what follows ``offset``: the files ``urls`` of the file server, or else ``data``. The last job completes it."""
+    path, offset, key = order["paths"][job.minion], order["offset"], _window_key(job, order)
     if (os.path.getsize(path) if os.path.exists(path) else 0) < offset:
         raise FormulaError(f"{path} was removed during the transfer. Run this again.")
-    with _scratch(path) as scratch, open(path, "ab", opener=files.private) as file:
-        if "url" in order and not job.functions["cp.get_file"](order["url"], scratch.name, saltenv=order["saltenv"]):
-            return {"received": False}
-        with open(scratch.name, "rb") if "url" in order else io.BytesIO(base64.b64decode(order["data"])) as window:
-            file.truncate(offset)
-            file.writelines(sealed.unseal(window, _window_key(job, order), offset))
-    if os.path.getsize(path) >= order["size"]:
+    with open(path, "ab", opener=files.private) as file, contextlib.closing(_windows(job, order, path)) as windows:
+        file.truncate(offset)
+        for window in windows:
+            if not window:
+                return {"received": False}
+            for piece in sealed.unseal(window, key, offset):
+                offset += file.write(piece)
+    if offset >= order["size"]:
         _complete(path, order["targets"][job.minion], order["sha256"])
     return {"received": True}
+
+
+def _windows(job: Job, order: Order, beside: str) -> Generator[IO[bytes] | None, None, None]:
+    """Yield the windows of an order, while the next ones are downloaded. None stands for one that the file server refuses."""
+    if "data" in order:
+        yield io.BytesIO(base64.b64decode(order["data"]))
+        return
+    with contextlib.ExitStack() as stack:
+        scratches = [stack.enter_context(_scratch(beside)) for _ in order["urls"]]
+        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(AT_ONCE))
+        download = functools.partial(job.functions["cp.get_file"], saltenv=order["saltenv"])
+        downloads = [
+            pool.submit(contextvars.copy_context().run, download, url, scratch.name)
+            for url, scratch in zip(order["urls"], scratches, strict=True)
+        ]
+        for scratch, result in zip(scratches, downloads, strict=True):
+            is_there = result.result()
+            with scratch, open(scratch.name, "rb") as window:
+                yield window if is_there else None
 
 
 def received(components: Components, order: Order) -> str:
@@ -119,23 +141,41 @@ def _fire(job: Job, event: dict[str, Any]) -> None:
     job.functions["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
 
 
-def _push(job: Job, path: str, name: str) -> bool:
-    """Send a file to the master in large requests. With the default of 256 KiB, most time goes into authenticating them."""
+def _pieces(job: Job, path: str, window: Order) -> Iterator[bytes]:
+    with open(path, "rb") as file:
+        yield from sealed.seal(file, _window_key(job, window), window["offset"], window["end"])
+
+
+def _push(job: Job, path: str, window: Order) -> bool:
+    """Upload a window, and tell the master that it is there."""
+    with _scratch(path) as scratch:
+        scratch.writelines(_pieces(job, path, window))
+        scratch.flush()
+        if not job.functions["cp.push"](scratch.name, upload_path=window["upload"]):
+            return False
+    _fire(job, {"upload": window["upload"]})
+    return True
+
+
+@contextlib.contextmanager
+def _large_requests(job: Job) -> Iterator[None]:
+    """Let ``cp.push`` send large requests. With the default of 256 KiB, most time goes into authenticating them."""
     usual = job.opts["file_buffer_size"]
     job.opts["file_buffer_size"] = max(usual, PUSH_BYTES)
     try:
-        return bool(job.functions["cp.push"](path, upload_path=name))
+        yield
     finally:
         job.opts["file_buffer_size"] = usual
 
 
 def _complete(path: str, target: str, sha256: str) -> None:
-    if _sha256(path) != sha256:
+    is_snapshot = target.endswith(".gz")  # which is verified and flushed when it is unpacked
+    if not is_snapshot and _sha256(path) != sha256:
         os.unlink(path)
         raise FormulaError("the file arrived damaged. Run this again.")
     if os.path.dirname(path) != os.path.dirname(target):  # maybe another file system
         path = shutil.move(path, f"{target}.part")
-    (os.replace if target.endswith(".gz") else files.move)(path, target)  # a snapshot is flushed when it is unpacked
+    (os.replace if is_snapshot else files.move)(path, target)
     files.write(f"{target}.sha256", sha256)
 
 

@@ -1,7 +1,7 @@
 """
 Transfers a file between the master and controllers through Salt's own channels.
 
-The file is split into encrypted pieces. A *window* is a range of consecutive pieces with one key. While one window
+The file is split into encrypted pieces. A *window* is a range of consecutive pieces in one file. While one window
 travels, the master works on the one before or after it.
 
 | direction | channel | if the master does not offer it |
@@ -34,8 +34,8 @@ from k8s_core.system.archives import Write
 
 WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
 EVENT_WINDOW = 32 * PIECE  # smaller, because a window that is sent as events is held in memory
-PUSHES = 5  # windows that one job uploads, if the master's cache has room for them: the start of a job takes as long as a window
-SERVED = 3  # a window on the file server may be so many times as long, for the same reason
+UPLOADS = 6  # windows that one job uploads, if the master's cache has room for them: the start of a job takes as long as a window
+DOWNLOADS = 4  # windows that one job downloads, likewise
 ATTEMPTS = 3  # a fetch fails after this many windows of events without progress
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
@@ -120,8 +120,8 @@ def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable
             run.say(NO_PUSH)
             advised = True
         length = min(WINDOW, limit) or EVENT_WINDOW
-        has_room = limit and shutil.disk_usage(opts["cachedir"]).free > 2 * PUSHES * length
-        end = min(size, offset + (PUSHES if has_room else 1) * length)
+        has_room = limit and shutil.disk_usage(opts["cachedir"]).free > 2 * UPLOADS * length
+        end = min(size, offset + (UPLOADS if has_room else 1) * length)
         windows = [_window(minion, offer, start, min(end, start + length)) for start in range(offset, end, length)]
         if limit:
             _pushed(run, minion, offer["path"], windows, take, progress)
@@ -207,7 +207,7 @@ def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: 
     space are needed there. The controllers in ``later`` only check that they have the space.
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
-    room = size + min(size, SERVED * WINDOW) + order.get("unpacked", 0)
+    room = size + min(size, DOWNLOADS * WINDOW) + order.get("unpacked", 0)
     states = orders.ask(run.transport, [*minions, *later], "expect", {**order, "size": size, "sha256": sha256, "room": room})
     offsets = {minion: int(states[minion]["offset"]) // PIECE * PIECE for minion in minions if states[minion]["offset"] < size}
     if not offsets:
@@ -240,37 +240,41 @@ def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: 
 
 
 class Outbox:
-    """Encrypts the windows of a delivery: into the directory ``served`` of the file server, or without one into the orders."""
+    """Encrypts what each job of a delivery takes: into the directory ``served`` of the file server, or else into its order."""
 
     def __init__(self, file: IO[bytes], size: int, served: tuple[str, str] | None) -> None:
         self._file, self._size, self.served = file, size, served
         self._next: Window | None = None
-        self._has_room = bool(served and shutil.disk_usage(served[1]).free > 4 * SERVED * WINDOW)
+        self._has_room = bool(served and shutil.disk_usage(served[1]).free > 4 * DOWNLOADS * WINDOW)
 
     def get(self, offset: int) -> Window:
-        """Return the window that begins at ``offset``, and delete those before it."""
+        """Return the order for what begins at ``offset`` with its key, and delete the windows before it."""
         window, self._next = self._next, None
         if self.served:
-            for name in {*os.listdir(self.served[1])} - {os.path.basename(window[0]["url"]) if window else ""}:
+            for name in {*os.listdir(self.served[1])} - {*map(os.path.basename, window[0]["urls"] if window else ())}:
                 os.unlink(os.path.join(self.served[1], name))
-        return window or self._seal(offset, WINDOW)  # a short one, because the controllers wait for it
+        return window or self._seal(offset, 1)  # only one, because the controllers wait for it
 
     def prepare(self, offset: int) -> None:
-        """Encrypt the next window already, if there is room for two."""
+        """Encrypt the windows of the next job already, if there is room for them."""
         if self._has_room and offset < self._size:
-            self._next = self._seal(offset, SERVED * WINDOW)
+            self._next = self._seal(offset, DOWNLOADS)
 
-    def _seal(self, offset: int, length: int) -> Window:
-        key, end = sealed.new_key(), min(self._size, offset + (length if self.served else PIECE))
-        pieces = sealed.seal(self._file, key, offset, end)
+    def _seal(self, offset: int, windows: int) -> Window:
+        key, end = sealed.new_key(), min(self._size, offset + (windows * WINDOW if self.served else PIECE))
         if not self.served:
-            return {"offset": offset, "end": end, "data": sealed.as_text(b"".join(pieces))}, key
-        saltenv, directory = self.served
-        name = secrets.token_hex(8)  # always a new one, because Salt caches checksums by path and time
-        with open(os.path.join(directory, name), "wb") as window:
-            window.writelines(pieces)
-        url = f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}"
-        return {"offset": offset, "end": end, "url": url, "saltenv": saltenv}, key
+            return {
+                "offset": offset,
+                "end": end,
+                "data": sealed.as_text(b"".join(sealed.seal(self._file, key, offset, end))),
+            }, key
+        (saltenv, directory), urls = self.served, []
+        for start in range(offset, end, WINDOW):
+            name = secrets.token_hex(8)  # always a new one, because Salt caches checksums by path and time
+            with open(os.path.join(directory, name), "wb") as window:
+                window.writelines(sealed.seal(self._file, key, start, min(end, start + WINDOW)))
+            urls.append(f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}")
+        return {"offset": offset, "end": end, "urls": urls, "saltenv": saltenv}, key
 
 
 @contextlib.contextmanager

@@ -41,7 +41,7 @@ class Order(TypedDict, total=False):
     end: int
     upload: str
     windows: list["Order"]
-    url: str
+    urls: list[str]
     saltenv: str
     data: str
 
