@@ -17,13 +17,14 @@ import subprocess
 import sys
 import threading
 import time
+from pathlib import Path
 
 from kclab import master, network, packages
 from kclab.lab import Lab
 from kclab.shell import LabError, last_lines, say
 
 from tests.bench import size, speed
-from tests.bench.size import data_mb, held_mb
+from tests.bench.size import data_mb
 from tests.support import ROOT
 
 SECRET_BYTES, SECRETS_AT_ONCE = 900_000, 10
@@ -55,20 +56,33 @@ class Peak(threading.Thread):
 
 
 def salt_memory_mb(node):
-    """Return what Salt's processes on a node hold, beside files."""
-    return sum(held for name, held in map(held_mb, node.cgroup.pids()) if "salt" in name or name.startswith(("python", "age")))
+    """Return what Salt's processes on a node hold, beside files. What a forked job shares with its parent counts once."""
+    total = 0
+    for pid in node.cgroup.pids():
+        with contextlib.suppress(OSError, TypeError):  # it ended meanwhile
+            if re.search("salt|^python|^age", Path(f"/proc/{pid}/comm").read_text()):
+                total += int(re.search(r"^Pss_Anon: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.M)[1])
+    return total * 1024 / size.MB
 
 
 def command(lab, *words):
-    """Run a command of the formula. Returns its record, its seconds, and the most memory on the master and on a controller."""
+    """
+    Run a command of the formula. Returns its record, its seconds, and the most memory on the master and on a controller.
+
+    The memory of a rehearsal, which reports the first progress of a preview, does not count.
+    """
     began = time.monotonic()
     with Peak(lambda: (salt_memory_mb(lab.master), max(map(salt_memory_mb, lab.nodes)))) as memory:
-        process = lab.salt_run(f"k8s_rollout.{words[0]}", *words[1:], "--out=json", check=False)
+        process = lab.salt_run(f"k8s_rollout.{words[0]}", *words[1:], "--out=json", check=False, timeout=speed.TIMEOUT_S)
+    seconds = time.monotonic() - began
     if process.returncode:
         raise LabError(f"{words[0]} failed: {last_lines(process.stderr, 15)}")
-    print(*re.findall(r"^.*MiB/s$", process.stderr, re.M)[-1:], sep="\n")
-    peaks = [max(value[index] for _, value in memory.samples) for index in (0, 1)]
-    return json.loads(process.stdout), time.monotonic() - began, peaks
+    for line in re.findall(r"^.*MiB/s$", process.stderr, re.M)[-1:]:
+        print(line)
+    record = json.loads(process.stdout)
+    after_s = record["seconds"] - record["progress"][0]["after_s"] if words[0] == "restore" else 0
+    values = [value for moment, value in memory.samples if moment - began <= seconds - after_s]
+    return record, seconds, [max(value[index] for value in values) for index in (0, 1)]
 
 
 def set_up(lab):
