@@ -380,7 +380,7 @@ class Cluster:
             asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "reason": ""}
         return {"members": members, "asked": asked}
 
-    def _back_up(self, run, resume, prune=True):
+    def _back_up(self, run, resume, prune=True, scan="without majority"):
         """Only `backup` writes a file, and only with ``writes_backups``."""
         nodes, warnings = making.sources(run.config, run.cluster)
         self.backups += 1
