@@ -98,7 +98,7 @@ def test_only_the_valid_preview_has_a_snapshot_on_the_nodes(cluster, monkeypatch
     cluster.wait(2)
     monkeypatch.setattr(restore_preview.restoring, "write", mock.Mock(side_effect=OSError("The disk is full")))
     assert cluster.run("restore", source=OWN).outcome is Outcome.FAILED
-    assert [list(machine.snapshots) for machine in cluster.machines.values()] == [[token]] * 3
+    assert [list(machine.snapshots) for machine in cluster.machines.values()] == [[token], [], []]
 
 
 def test_old_token_completes_a_restore_whose_data_serve(cluster):
