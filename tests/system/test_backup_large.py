@@ -11,7 +11,7 @@ from tests.support.nodes import new_master
 from tests.support.nodes.advice import ETCDCTL, etcdctl
 from tests.support.nodes.stored import last_set, runner
 
-VALUES = 130  # of 1 MB
+VALUES = 230  # of 1 MB, so that two windows travel at once in each direction
 SOUND, DAMAGED = b"a-value-as-it-was-written", b"a-value-as-a-disk-left-it"
 LIVE = "/var/lib/kubernetes-etcd/live"
 
@@ -82,6 +82,7 @@ def test_preview_sends_the_snapshot_to_one_controller_and_the_restore_to_all(clu
     def holders():
         return [node.name for node in cluster.nodes if list(node.root.glob("var/backups/kubernetes_controller/restore-*"))]
 
+    back_up(cluster)
     path = last_set(cluster)
     output = runner(cluster, "k8s_rollout.restore", path)
     assert holders() == re.findall(r"passed its rehearsal on (controller-\d)", output)[:1] != []
