@@ -37,8 +37,12 @@ FILES = {
     "/srv/pillar/site.sls": "site: kept\n",
 }
 DESTINATION = "/mnt/backups"
-# The state of the system and of Salt, and the file of adapt_to_lab.
-MAY_STAY = re.compile(r"/var/(cache|lib/(apt|dpkg|systemd)|log/(apt|journal|salt|dpkg|alternatives))|/srv/pillar/offline")
+MAY_STAY = (
+    "/var/cache", "/var/lib/systemd", "/var/log/journal", "/var/log/salt",
+    "/var/lib/apt", "/var/lib/dpkg", "/var/log/apt", "/var/log/dpkg.log", "/var/log/alternatives.log",
+    "/etc/alternatives", "/etc/hosts.allow", "/etc/hosts.deny",  # made by the scripts of packages that stay
+    "/srv/pillar/offline.sls",  # of adapt_to_lab
+)  # fmt: skip
 
 
 def publish(repository):
@@ -258,7 +262,7 @@ def inventory(machine):
 
     paths = lines("find /etc /opt /root /srv /usr/local /usr/libexec /var -xdev -ignore_readdir_race")
     paths -= lines("cat /var/lib/dpkg/info/*.list")
-    kept = {path for path in paths if MAY_STAY.match(path) and not re.search("k8s_|kube", path)}
+    kept = {path for path in paths if path.startswith(MAY_STAY) and not re.search("k8s_|kube", path)}
     return (paths - kept) | lines("cut -d: -f1 /etc/passwd /etc/group")
 
 
@@ -277,6 +281,7 @@ def test_production_pillar_runs_and_uninstalling_leaves_nothing(machines, site):
     packages.offer(lab, ["age", "rclone"])
     for machine in lab.nodes:
         machine.exec(["mkdir", "-p", "/var/lib/prometheus/node-exporter"])  # as the node exporter's package does
+    site.run("mkdir -p ~/.kube")  # which may have an operator's other clusters
     before = {machine.name: inventory(machine) for machine in lab.machines}
     for text in site.steps[:2]:
         site.run(text)
