@@ -71,6 +71,7 @@ class AnnounceWaves(Step):
     action: str
     forecast: Forecast
     is_notable: bool  # False: its nodes run no pods, so there is nothing to print
+    part = "nodes"
 
     def execute(self, run: Run) -> Result:
         (first, *blockers), record = describe(self.action, self.forecast), fields(run, self.action, self.forecast)
@@ -91,7 +92,8 @@ def of_wave(run: Run, action: str, earlier: list[WaveRecord], forecast: Forecast
     seconds = statistics.median(wave["seconds"] for wave in earlier[-RECENT_WAVES:]) * left if earlier else 0
     is_larger = all(len(wave["nodes"]) < len(names) for wave in earlier)
     if earlier or left > 1:
-        run.say(f"{action.capitalize()}, wave {number} of {len(earlier) + left}: {some(names)}.{_estimate(seconds, is_larger)}")
+        title = f"{action[0].upper()}{action[1:]}, wave {number} of {len(earlier) + left}"
+        run.say(f"{title}: {some(names)}.{_estimate(seconds, is_larger)}")
     record = WaveRecord(action=action, number=number, nodes=names, began=time.time(), seconds=0, result="unfinished")
     earlier.append(record)
     run.waves.append(record)

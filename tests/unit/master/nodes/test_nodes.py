@@ -312,8 +312,9 @@ def test_removal_needs_a_confirmation_by_hand(cluster):
 def test_plan_lists_its_changes_of_nodes_under_their_heading(cluster):
     cluster.declare(workers={"w4": None})
     cluster.machines["w2"].kubelet.facts["unprepared"] = ["nftables"]
+    cluster.machines["w3"].kubelet.facts["has_plugin_update"] = True
     trace = cluster.run("deploy", test=True)
-    assert [step.subject for step, result in zip(trace.steps, trace.results, strict=True) if result.changes] == ["nodes"] * 2
+    assert [step.subject for step, result in zip(trace.steps, trace.results, strict=True) if result.changes] == ["nodes"] * 4
 
 
 def test_confirmation_names_the_nodes(cluster):
