@@ -142,7 +142,8 @@ def test_bad_cni_plugin_is_rolled_back_and_a_good_one_reaches_all(cluster):
 
 def test_reboot_stops_at_a_node_that_runs_no_pod(cluster):
     before, arguments = started(cluster), [",".join(WORKERS), "confirm=True"]
-    shell(cluster, "worker-1", "sed -i s/busybox:1/busybox:typo/ /etc/containerd/config.toml")  # read at the next boot
+    for name in WORKERS:  # a node whose file is intact would go first
+        shell(cluster, name, "sed -i s/busybox:1/busybox:typo/ /etc/containerd/config.toml")  # read at the next boot
     assert "worker-1: a new pod does not start" in run(cluster, "reboot", *arguments, "timeout_s=60", status=1)
     assert (started(cluster), webhook.service_error(cluster.lab.workers[1], cluster.service)) == (before, "")
     run(cluster, "deploy")

@@ -89,6 +89,7 @@ class Kubelet:
     tenant_fails_at: int | None = None  # its pod ``tenant`` fails by itself for good, once it has had so many restarts
     download_error: str = ""
     is_full: bool = False
+    runs_test_pod: bool = True  # False: that pod gets only its sandbox
     test_pods: int = 0  # apart from those that it had as a witness
     keeps_test_pod: bool = False
     blockers: list = field(default_factory=list)
@@ -466,6 +467,7 @@ class Nodes:
         elif has_test_pod:
             own.test_pods += not is_witness
             checks |= dict.fromkeys(node_gate.OF_TEST_POD, "a new pod does not start" if "no-sandbox" in harms else "")
+            checks |= {} if own.runs_test_pod else {node_health.NEW_POD: "a new pod does not start"}
         pods = {pod["metadata"]["uid"]: node_gate.summarize(pod, 0) for pod in self._pods(name)}
         pods = {key: pod | {"containers": [node["boot_id"]]} for key, pod in pods.items() if pod}
         checks = node_health.of_object(node) | checks

@@ -210,10 +210,12 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
     testing = [
         name
         for name, before in baselines.items()
-        if NEW_POD in before["checks"]
+        if {*node_gate.OF_TEST_POD} & {*before["checks"]}
         and not verdicts[name].has_started_pod
         and not any(map(reports[name]["checks"].get, before["checks"]))
     ]
+    if any(NEW_POD not in baselines[name]["checks"] for name in testing):  # that pod will get a sandbox, but may never run
+        timeout_s = min(timeout_s, TEST_POD_S)
     try:
         observations, missing = observe(run, reports, testing, timeout_s, baselines, sends=True), "its Node is gone"
     except FormulaError as exc:
@@ -234,7 +236,8 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
         verdict.losses = node_gate.losses(before, after, is_drained)
         verdict.lost = [key for key, _ in node_gate.lost_pods(before, after, is_drained)]
         verdict.killed = node_gate.killed(before, after) if node_gate.PODS in verdict.losses else []
-        verdict.has_started_pod |= after["checks"].get(NEW_POD) == "" and verdict.losses.keys().isdisjoint((LOGS, *OF_TRAFFIC))
+        has_started = after["checks"].get(NEW_POD if NEW_POD in before["checks"] else SANDBOX) == ""
+        verdict.has_started_pod |= has_started and verdict.losses.keys().isdisjoint((LOGS, *OF_TRAFFIC))
         verdict.skips = verdict.skips + 1 if NEW_POD in after["skipped"] and not verdict.losses else 0
         if verdict.skips > 1:
             run.warnings.append(f"{turn.name}: not checked: {NEW_POD} ({after['skipped'][NEW_POD].rstrip('.')}).")

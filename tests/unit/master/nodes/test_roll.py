@@ -115,6 +115,15 @@ def test_pod_that_was_broken_before_does_not_affect_the_gate(cluster):
     assert "w2: not checked: pod kube-system/agent-w2 (not working before)" in trace.text
 
 
+@pytest.mark.parametrize(("harm", "changed"), [("no-sandbox", ["w1"]), ("", WORKERS)])
+def test_sandbox_is_checked_although_the_image_of_the_test_pod_does_not_run(cluster, harm, changed):
+    for name in WORKERS:
+        cluster.machines[name].kubelet.runs_test_pod = False
+    configure(cluster, **({"harm": harm} if harm else {"maxPods": 200}))
+    trace = cluster.run("deploy")
+    assert (bool(trace.errors), restarted(cluster)) == (bool(harm), changed)
+
+
 def test_loss_can_be_accepted(cluster):
     configure(cluster, harm="no-logs")
     assert "ignore=node-gate:w1" in cluster.run("deploy").text
