@@ -26,7 +26,7 @@ cis:
   - id: 1.1.14
     about: owner of the administrator's kubeconfig
     nowhere: system:masters
-    fixed: As 1.1.13. The admin kubeconfig is on the master, owned by root with mode 0600
+    fixed: As 1.1.13. The admin kubeconfig is on the master, owned by the salt-master's user with mode 0600
   - id: 1.1.15
     about: mode of the scheduler's kubeconfig
     paths: [/var/lib/kube-scheduler/live/kubeconfig]
