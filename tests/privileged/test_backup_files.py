@@ -221,7 +221,7 @@ def test_wrong_identity(read, identity, tmp_path):
 
 def test_identity_is_read_however_it_was_saved(read, identity, tmp_path, saved):
     path = tmp_path / "saved"
-    path.write_bytes(saved(f"# signer: sha256-1\n# für alle\n  {Path(identity.path).read_text().strip()} \n"))
+    path.write_bytes(saved(f"    # signer: sha256-1\n# für alle\n  {Path(identity.path).read_text().strip()} \n"))
     read(identity.encrypt(SNAPSHOT), identity=str(path))
     assert read.staged() == SNAPSHOT
     assert signing.trusted("", str(path), "") == {"sha256-1"}

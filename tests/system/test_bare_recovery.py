@@ -77,7 +77,7 @@ def scheduled(cluster):
         done = attempt(cluster, "k8s_rollout.deploy")
         assert done.returncode == 0
         with open(master.root / IDENTITY[1:], "a") as identity:
-            print(re.search(r"# signer: \S+", done.stdout)[0], file=identity)
+            print(re.search(r"# signer: [\w-]+", done.stdout)[0], file=identity)
         yield SimpleNamespace(remote=remote, output=done.stdout + done.stderr, recipient=recipient)
 
 

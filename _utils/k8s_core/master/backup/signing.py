@@ -38,8 +38,8 @@ def ensure_key(directory: str) -> list[str]:
     encoding = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     files.write(os.path.join(directory, KEY), Ed25519PrivateKey.generate().private_bytes(*encoding).decode())
     return [
-        "This master now signs the keys in its backups. Append this line to your identity file, so that a new master can tell "
-        f"them from forged ones:\n    {LINE.format(own_signer(directory))}"
+        "This master now signs the keys in its backups. Append its line to your identity file, so that a new master can tell "
+        f"them from forged ones:\n    echo '{LINE.format(own_signer(directory))}' >>IDENTITY_FILE"
     ]
 
 
@@ -63,7 +63,7 @@ def signer(data: bytes, document: bytes, label: str) -> str:
 
 def trusted(directory: str, identity: str, named: str) -> Collection[str]:
     """Return the trusted signers: this master, those in the identity file, and the one that the operator names."""
-    lines = re.findall(r"^#\s*signer:\s*(\S+)", files.text(identity), re.M) if identity else []
+    lines = re.findall(r"^\s*#\s*signer:\s*(\S+)", files.text(identity), re.M) if identity else []
     return {*lines, named, own_signer(directory) if directory else ""} - {""}
 
 

@@ -175,7 +175,7 @@ class Roll:
         while True:
             if not (yield from self._verify(run, course, but=[*course.queue])):
                 return
-            if action.affects_pods and any(task.is_in_service for task in course.queue.values()):
+            if (action.affects_pods or action.removes) and any(task.is_in_service for task in course.queue.values()):
                 yield from conditions.steps(run, LookBack.after_failure(course))
             outlook = course.look(run)
             if doubts := lookback.doubts(run, course, outlook):

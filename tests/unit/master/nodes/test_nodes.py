@@ -317,6 +317,16 @@ def test_plan_lists_its_changes_of_nodes_under_their_heading(cluster):
     assert [step.subject for step, result in zip(trace.steps, trace.results, strict=True) if result.changes] == ["nodes"] * 4
 
 
+def test_removal_waits_for_storage_before_each_working_node(cluster):
+    condition = {"api_version": "example.com/v1", "resource": "volumes", "field": "status.state", "one_of": ["healthy"]}
+    cluster.declare(workers={"w3": None, "w4": None}, worker={"between_waves": {"storage": condition | {"timeout_s": 300}}})
+    cluster.rebuild_s = 400
+    assert "between_waves:storage: not met within 300 s" in cluster.run("deploy", remove=["w3", "w4"]).errors[0][0]
+    assert [name for name, files in of_kubelets(cluster, "files").items() if not files] == ["w3"]
+    assert cluster.run("deploy", remove=["w3", "w4"]).errors == []
+    assert [name for name, files in of_kubelets(cluster, "files").items() if not files] == ["w3", "w4"]
+
+
 def test_confirmation_names_the_nodes(cluster):
     cluster.declare(workers={"w4": None})
     assert "To drain and remove: salt-run k8s_rollout.deploy remove=w4" in cluster.run("deploy").text
