@@ -182,6 +182,7 @@ class Nodes:
             own.trusts, own.issuers = tuple(trusts), (self._signing_key("kubernetes"), self._signing_key("signer"))
         if own.marks is None and self.reports(name):
             own.marks, own.cordon = {"labels": {}, "taints": [node_schema.STARTUP_TAINT] if own.live else []}, ""
+            own.has_pods = True  # the cordon of a removal has gone with the former Node, so no uncordon brings them back
             own.pod_range += bool(own.live)
             own.bridge = own.bridge or own.pod_range
         return "kubelet keeps exiting" if own.is_crashing else "" if self.reports(name) else "cannot read its Node"
