@@ -1,6 +1,7 @@
 """What the status calls healthy works, its next commands lead out, and no run surprises the pods of real nodes."""
 
 import json
+import re
 import shlex
 from operator import itemgetter
 
@@ -241,7 +242,7 @@ def test_full_disk_is_a_problem_and_no_place_for_drained_pods(cluster):
         assert "1 of 2 ready" in run(cluster, "status", "timeout_s=40", status=1)
         assert 'node_ready{node="worker-2"} 0' in metrics(cluster, "k8s_health.metrics", "controller-1")
         output = run(cluster, "reboot", "worker-1", "confirm=True", status=1)
-        assert "set aside: worker-1: it cannot be drained: it is the last worker" in output
+        assert re.search("set aside: worker-1: it cannot be drained: .*it is the last worker.*worker-2 does not work", output)
     finally:
         shell(cluster, "worker-2", "rm /var/lib/kubelet/ballast")
     expect(cluster)
