@@ -1,5 +1,6 @@
 """This module has the phases of a restore: its preview, the exchange of etcd's data, and its abandonment."""
 
+import os
 import time
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -8,8 +9,9 @@ from k8s_core.master.backup.restore_preview import InstallBinaries, OpenBackup, 
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Report, Run, Step, answer, phase, question, refusal
+from k8s_core.master.engine.step import Report, Run, Step, answer, phase, question, refusal, warning
 from k8s_core.master.minions import orders
+from k8s_core.master.pki import rotation
 from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
 from k8s_core.model.backups import restore as notes
@@ -19,8 +21,10 @@ from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.request import Options
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import clock
+from k8s_core.system.pki import fingerprints
 
 CONFIRMED, RESTORED = "Check the confirmation", "Restore etcd"
+REPLACEMENT = "Check for an unfinished replacement of keys"
 
 
 def is_confirmed(run: Run) -> bool:
@@ -44,7 +48,23 @@ def preview(run: Run) -> list[Step]:
     """Let one controller test the snapshot, and print the token with which the operator confirms the restore."""
     keeping = Options(options(run.config).overrides, keep_releases=True)
     binaries = InstallBinaries("Install the binaries", list(run.config["controllers"]), ["binaries"], keeping)
-    return [binaries, TrySnapshot("Test the snapshot", run.request.source)]
+    notices = []
+    if names := _undelivered_keys(run):
+        text = f"The controllers lack the new keys of {', '.join(names)}, so this restore cannot end with its rollout."
+        notices.append(warning(REPLACEMENT, f"{text} If the API serves, finish the replacement of keys first."))
+    return [*notices, binaries, TrySnapshot("Test the snapshot", run.request.source)]
+
+
+def _undelivered_keys(run: Run) -> list[str]:
+    """Return the CAs and keys that the master has replaced without overlap, while a controller still has the former ones."""
+    directory, names = run.config["pki"]["directory"], []
+    for name in rotation.exchanged(directory):
+        path = rotation.paths_of(directory, name)["public"]
+        new = {*fingerprints.keys_in(path)}
+        trusted = (report["trusted"].get(os.path.basename(path)) for report in run.cluster.keys.values())
+        if any(keys and new.isdisjoint(keys) for keys in trusted):
+            names.append(name)
+    return names
 
 
 @phase(RESTORED)
@@ -72,6 +92,15 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     if plan["state"] == restoring.BEGUN and (error := _expired(run, plan, states)):
         yield refusal(CONFIRMED, error)
     yield from run.announce(_exchange(run, name, states, preparation))
+    # A rollout changes one controller at a time, so it would be refused: only the replacement switches all to new keys together.
+    if _undelivered_keys(run) and all(state["whole"] and not state["joins"] for state in states.values()):
+        run.skips_rest = True
+        again = restoring.command(run.request, plan["source"], name)
+        text = (
+            "The controllers run with their former keys, and nothing was rolled out. Finish the replacement of keys. Then bring "
+            f"the nodes along with this command, which does not restore again: `{again}`"
+        )
+        yield warning(REPLACEMENT, text, pending="has restored the data, and left its rollout until the keys are replaced")
 
 
 def _exchange(run: Run, name: str, states: steps.States, preparation: Iterable[Step]) -> Iterator[Step]:

@@ -1,7 +1,10 @@
 """Restores and rotations that meet trouble, on the simulated cluster."""
 
+import re
+
 import pytest
 
+from k8s_core.master.controllers.steps import CheckHealth
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated import operator_machine
 from tests.support.simulated.operator_machine import NODES, OUTAGE_STEPS, next_commands, parse, tree
@@ -47,6 +50,29 @@ def test_master_without_the_plan_finishes_a_restore_whose_data_count(cluster):
     workflow, arguments = parse(problems(cluster)[0]["next"])
     assert (cluster.run(workflow, confirm=True, **arguments).errors, cluster.etcd.restore, problems(cluster)) == ([], token, [])
     assert cluster.run("deploy").errors == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["signer", "etcd", "service-account"])
+@pytest.mark.parametrize("step", ["IssueCertificates", "StopAll"])
+def test_restore_leaves_its_rollout_until_the_controllers_have_the_replaced_keys(cluster, name, step):
+    cluster.run("rotate_ca", Interruption("kill", step), authority=[name], overlap=False, confirm=True)
+    preview = cluster.run("restore", source=OWN).text
+    assert f"The controllers lack the new keys of {name}," in preview
+    token = re.search(r"To restore: .* confirm=(\w+)", preview)[1]
+    trace = cluster.run("restore", source=OWN, token=token)
+    assert (trace.errors, cluster.etcd.restore, [cluster.serving(node) for node in NODES]) == ([], token, [True] * 3)
+    restored, again = cluster.etcd, re.search(r"does not restore again: `(.*)`", trace.text)[1]
+    for workflow, arguments in map(parse, [*next_commands(trace.text), again]):
+        assert cluster.run(workflow, **arguments).errors == []
+    assert (cluster.etcd is restored, problems(cluster)) == (True, [])
+
+
+def test_restore_ends_with_its_rollout_once_the_controllers_have_the_replaced_keys(cluster):
+    cluster.run("rotate_ca", Interruption("kill", "StartAll"), authority=["signer"], overlap=False, confirm=True)
+    token = re.search(r"To restore: .* confirm=(\w+)", cluster.run("restore", source=OWN).text)[1]
+    trace = cluster.run("restore", source=OWN, token=token)
+    assert (trace.errors, any(isinstance(step, CheckHealth) for step in trace.steps)) == ([], True)
 
 
 def test_rotation_of_one_ca_leaves_the_others(cluster):
