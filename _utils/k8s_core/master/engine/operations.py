@@ -97,9 +97,9 @@ def is_partial(run: Run) -> bool:
     return any(operation.data["partial"] for operation in _adoptions(run))
 
 
-def describe(operation: Operation) -> str:
+def describe(operation: Operation, verb: str = "is") -> str:
     since = f", which began at {clock.timestamp(operation.began)}," if operation.began else ""
-    return f"The {operation.title}{since} is {'paused' if operation.paused else 'unfinished'}."
+    return f"The {operation.title}{since} {verb} {'paused' if operation.paused else 'unfinished'}."
 
 
 def advice(operation: Operation, request: Request) -> str:
@@ -125,7 +125,9 @@ def introduction(run: Run, operations: Sequence[Operation]) -> str:
     if not resumed or (resumed.kind is OperationKind.ADOPTION and resumed.paused):  # finishing is its usual next step
         return ""
     has_expired = resumed.command == abandon_command(run.request, resumed.kind)
-    return " ".join(filter(None, [describe(resumed), "" if has_expired else "This command continues it.", history(resumed)]))
+    # The operator reads this in the summary, when the run may have finished the operation.
+    opening = describe(resumed) if has_expired else f"{describe(resumed, 'was')} This command continues it."
+    return " ".join(filter(None, [opening, history(resumed)]))
 
 
 def conclude(run: Run, succeeded: bool) -> list[str]:

@@ -207,7 +207,9 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
 
 def _of_trials(node: Node) -> Iterator[Finding]:
     if node.trial:
-        action, reason = " and its ".join(node.unverified), node.trial["error"].rstrip(".") or "the run was interrupted"
+        # The trial of a reboot begins with the operator's SLS, so the node may not have been rebooted at all.
+        action = " and its ".join("patch or reboot" if name == "reboot" else name for name in node.unverified)
+        reason = node.trial["error"].rstrip(".") or "the run failed or was stopped before that check"
         yield Finding(Cause.NODE_UNVERIFIED, f"Its {action} has not passed the gate: {reason}. A rollout checks the node again.")
     if node.target and node.machine and node.machine["unfinished"] and not node.trial:
         yield Finding(Cause.NODE_UNVERIFIED, "Its last change has not passed the gate.")

@@ -76,7 +76,7 @@ def call(run: Run, members: Sequence[Node], limit_s: float, function: str, *argu
 class ApplyOnNodes(Apply):
     """Runs states on nodes with a time limit, so that a worker with a hung package manager cannot hold the run lock forever."""
 
-    activity = "finish the state run, which waits while another program holds the lock of apt"
+    activity = "finish the state run (apt may be slow, or locked by another program)"
 
     def execute(self, run: Run) -> Result:
         limit_s = run.config["worker"]["install_timeout_s"]

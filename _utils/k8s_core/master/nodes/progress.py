@@ -51,7 +51,7 @@ def describe(action: str, forecast: Forecast) -> list[str]:
     lines = [f"The {action} of {count(nodes, 'node')} takes {count(waves, 'wave')}." if waves else f"No node gets the {action}."]
     for heading, blocks in (
         ("These nodes are set aside, unless that changes (docs/node-changes.md):", True),
-        ("These drains will be felt:", False),
+        ("These drains will affect workloads:", False),
     ):
         if found := [(own["node"], f"{own['said']}.") for own in forecast["blockers"] if own["blocks"] is blocks]:
             lines += [heading, *(f"  {line}" for line in by_reason(found, len(found)))]

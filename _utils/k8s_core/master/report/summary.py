@@ -16,6 +16,8 @@ HEADINGS = ("node", "component", "from", "to", "took", "downtime", "result")
 HARMLESS = ("prepare", "rehearse", "rehearsal", "snapshot", "turn")
 # These kinds of runs are called "command" in the summary.
 UNNAMED = ("kubeconfig", "preparation", "survey", "abandonment", "listing", "status", "support archive")
+# These parts of a record would make no sense after "it changed".
+SUBJECTS = {"prepare": "host settings", "backup": "backups"}
 # The health check warns at SOON_DAYS by default. The admin's limit is lower, as that certificate is renewed with 10 days left.
 SOON_DAYS, ADMIN_SOON_DAYS = 14, 5
 
@@ -27,7 +29,7 @@ def summary(record: Record) -> str:
     silent = [failure for failure in record["failures"] if failure.get("kind") == "silence"]
     listed = {row["node"] for row in rows} | {failure["node"] for failure in silent}
     unlisted = [machine for machine in record["nodes"] if machine not in listed]
-    parts = grouping.by_key((message["node"], message.get("part", message["state"])) for message in record.get("others", []))
+    parts = grouping.by_key((message["node"], _subject(message)) for message in record.get("others", []))
     if changed := [machine for machine in unlisted if machine in parts]:
         subjects = sorted({part for machine in changed for part in parts[machine]})
         blocks.append(f"other changes: {', '.join(changed)} ({', '.join(subjects)})")
@@ -212,12 +214,18 @@ def _success(record: Record) -> str:
 
 def changes(record: Record, rows: Sized, verb: str) -> str:
     """Return how many components a run changes. If it changes none, return what else it changes."""
-    subjects = grouping.by_key((message.get("part", message["state"]), message["node"]) for message in record.get("others", []))
+    subjects = grouping.by_key((_subject(message), message["node"]) for message in record.get("others", []))
     if len(rows) or not subjects:
         return f"{count(rows, 'component')} {verb}"
     places = {part: [name for name in dict.fromkeys(machines) if name != "master"] for part, machines in subjects.items()}
     listing = "; ".join(f"{part} on {messages.some(machines, 5)}" if machines else part for part, machines in places.items())
     return f"it {verb} {listing}"
+
+
+def _subject(message: Message) -> str:
+    """Return the noun for what a state or step has changed."""
+    part = message.get("part", message["state"])
+    return SUBJECTS.get(part, part)
 
 
 def asks(record: Record) -> bool:

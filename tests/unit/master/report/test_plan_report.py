@@ -27,6 +27,12 @@ def test_other_changes_stand_together():
     assert plan.text(record(others=others), {}).splitlines()[:3] == ["/etc/x would change.  [a]", "/etc/y would change.  [a]", ""]
 
 
+def test_verdict_names_other_changes_with_nouns_and_each_once():
+    parts = [("a", "prepare"), ("master", "backup"), ("a", "backups")]
+    others = [told(node, "x", "x would change.") | {"part": part} for node, part in parts]
+    assert "It would change host settings on a; backups on a." in plan.text(record(others=others), {})
+
+
 def test_warnings_come_before_the_verdict():
     assert plan.text(record(warnings=["c1 was not asked"]), {}).split("\n\n")[:-1] == ["c1 was not asked"]
 
