@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.nodes import drain, gate, recheck
+from k8s_core.master.nodes import drain, gate, progress, recheck
 from k8s_core.master.nodes.action import Batch, Members, NodeTask, outcome
 from k8s_core.master.nodes.course import CONTROLLERS, Course
 from k8s_core.master.nodes.judgement import Judgement
@@ -39,6 +39,9 @@ class Wave:
             yield from self._begin(members.tasks)
             yield from action.prepare(run, members)
         draining = [task for task in action.draining(run, members) if task.node.api] if members.tasks else []
+        if blocked := {} if run.test else self._blocked(run, draining):
+            members.drop(blocked)
+            draining = [task for task in draining if task.name not in blocked]
         if draining and not run.test:
             yield Drain(f"Drain {some(task.name for task in draining)}", self, draining)
         if members.tasks and action.removes:
@@ -57,6 +60,21 @@ class Wave:
         if done := [task for task in members.tasks if task.name not in self.course.queue and task.name not in self.course.aside]:
             yield from action.finish(run, done)
             self._count(run, done)
+
+    def _blocked(self, run: Run, draining: Batch) -> dict[str, str]:
+        """
+        Return why some nodes cannot be drained, of those whose drain was not certain when the wave was chosen.
+
+        Trying it would evict their other pods, and then wait until the drain times out.
+        """
+        names = {blocker["node"] for blocker in self.forecast["blockers"] if blocker["blocks"]}
+        if not (queue := {task.name: replace(task, drains=True) for task in draining if task.name in names}):
+            return {}
+        forecast = replace(self.course, queue=queue).look(run)["forecast"]  # the preparation may have taken long
+        return {
+            name: progress.reason(run, blockers, self.course.action.without_drain(queue[name]))
+            for name, blockers in progress.blocked(forecast).items()
+        }
 
     def _count(self, run: Run, done: Batch) -> None:
         """Note whether this wave has shown that the change works, so that the next one may be larger."""

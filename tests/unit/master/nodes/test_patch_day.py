@@ -158,6 +158,40 @@ def test_reboot_that_sets_nodes_aside_ends_and_prints_the_command_for_these(clus
     assert "unfinished" not in cluster.run("status", test=True).text
 
 
+def test_run_that_finishes_an_interrupted_reboot_does_not_call_it_unfinished(cluster):
+    reboot(cluster, Interruption("kill", "MarkDone"), nodes=("w1", "w2"))
+    text = reboot(cluster, nodes=("w1", "w2")).text
+    assert ("was unfinished. This command continues it." in text, "is unfinished" in text) == (True, False)
+
+
+def test_status_does_not_claim_a_reboot_of_a_node_that_was_only_patched(cluster):
+    reboot(cluster, Interruption("stop", "ApplyOwn"), sls=("site.patches",))
+    assert rebooted(cluster) == []
+    text = cluster.run("status", test=True).text
+    assert "Its patch or reboot has not passed the gate: the run failed or was stopped before that check." in text
+
+
+@pytest.mark.parametrize("is_relaxed", [False, True], ids=["still blocked", "budget relaxed meanwhile"])
+def test_node_whose_patch_requires_a_reboot_is_drained_only_if_nothing_blocks_it(cluster, monkeypatch, is_relaxed):
+    def patch(self, name, sls):
+        cluster.machines[name].requires_reboot = True
+        if is_relaxed and name == "w3":
+            cluster.budgets = []
+
+    monkeypatch.setattr(Nodes, "patch", patch)
+    block(cluster, "w3")
+    for machine in cluster.machines.values():
+        machine.requires_reboot = False
+    options = RebootArguments(("w2", "w3"), if_required=True, sls=("site.patches",), timeout_s=0)
+    trace = cluster.run("reboot", confirm=True, reboot=options)
+    expected = ["w2", "w3"] if is_relaxed else ["w2"]
+    drained = [step.title.removeprefix("Drain ") for step in trace.steps if step.title.startswith("Drain ")]
+    assert (drained, rebooted(cluster), cluster.machines["w3"].patches) == (expected, expected, 1)
+    assert (cordoned(cluster), problems(cluster)) == ([], [])
+    assert is_relaxed or re.search("w3: it cannot be drained: the budget .* ignore=drain:w3", trace.text)
+    assert is_relaxed or trace.text.endswith("reboot nodes=w3 sls=site.patches if_required=True confirm=True")
+
+
 @pytest.mark.parametrize(
     "fault",
     [
