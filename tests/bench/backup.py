@@ -164,7 +164,7 @@ def measure(bench, contender):
     """Return the medians of a contender's samples."""
     say(f"measuring the {contender} with {data_mb(bench.lab)} MB")
     bench.install(contender)
-    command(bench.lab, "backups")  # which syncs the code
+    command(bench.lab, "backup")  # which syncs the code
     samples = [sample(bench.lab)[0] for _ in range(bench.options.runs)]
     return {name: statistics.median(row[name] for row in samples) for name in samples[0]} | {"mb": data_mb(bench.lab)}
 
