@@ -109,6 +109,7 @@ class Network:
 @pytest.fixture
 def network(tmp_path, monkeypatch):
     monkeypatch.setattr(transfer, "WINDOW", 2 * PIECE)
+    monkeypatch.setattr(transfer, "SERVED_WINDOW", 2 * PIECE)
     monkeypatch.setattr(transfer, "UPLOADS", 2)
     monkeypatch.setattr(node_transfer, "AT_ONCE", 1)  # so that the order on the wire is known
     monkeypatch.setattr(transfer, "EVENT_WINDOW", 2 * PIECE)

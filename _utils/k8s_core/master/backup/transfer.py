@@ -33,9 +33,10 @@ from k8s_core.system import backups, checksums, files
 from k8s_core.system.archives import Write
 
 WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
+SERVED_WINDOW = 60 * PIECE  # smaller, because a job's memory grows by the size of each file that it is downloading
 EVENT_WINDOW = 32 * PIECE  # smaller, because a window that is sent as events is held in memory
 UPLOADS = 6  # windows that one job uploads, if the master's cache has room for them: the start of a job takes as long as a window
-DOWNLOADS = 4  # windows that one job downloads, likewise
+DOWNLOADS = 10  # windows that one job downloads, likewise
 ATTEMPTS = 3  # a fetch fails after this many windows of events without progress
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
@@ -207,7 +208,7 @@ def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: 
     space are needed there. The controllers in ``later`` only check that they have the space.
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
-    room = size + min(size, DOWNLOADS * WINDOW) + order.get("unpacked", 0)
+    room = size + min(size, DOWNLOADS * SERVED_WINDOW) + order.get("unpacked", 0)
     states = orders.ask(run.transport, [*minions, *later], "expect", {**order, "size": size, "sha256": sha256, "room": room})
     offsets = {minion: int(states[minion]["offset"]) // PIECE * PIECE for minion in minions if states[minion]["offset"] < size}
     if not offsets:
@@ -245,7 +246,7 @@ class Outbox:
     def __init__(self, file: IO[bytes], size: int, served: tuple[str, str] | None) -> None:
         self._file, self._size, self.served = file, size, served
         self._next: Window | None = None
-        self._has_room = bool(served and shutil.disk_usage(served[1]).free > 4 * DOWNLOADS * WINDOW)
+        self._has_room = bool(served and shutil.disk_usage(served[1]).free > 4 * DOWNLOADS * SERVED_WINDOW)
 
     def get(self, offset: int) -> Window:
         """Return the order for what begins at ``offset`` with its key, and delete the windows before it."""
@@ -261,7 +262,7 @@ class Outbox:
             self._next = self._seal(offset, DOWNLOADS)
 
     def _seal(self, offset: int, windows: int) -> Window:
-        key, end = sealed.new_key(), min(self._size, offset + (windows * WINDOW if self.served else PIECE))
+        key, end = sealed.new_key(), min(self._size, offset + (windows * SERVED_WINDOW if self.served else PIECE))
         if not self.served:
             return {
                 "offset": offset,
@@ -269,10 +270,10 @@ class Outbox:
                 "data": sealed.as_text(b"".join(sealed.seal(self._file, key, offset, end))),
             }, key
         (saltenv, directory), urls = self.served, []
-        for start in range(offset, end, WINDOW):
+        for start in range(offset, end, SERVED_WINDOW):
             name = secrets.token_hex(8)  # always a new one, because Salt caches checksums by path and time
             with open(os.path.join(directory, name), "wb") as window:
-                window.writelines(sealed.seal(self._file, key, start, min(end, start + WINDOW)))
+                window.writelines(sealed.seal(self._file, key, start, min(end, start + SERVED_WINDOW)))
             urls.append(f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}")
         return {"offset": offset, "end": end, "urls": urls, "saltenv": saltenv}, key
 
@@ -290,7 +291,7 @@ def _served_directory(run: Run) -> Iterator[tuple[str, str] | None]:
             for orphan in files.orphans(f"{parent}/run-*"):
                 shutil.rmtree(orphan)
             os.makedirs(directory)
-            backups.require_room(directory, WINDOW, "the transfer")
+            backups.require_room(directory, SERVED_WINDOW, "the transfer")
         except (OSError, FormulaError) as exc:
             log_ignored(exc)
             _remove(directory)
