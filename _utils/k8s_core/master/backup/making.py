@@ -31,9 +31,8 @@ UNFINISHED = (f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.
 RESUME_S = 3600  # the fetch of an older snapshot is not resumed, because the operator expects current data
 URGENT_S = 60  # for the upload before a repair or an eviction
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
-Pending = dict[
-    str, Any
-]  # a snapshot: its ``name``, the ``node`` that has it, ``at`` what time, with which ``keys``, its ``offer``
+# A snapshot: its ``name``, the ``node`` that has it, ``at`` what time, with which ``keys``, and its ``offer``.
+Pending = dict[str, Any]
 
 
 class Unfetched(FormulaError):

@@ -29,7 +29,6 @@ from k8s_core.model.util.units import MIB
 from k8s_core.system import age, backups, compression, files
 from k8s_core.system.archives import Write
 
-DECOMPRESSORS = {b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
 UNSUPPORTED = {
     b"\x28\xb5\x2f\xfd": "zstd",
     b"\x04\x22\x4d\x18": "lz4",
@@ -109,6 +108,9 @@ class Gunzipped:
                 self._early = None
 
 
+DECOMPRESSORS = {compression.MAGIC: Gunzipped, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
+
+
 def read(path: str, staged: str = "", identity: str = "", signers: Collection[str] = (), label: str = "") -> Contents:
     """
     Verify a file, and return its contents. Raises FormulaError.
@@ -164,8 +166,6 @@ def _unzipped(archive: zipfile.ZipFile, label: str) -> IO[bytes]:
 def _decompressed(stream: Stream, label: str) -> Stream:
     for _ in range(MAX_LAYERS):
         opener: Any = next((opener for magic, opener in DECOMPRESSORS.items() if stream.head.startswith(magic)), None)
-        if stream.head.startswith(compression.MAGIC):
-            opener = Gunzipped
         if not opener:
             break
         stream = Stream(opener(stream))
