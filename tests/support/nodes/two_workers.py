@@ -47,8 +47,14 @@ def problems(cluster):
 
 def expect(cluster, *expected):
     """Wait until the status has exactly these problems, and return them."""
-    cluster.wait_for("the status", lambda: problems(cluster) == {*expected})
-    return status(cluster) if expected else []
+    latest = []
+
+    def matches():
+        latest[:] = status(cluster)  # another call may differ, because a lookup goes to a random replica of CoreDNS
+        return {(node, problem["cause"]) for problem in latest for node in problem["nodes"]} == {*expected}
+
+    cluster.wait_for("the status", matches)
+    return latest
 
 
 def follow(cluster, problem, *more):
