@@ -58,10 +58,14 @@ def write_setting(name, value):
         file.write(value)
 
 
-def serve_names(server):
-    """Know kubernetes.default only in the domain svc.cluster.local, as a cluster's DNS server does."""
+def serve_names(server, losses):
+    """Know kubernetes.default only in the domain svc.cluster.local, as a cluster's DNS server does. Ignore the first sockets."""
+    clients = []
     while (request := server.recvfrom(512))[0]:
         query, client = request
+        clients += [] if client in clients else [client]
+        if clients.index(client) < losses():
+            continue
         is_known = b"\x0akubernetes\x07default\x03svc\x07cluster\x05local\x00" in query
         server.sendto(query[:2] + (b"\x81\x80\0\1\0\1" if is_known else b"\x81\x83\0\1\0\0") + query[8:], client)
 
@@ -73,7 +77,8 @@ def chain(monkeypatch):
         stack.enter_context(chain.inside("far_pod", lambda: socket.create_server(("::", 443), **DUAL_STACK)))
         server = stack.enter_context(chain.inside("far_pod", socket.socket, socket.AF_INET, socket.SOCK_DGRAM))
         server.bind(("0.0.0.0", 53))
-        (thread := threading.Thread(target=serve_names, args=[server])).start()
+        chain.lost_lookups = 0
+        (thread := threading.Thread(target=serve_names, args=[server, lambda: chain.lost_lookups])).start()
         stack.callback(thread.join)
         stack.callback(server.sendto, b"", ("127.0.0.1", 53))
         chain.resolv_conf = "search kube-system.svc.cluster.local svc.cluster.local\nnameserver 10.1.3.2\n"
@@ -141,6 +146,11 @@ def test_full_sized_packet_has_to_cross_the_network(chain, family, links, error)
 def test_wrong_resolver_settings_fail_only_the_names(chain, resolv_conf, error):
     chain.resolv_conf = resolv_conf
     assert {check: error in text for check, text in chain.failures().items()} == {"names": True}
+
+
+def test_lookups_that_go_to_a_dead_replica_of_the_dns_server_are_no_fault_of_the_node(chain):
+    chain.lost_lookups = 8
+    assert chain.failures() == {}
 
 
 def test_pod_that_another_kernel_serves_sends_nothing(chain):

@@ -63,6 +63,20 @@ def no_failed_request(cluster):
         cluster.kubectl("delete", "pod", "client")
 
 
+def spread_coredns(cluster):
+    """Let the replicas run on different nodes, which the scheduler only prefers."""
+
+    def is_spread():
+        cluster.kubectl("-n", "kube-system", "rollout", "status", "deployment/coredns", f"--timeout={TIMEOUT_S}s")
+        pods = objects(cluster, "pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns")
+        nodes = {name: pod["spec"]["nodeName"] for name, pod in pods.items() if "deletionTimestamp" not in pod["metadata"]}
+        if len({*nodes.values()}) == 1:
+            cluster.kubectl("-n", "kube-system", "delete", "pod", min(nodes))
+        return len({*nodes.values()}) > 1
+
+    cluster.wait_for("CoreDNS on two nodes", is_spread)
+
+
 def assert_rolled_back_on_one_node(cluster, change, reason):
     webhook.spread(cluster)
     before = {unit: pids(cluster, NODES, unit) for unit in ("kubelet", "flanneld")}
@@ -78,6 +92,7 @@ def assert_rolled_back_on_one_node(cluster, change, reason):
 
 
 def test_disabled_forwarding_is_reported_and_fixed(cluster):
+    spread_coredns(cluster)
     shell(cluster, "worker-2", "sysctl -w net.ipv4.ip_forward=0; echo 'net.ipv4.ip_forward = 0' >/etc/sysctl.d/99-hardening.conf")
     now, at_boot = expect(cluster, ("worker-2", "NodeForwardingOff"), ("worker-2", "NodeHostSetting"))
     assert "net.ipv4.ip_forward is 0" in now["message"] and "99-hardening.conf undoes" in at_boot["message"]
@@ -127,10 +142,10 @@ def test_patch_whose_firewall_drops_forwarded_packets_reaches_one_node(cluster):
 
 def test_status_names_the_node_whose_firewall_drops_forwarded_packets(cluster):
     webhook.spread(cluster)
+    spread_coredns(cluster)
     shell(cluster, "worker-1", firewall.DROP)
     try:
-        # Other nodes lose their lookups, too, if CoreDNS runs behind this firewall.
-        (problem,) = [problem for problem in status(cluster) if problem["cause"] != "PodLookupsFailing"]
+        (problem,) = status(cluster)
         assert (problem["nodes"], problem["cause"]) == (["worker-1"], "PodTrafficFailing")
         assert firewall.TABLE in follow(cluster, problem)
     finally:
@@ -185,3 +200,16 @@ def test_reboot_of_all_workers_fails_no_request(cluster):
         assert "Rebooted worker-1, worker-2" in run(cluster, "reboot", ",".join(WORKERS), "confirm=True")
     assert pods.isdisjoint(busy.pods(cluster.kubectl))
     assert problems(cluster) == set()
+
+
+def test_replica_of_coredns_on_a_broken_node_is_no_fault_of_the_other_nodes(cluster):
+    webhook.spread(cluster)
+    spread_coredns(cluster)
+    pods = objects(cluster, "pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns").values()
+    name = max(pod["spec"]["nodeName"] for pod in pods if "deletionTimestamp" not in pod["metadata"])
+    shell(cluster, name, "sysctl -w net.ipv4.ip_forward=0")
+    try:
+        expect(cluster, (name, "NodeForwardingOff"))
+        assert [problems(cluster) for _ in range(12)] == [{(name, "NodeForwardingOff")}] * 12
+    finally:
+        shell(cluster, name, "sysctl -w net.ipv4.ip_forward=1")

@@ -50,7 +50,7 @@ def expect(cluster, *expected):
     latest = []
 
     def matches():
-        latest[:] = status(cluster)  # another call may differ, because a lookup goes to a random replica of CoreDNS
+        latest[:] = status(cluster)
         return {(node, problem["cause"]) for problem in latest for node in problem["nodes"]} == {*expected}
 
     cluster.wait_for("the status", matches)

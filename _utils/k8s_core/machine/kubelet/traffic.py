@@ -24,7 +24,7 @@ LIMIT_S = 7  # for the running pods, so that an API server that hangs does not m
 HTTPS, DISCARD = 443, 9  # hardly any pod listens on the second
 DNS_NAMESPACE = "kube-system"  # whose policies may keep lookups out
 SMALL = 64  # bytes
-MAX_SENDERS, MAX_LOOKUPS = 4, 128  # at a time
+MAX_SENDERS, MAX_LOOKUPS, SOCKETS = 4, 128, 16  # at a time
 DROPPING = re.compile(r"^table (\w+ \S+)|chain (\S+) \{\s*type filter hook forward [^}]*policy drop", re.M)
 Probe = Callable[[], Trip | None]
 
@@ -120,7 +120,7 @@ def _probes(
         names = [f"{NAME}.{domain}" for domain in resolver.domains] or [NAME]
         if not resolver.servers:
             return trip(NAMES, "they are given no DNS server")
-        error = _patiently(lookup.error, resolver.servers[0], names)
+        error = _patiently(_error_of_all_replicas, resolver.servers[0], names)
         server: Peer = {"node": "", "namespace": DNS_NAMESPACE, "addresses": resolver.servers}
         return trip(NAMES, error and f"{NAME} at the DNS server {resolver.servers[0]} ({error})", server)
 
@@ -132,6 +132,17 @@ def _probes(
         yield functools.partial(to_pod, POD_TRAFFIC, peer, peer["addresses"][0])
         yield functools.partial(in_full, peer, peer["addresses"][0])
         yield from (functools.partial(to_pod, OTHER_FAMILY, peer, address) for address in peer["addresses"][1:])
+
+
+def _error_of_all_replicas(server: str, names: Sequence[str], timeout_s: float) -> str:
+    """
+    Return the error of a lookup, or "" if any replica of the DNS server has the address.
+
+    A replica on a broken node stays ready, and loses its share of all nodes' lookups. Each socket is given a replica at random.
+    """
+    sockets = SOCKETS if timeout_s > TIMEOUT_S else 1  # the first attempt usually succeeds
+    errors = observations.parallel(lambda _: lookup.error(server, names, timeout_s), range(sockets), sockets)
+    return errors[0] if all(errors.values()) else ""
 
 
 def _patiently(probe: Callable[..., str], *arguments: object) -> str:
