@@ -73,6 +73,10 @@ class Action:
     def __init_subclass__(cls) -> None:
         Action.by_name[cls.name] = cls
 
+    @property
+    def judges_workloads(self) -> bool:
+        return self.affects_pods or self.removes
+
     def change(self, node: Node) -> str:
         """
         Return an identifier of the change that a node gets.

@@ -8,7 +8,7 @@ from typing import Literal, cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run
-from k8s_core.master.nodes import aside, gate, jobs
+from k8s_core.master.nodes import aside, gate, jobs, progress
 from k8s_core.master.nodes.action import Action, NodeTask
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import ignores
@@ -19,7 +19,7 @@ from k8s_core.model.nodes.census import Census
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.outlook import Outlook
-from k8s_core.model.nodes.waves import Candidate, WaveOrder
+from k8s_core.model.nodes.waves import Candidate, Forecast, WaveOrder
 
 MAX_CANARIES = 3  # the most nodes of a pool that go alone while none of them has proved anything
 CONTROLLERS = ":controllers"  # stands for their pool, as a controller proves nothing about workers
@@ -94,6 +94,13 @@ class Course:
                     return self.look(run, limits, also)
                 return result
         return outlook.of_census(Census((), (), (), (), time.time()), order, ())
+
+    def blocked(self, run: Run, forecast: Forecast) -> dict[str, str]:
+        """Return why the nodes that are in no wave cannot be drained."""
+        return {
+            name: progress.reason(run, blockers, self.action.without_drain(self.tasks[name]))
+            for name, blockers in progress.blocked(forecast).items()
+        }
 
     def _order(self, run: Run, limits: Limits) -> WaveOrder:
         tasks = sorted(self.queue.values(), key=lambda task: bool(task.node.machine and task.node.machine["problems"]))

@@ -148,7 +148,7 @@ def take_baselines(run: Run, action: Action, members: Sequence[Node]) -> Baselin
     for name, observation in observations.items():
         node, baseline = run.nodes[name], node_gate.baseline(observation)
         # A removal has no gate, but the wait for its workloads counts the pods.
-        baseline["pods"] = baseline["pods"] if action.affects_pods or action.removes else {}
+        baseline["pods"] = baseline["pods"] if action.judges_workloads else {}
         turn = result.turns[name] = Turn.observed(run, node, action.name, action.change(node), observation, baseline)
         gaps = node_gate.unchecked(turn.trial["baseline"], observation) if action.has_test_pod else ()
         result.unchecked.extend((name, text) for text in gaps)

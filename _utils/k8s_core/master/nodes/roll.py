@@ -131,7 +131,7 @@ class Roll:
         ):
             yield from ((task.name, error) for task in tested)
         if self.must_finish and any(task.drains for task in self.tasks):
-            yield from self._blocked(run, course, course.look(run)["forecast"]).items()
+            yield from course.blocked(run, course.look(run)["forecast"]).items()
 
     def _course(self, run: Run) -> Course:
         tasks = {task.name: task for task in self.tasks}
@@ -164,7 +164,7 @@ class Roll:
         if course.queue:
             forecast = course.look(run)["forecast"]
             yield self._announce(forecast)
-            course.set_aside(run, self._blocked(run, course, forecast))
+            course.set_aside(run, course.blocked(run, forecast))
             for names in forecast["waves"]:
                 yield from Wave(course, Members([course.queue.pop(name) for name in names]), forecast).steps(run)
 
@@ -175,7 +175,7 @@ class Roll:
         while True:
             if not (yield from self._verify(run, course, but=[*course.queue])):
                 return
-            if (action.affects_pods or action.removes) and any(task.is_in_service for task in course.queue.values()):
+            if action.judges_workloads and any(task.is_in_service for task in course.queue.values()):
                 yield from conditions.steps(run, LookBack.after_failure(course))
             outlook = course.look(run)
             if doubts := lookback.doubts(run, course, outlook):
@@ -229,15 +229,9 @@ class Roll:
             advice = f"That is {len(names)} in a row, so the cause is hardly their own, and no other node is changed."
             yield refusal(title, "\n".join([*lines, f"{advice} {leave_out(run, names)}".rstrip()]))
 
-    def _blocked(self, run: Run, course: Course, forecast: Forecast) -> dict[str, str]:
-        return {
-            name: progress.reason(run, blockers, self.action.without_drain(course.tasks[name]))
-            for name, blockers in progress.blocked(forecast).items()
-        }
-
     def _end(self, run: Run, course: Course, forecast: Forecast) -> Iterator[Step]:
         """Set aside the nodes that are still blocked, and stop looking back."""
-        blocked = self._blocked(run, course, forecast)
+        blocked = course.blocked(run, forecast)
         course.set_aside(run, blocked, is_in_row=True)
         if names := [name for name in blocked if run.nodes[name].cordon == "formula" and not run.nodes[name].is_held]:
             yield drain.uncordon(names)

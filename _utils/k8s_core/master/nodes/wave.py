@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.nodes import drain, gate, progress, recheck
+from k8s_core.master.nodes import drain, gate, recheck
 from k8s_core.master.nodes.action import Batch, Members, NodeTask, outcome
 from k8s_core.master.nodes.course import CONTROLLERS, Course
 from k8s_core.master.nodes.judgement import Judgement
@@ -70,11 +70,8 @@ class Wave:
         names = {blocker["node"] for blocker in self.forecast["blockers"] if blocker["blocks"]}
         if not (queue := {task.name: replace(task, drains=True) for task in draining if task.name in names}):
             return {}
-        forecast = replace(self.course, queue=queue).look(run)["forecast"]  # the preparation may have taken long
-        return {
-            name: progress.reason(run, blockers, self.course.action.without_drain(queue[name]))
-            for name, blockers in progress.blocked(forecast).items()
-        }
+        course = replace(self.course, queue=queue, tasks=self.course.tasks | queue)
+        return course.blocked(run, course.look(run)["forecast"])  # the preparation may have taken long
 
     def _count(self, run: Run, done: Batch) -> None:
         """Note whether this wave has shown that the change works, so that the next one may be larger."""
