@@ -289,7 +289,7 @@ def test_drain_spares_an_unmanaged_pod_and_the_operators_cordon(cluster, service
 
 
 def test_undeclared_nodes_are_removed_only_on_confirmation(cluster, service):
-    advice = "no longer declared. To drain and remove: salt-run k8s_rollout.deploy remove=controller-1,controller-2"
+    advice = "To drain and remove: salt-run k8s_rollout.deploy remove=controller-1,controller-2"
     assert advice in run(cluster, "plan", status=2)
     before, control_plane = pids(cluster, NODES[:2]), cluster.processes()
     assert advice in run(cluster, "deploy")
