@@ -95,5 +95,6 @@ def test_preview_names_pending_changes_and_an_expired_restore_is_rolled_back(clu
     abandon = next_command(cluster)
     assert (abandon, attempt(cluster, *abandon).returncode) == (["k8s_rollout.abandon", "restore"], 1)
     assert attempt(cluster, *abandon, "confirm=True").returncode == 0
+    cluster.wait_for("leaders and endpoints", cluster.settled)  # the previous data has the leases of the stopped processes
     assert_ended(cluster, stored)
     assert attempt(cluster, "k8s_rollout.deploy").returncode == 0
