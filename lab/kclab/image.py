@@ -86,11 +86,13 @@ exec chroot "$1/merged" /bin/sh -ec '
   DEBIAN_FRONTEND=noninteractive apt-get -qy install --no-install-recommends {packages}
 """
 # Salt asks for the newest certifi, which a package index may not have yet. No node of the lab needs a public CA.
+# Salt's packages bring the oldest GitPython that it accepts. GitPython 3.3 refuses a Git before 2.52.
 INSTALL_SALT = f"""\
 {IN_LAYER}\
   {{python}} -m venv /opt/salt
   /opt/salt/bin/pip install --no-cache-dir --no-compile --no-deps salt=={{salt}}
-  sed -n -e "s/^Requires-Dist: certifi.*/certifi/p" -e "s/^Requires-Dist: //p" \\
+  sed -n -e "s/^Requires-Dist: certifi.*/certifi/p" -e "s/^Requires-Dist: gitpython>=/gitpython==/p" \\
+    -e "s/^Requires-Dist: //p" \\
     /opt/salt/lib/*/site-packages/salt-*.dist-info/METADATA >/tmp/requirements.txt
   /opt/salt/bin/pip install --no-cache-dir --no-compile -r /tmp/requirements.txt
   /opt/salt/bin/python -m compileall -q -j 0 /opt/salt || true
