@@ -83,7 +83,8 @@ def test_a_full_disk_gets_room_and_etcd_comes_back_by_itself(cluster, code_block
         cluster.wait_for("the end of etcd", lambda: restarts() or not cluster.kubectl("create", "-f", "-", input=LARGE))
         status, table = cluster.health(node.name, tries=1)
         assert status == 1
-        assert "no space left on device" in table[node.name]["etcd"]
+        # Its log is quoted only while it is down, and systemd may just have started it again.
+        assert "#a-disk-is-full" in table[node.name]["etcd"]
         assert f"{data}: 0 MiB free" in table[node.name]["disk"].replace(f", {logs}", "")
         assert "100%" in new_master.run(cluster.lab.master, blocks["room: look"])
         new_master.run(cluster.lab.master, blocks["room: make"])
