@@ -30,7 +30,7 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
         running = {unit: processes.of_unit(unit) for unit in units}
         previous, pids = pids, [process.pid for process in running.values()]
         problem = _problem(name, running, release, expected)
-        if problem == NO_RANGE:  # flanneld exits until the controller manager has assigned one
+        if problem and FLANNEL in running and not _has_pod_range(name):  # flanneld exits until then, whatever else is missing
             excused[FLANNEL] = running[FLANNEL].restarts
         if crashing := [unit for unit, process in running.items() if process.restarts - excused[unit] >= MAX_RESTARTS]:
             return with_log(f"{crashing[0]} keeps exiting", crashing[0])
@@ -68,6 +68,13 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
         return f"{FLANNEL} is {running[FLANNEL].state}" if node["pod_ranges"] else NO_RANGE
     is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
     return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
+
+
+def _has_pod_range(name: str) -> bool:
+    try:
+        return bool(node_reports.summarize(get(f"/api/v1/nodes/{name}"))["pod_ranges"])
+    except (FormulaError, OSError, ValueError):  # ``_problem`` reports why
+        return False
 
 
 def get(path: str) -> dict[str, Any]:

@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 
+from k8s_core.errors import FormulaError
 from k8s_core.machine.kubelet import registration
 from k8s_core.model.util import clock
 from k8s_core.system import processes
@@ -13,18 +14,24 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 @pytest.fixture
 def gate(monkeypatch):
-    """Return a function that runs the gate over some moments. Each has the Node's ranges, and flanneld's state and restarts."""
+    """
+    Return a function that runs the gate over some moments.
+
+    Each has the Node's ranges, flanneld's state and restarts, and then the resources whose object does not exist yet.
+    """
 
     def run(*moments, expected="ready"):
         timeline, now = itertools.chain(moments, itertools.repeat(moments[-1])), {}
 
         def of_unit(name):
             if name == "kubelet":
-                now["ranges"], now["state"], now["restarts"] = next(timeline)
+                now["ranges"], now["state"], now["restarts"], *now["missing"] = next(timeline)
                 return processes.Process("active", 1)
             return processes.Process(now["state"], 2, restarts=now["restarts"])
 
         def get(path):
+            if path.split("/")[-2] in now["missing"]:
+                raise FormulaError("404 not found")
             spec = {"podCIDRs": now["ranges"], "renewTime": clock.timestamp(4e9)}
             return {"metadata": {}, "spec": spec, "status": READY}
 
@@ -39,6 +46,15 @@ def gate(monkeypatch):
 
 def test_flanneld_may_exit_until_its_node_has_a_range(gate):
     assert gate(([], "activating", 5), (["10.200.0.0/24"], "active", 6)) == ""
+
+
+@pytest.mark.parametrize("missing", [["leases"], ["nodes", "leases"]], ids=["no lease", "no Node"])
+def test_flanneld_may_exit_while_its_kubelet_still_registers(gate, missing):
+    assert gate(([], "activating", 3, *missing), (["10.200.0.0/24"], "active", 4)) == ""
+
+
+def test_node_that_never_registers_does_not_blame_flanneld(gate):
+    assert gate(([], "activating", 9, "nodes")).endswith("cannot read its Node and lease: 404 not found (kubelet)")
 
 
 def test_flanneld_that_exits_with_a_range_fails_the_gate(gate):
