@@ -272,6 +272,7 @@ def test_printed_steps_replace_flannel_and_bring_it_back(cluster):
 
 
 def test_printed_steps_add_ipv6(cluster):
+    """The restarted controller manager assigns the first range again, so one worker usually keeps its IPv4 range."""
     cluster.pillar(merge(HOST_GW, dual_stack(cluster)))
     assert len([*follow(cluster)]) == 3
     assert_connected(cluster)

@@ -124,17 +124,27 @@ def delete_stale(api: Instance, name: str, ranges: Collection[str]) -> list[str]
     Delete the pods that keep a Node's former address ranges in use, and return their names.
 
     These are the pods with such an address, and the DaemonSet pods of the former Node, one of which has set the ranges up.
+    A pod of the former Node is also deleted if it lacks an IP family that the Node has now.
     """
     deleted = []
     with Client(api, TRIES) as client:
-        registered = client.call(f"{NODES}/{name}")["metadata"]["creationTimestamp"]
+        node = client.call(f"{NODES}/{name}")
         for pod in filter(_is_active, pods_on(client, name)):
-            metadata, address = pod["metadata"], pod.get("status", {}).get("podIP")
-            is_agent = drain.controller_of(pod) == "DaemonSet" and metadata["creationTimestamp"] < registered
-            if is_agent or (address and not pod["spec"].get("hostNetwork") and net.is_within(address, ranges)):
+            if is_stale(pod, node, ranges):
+                metadata = pod["metadata"]
                 client.find(f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}", method="DELETE")
                 deleted.append(drain.name_of(pod))
     return deleted
+
+
+def is_stale(pod: Mapping[str, Any], node: Mapping[str, Any], ranges: Collection[str]) -> bool:
+    """Tell whether ``delete_stale`` deletes a pod of this Node."""
+    addresses = [] if pod["spec"].get("hostNetwork") else [entry["ip"] for entry in pod.get("status", {}).get("podIPs", [])]
+    if any(net.is_within(address, ranges) for address in addresses):
+        return True
+    lacks_family = 0 < len(addresses) < len(node["spec"].get("podCIDRs", []))
+    is_older = pod["metadata"]["creationTimestamp"] < node["metadata"]["creationTimestamp"]
+    return is_older and (lacks_family or drain.controller_of(pod) == "DaemonSet")
 
 
 def key_users(api: Instance, signed: Mapping[str, str | None]) -> dict[str, Any]:

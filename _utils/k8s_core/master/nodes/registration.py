@@ -78,6 +78,8 @@ class Admit(Step):
         if any(node.is_ready for node in run.nodes):
             # The labels are set before the test, because DaemonSets may select nodes by label.
             mark(run, declared(members), {node.name: UNTESTED for node in members if node.is_uninitialized})
+            for node in (node for node in members if _may_have_gained_family(run, node)):
+                _delete_stale_pods(run, node, ())
             obstacles = self._wait(run, members)
         else:
             obstacles = {
@@ -217,6 +219,11 @@ def _stale(node: Node, used: Sequence[str]) -> list[str]:
     return [text for text in used if (":" in text) in families and not net.is_within(text, assigned)]
 
 
+def _may_have_gained_family(run: Run, node: Node) -> bool:
+    """Tell whether a new Node may have pods with only one address. If it got its former range again, ``_stale`` finds nothing."""
+    return bool(run.config["flannel"]["managed"] and node.is_uninitialized and node.api and len(node.api["pod_ranges"]) > 1)
+
+
 def _owner(run: Run, ranges: Sequence[str]) -> str:
     """Return the name of the Node to which one of these pod ranges is assigned; "" if there is none."""
     return next(
@@ -226,6 +233,10 @@ def _owner(run: Run, ranges: Sequence[str]) -> str:
 
 def _clear_network(run: Run, node: Node, ranges: Sequence[str]) -> None:
     run.say(f"{node.name} has another pod range now. Deleting its bridge for {', '.join(ranges)}, and the pods that use it.")
+    _delete_stale_pods(run, node, ranges)
+    jobs.call(run, [node], jobs.QUESTION_S, "clear_network", [*ranges])
+
+
+def _delete_stale_pods(run: Run, node: Node, ranges: Sequence[str]) -> None:
     if deleted := jobs.ask(run, "delete_stale_pods", node.name, [*ranges])["deleted"]:
         run.warnings.append(f"{node.name}: deleted {some(deleted)}, which used the pod network of its former Node.")
-    jobs.call(run, [node], jobs.QUESTION_S, "clear_network", [*ranges])
