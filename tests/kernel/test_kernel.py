@@ -58,7 +58,16 @@ def assert_back_without_salt(controller, secret):
 
 
 def assert_healthy(machine):
-    status = json.loads(machine.run("salt-call --local --out=json k8s_health.status").stdout)["local"]
+    results = []
+
+    def is_healthy():
+        results.append(machine.run("salt-call --local --out=json k8s_health.status", check=False))
+        print(results[-1].stdout)
+        return results[-1].returncode == 0
+
+    # While a new leader fills its caches, the one emulated core may answer a request too late.
+    wait_until(is_healthy, "a healthy controller")
+    status = json.loads(results[-1].stdout)["local"]
     assert set(HOMES) <= set(status)
     assert {name: row for name, row in status.items() if not row.startswith("ok")} == {}
 
