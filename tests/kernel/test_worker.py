@@ -188,7 +188,10 @@ def test_network_returns_after_a_power_cut_without_salt(lab, machine):
     finally:
         lab.master.exec(["systemctl", "start", "salt-master"])
     machine.run("systemctl restart salt-minion")
-    master.wait_for_minions(lab.master, [*lab.nodes, machine], 900)
+    master.wait_for_minions(lab.master, lab.nodes, 900)
+    # The lab's own wait sends pings faster than the emulated minion answers them, so that none is ever in time.
+    ping = ["manage.up", f"tgt={NAME}", "timeout=120", "gather_job_timeout=1"]
+    wait_until(lambda: NAME in lab.salt_run(*ping, check=False, timeout=COMMAND_S).stdout, "the minion")
 
 
 def test_nothing_is_left_to_do(lab, machine):
