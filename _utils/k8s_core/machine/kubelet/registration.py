@@ -10,6 +10,7 @@ from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import FLANNEL
 from k8s_core.model.nodes import node_reports
+from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util import clock, net
 from k8s_core.system import processes
 from k8s_core.system.waiting import Deadline
@@ -29,8 +30,8 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
     for _ in deadline.later(2 * WINDOW_S).attempts(0.5):  # a node that is ready at the deadline may complete its window
         running = {unit: processes.of_unit(unit) for unit in units}
         previous, pids = pids, [process.pid for process in running.values()]
-        problem = _problem(name, running, release, expected)
-        if problem and FLANNEL in running and not _has_pod_range(name):  # flanneld exits until then, whatever else is missing
+        problem, has_pod_range = _observe(name, running, release, expected)
+        if problem and FLANNEL in running and not has_pod_range:  # flanneld exits until then, whatever else is missing
             excused[FLANNEL] = running[FLANNEL].restarts
         if crashing := [unit for unit, process in running.items() if process.restarts - excused[unit] >= MAX_RESTARTS]:
             return with_log(f"{crashing[0]} keeps exiting", crashing[0])
@@ -49,15 +50,23 @@ def with_log(text: str, unit: str) -> str:
     return f"{text.rstrip('.')}. Its log: {layout.redact(line)}" if line else text
 
 
-def _problem(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> str:
-    for unit, process in running.items():
-        if process.state != "active" and unit != FLANNEL:  # that one waits for the Node, whose faults come first
-            return f"{unit} is {process.state}"
+def _observe(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> tuple[str, bool]:
+    """Return the node's first problem, and whether its Node has a pod range."""
+    # flanneld waits for the Node, whose faults come first.
+    stopped = [f"{unit} is {process.state}" for unit, process in running.items() if process.state != "active" and unit != FLANNEL]
+    has_pod_range = False
     try:
         node = node_reports.summarize(get(f"/api/v1/nodes/{name}"))
+        has_pod_range = bool(node["pod_ranges"])
         lease = get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
     except (FormulaError, OSError, ValueError) as exc:
-        return f"cannot read its Node and lease: {exc}"
+        return stopped[0] if stopped else f"cannot read its Node and lease: {exc}", has_pod_range
+    return stopped[0] if stopped else _problem(node, lease, running, release, expected), has_pod_range
+
+
+def _problem(
+    node: NodeObject, lease: Mapping[str, Any], running: Mapping[str, processes.Process], release: str, expected: Expectation
+) -> str:
     # The Node stays Ready for a while without any kubelet. The lease has the time of this machine's clock.
     started = time.time() - running[node_schema.KUBELET].age_s
     if clock.epoch(lease["spec"].get("renewTime") or clock.timestamp(0)) < started:
@@ -68,13 +77,6 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
         return f"{FLANNEL} is {running[FLANNEL].state}" if node["pod_ranges"] else NO_RANGE
     is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
     return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
-
-
-def _has_pod_range(name: str) -> bool:
-    try:
-        return bool(node_reports.summarize(get(f"/api/v1/nodes/{name}"))["pod_ranges"])
-    except (FormulaError, OSError, ValueError):  # ``_problem`` reports why
-        return False
 
 
 def get(path: str) -> dict[str, Any]:
