@@ -58,16 +58,13 @@ def assert_back_without_salt(controller, secret):
 
 
 def assert_healthy(machine):
-    results = []
-
-    def is_healthy():
-        results.append(machine.run("salt-call --local --out=json k8s_health.status", check=False))
-        print(results[-1].stdout)
-        return results[-1].returncode == 0
+    def healthy_status():
+        result = machine.run("salt-call --local --out=json k8s_health.status", check=False)
+        print(result.stdout)
+        return result.returncode == 0 and result.stdout
 
     # While a new leader fills its caches, the one emulated core may answer a request too late.
-    wait_until(is_healthy, "a healthy controller")
-    status = json.loads(results[-1].stdout)["local"]
+    status = json.loads(wait_until(healthy_status, "a healthy controller"))["local"]
     assert set(HOMES) <= set(status)
     assert {name: row for name, row in status.items() if not row.startswith("ok")} == {}
 

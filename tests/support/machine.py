@@ -260,11 +260,13 @@ def session(machine: Machine, files: Path | None = None) -> Iterator[Machine]:
             machine.remove()
 
 
-def wait_until(condition: Callable[[], object], description: str) -> None:
+def wait_until(condition: Callable[[], object], description: str) -> object:
+    """Return the first true result of ``condition``."""
     deadline = time.monotonic() + WAIT_S
-    while not condition():
+    while not (result := condition()):
         assert time.monotonic() < deadline, f"Timed out waiting for {description}."
         time.sleep(5)
+    return result
 
 
 def _build_layer(base: Path, layer: Path) -> None:
