@@ -325,9 +325,10 @@ def start_times(names: list[str]) -> dict[str, float]:
     return nodes.start_times(_api(), names)
 
 
-def delete_stale_pods(name: str, ranges: list[str]) -> dict[str, list[str]]:
-    """Internal. On a controller: delete the pods that keep the former pod ``ranges`` of a Node in use."""
-    return {"deleted": workloads.delete_stale(_api(), name, ranges)}
+def delete_stale_pods(name: str | list[str], ranges: list[str]) -> dict[str, Any]:
+    """Internal. On a controller: delete the pods that keep the former pod ``ranges`` of one Node, or of several, in use."""
+    by_node = workloads.delete_stale(_api(), name if isinstance(name, list) else [name], ranges)
+    return {"deleted": [pod for pods in by_node.values() for pod in pods], "by_node": by_node}
 
 
 def evict(

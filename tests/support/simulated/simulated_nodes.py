@@ -80,6 +80,9 @@ class Kubelet:
     marks: dict | None = None  # None: it has no Node
     annotations: dict = field(default_factory=dict)
     pod_range: int = 0  # of its Node
+    keeps_range: bool = False  # a new Node gets the range of the former one
+    is_dual_stack: bool = False  # its Node
+    has_single_stack_pod: bool = False  # from before its Node had two ranges
     bridge: int = 0  # the range that its machine has set up
     cordon: str = ""
     has_pods: bool = True
@@ -183,7 +186,9 @@ class Nodes:
         if own.marks is None and self.reports(name):
             own.marks, own.cordon = {"labels": {}, "taints": [node_schema.STARTUP_TAINT] if own.live else []}, ""
             own.has_pods = True  # the cordon of a removal has gone with the former Node, so no uncordon brings them back
-            own.pod_range += bool(own.live)
+            own.pod_range += bool(own.live) and not (own.keeps_range and own.pod_range)
+            was_dual_stack, own.is_dual_stack = own.is_dual_stack, "," in self.cluster.config["cluster"]["pod_cidr"]
+            own.has_single_stack_pod |= bool(own.bridge) and own.is_dual_stack and not was_dual_stack
             own.bridge = own.bridge or own.pod_range
         return "kubelet keeps exiting" if own.is_crashing else "" if self.reports(name) else "cannot read its Node"
 
@@ -428,10 +433,11 @@ class Nodes:
 
     def _object(self, name):
         own, is_up = self.kubelet(name), self.reports(name)
+        ranges = [f"10.200.{own.pod_range}.0/24", *[f"fd10:200:0:{own.pod_range}::/64"] * own.is_dual_stack]
         return {
             **{**BLANK, "ready": is_up, "reports": is_up, "message": "" if is_up else "Kubelet stopped posting node status."},
             **{"release": own.release, "boot_id": str(self.cluster.machines[name].boots), "addresses": [self.address(name)]},
-            **{"cordon": own.cordon, "pod_ranges": [f"10.200.{own.pod_range}.0/24"], "volumes": int(bool(own.unmount_s))},
+            **{"cordon": own.cordon, "pod_ranges": ranges, "volumes": int(bool(own.unmount_s))},
             **own.marks,
             **own.annotations,
         }
@@ -572,8 +578,11 @@ class Nodes:
             own.cordon, own.has_pods = "", True
         return {"uncordoned": ours}
 
-    def delete_stale_pods(self, _, name, ranges):
-        return {"deleted": []}
+    def delete_stale_pods(self, _, names, ranges):
+        by_node = {name: [f"shop/web-{name}"] for name in names if self.kubelet(name).has_single_stack_pod}
+        for name in by_node:
+            self.kubelet(name).has_single_stack_pod = False
+        return {"by_node": by_node}
 
     def delete(self, _, name):
         self.kubelet(name).marks = None

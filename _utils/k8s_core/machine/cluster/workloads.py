@@ -119,21 +119,22 @@ def _lacks_sandbox(pod: Object, event: Object) -> bool:
     return condition.get("status") == "False" and time.time() - clock.epoch(condition["lastTransitionTime"]) > SANDBOX_S
 
 
-def delete_stale(api: Instance, name: str, ranges: Collection[str]) -> list[str]:
+def delete_stale(api: Instance, names: Collection[str], ranges: Collection[str]) -> dict[str, list[str]]:
     """
-    Delete the pods that keep a Node's former address ranges in use, and return their names.
+    Delete the pods that keep a Node's former address ranges in use, and return their names by node.
 
     These are the pods with such an address, and the DaemonSet pods of the former Node, one of which has set the ranges up.
     A pod of the former Node is also deleted if it lacks an IP family that the Node has now.
     """
-    deleted = []
+    deleted = dict[str, list[str]]()
     with Client(api, TRIES) as client:
-        node = client.call(f"{NODES}/{name}")
-        for pod in filter(_is_active, pods_on(client, name)):
-            if is_stale(pod, node, ranges):
-                metadata = pod["metadata"]
-                client.find(f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}", method="DELETE")
-                deleted.append(drain.name_of(pod))
+        for name in names:
+            node = client.find(f"{NODES}/{name}")
+            for pod in pods_on(client, name):
+                if node and _is_active(pod) and is_stale(pod, node, ranges):
+                    metadata = pod["metadata"]
+                    client.find(f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}", method="DELETE")
+                    deleted.setdefault(name, []).append(drain.name_of(pod))
     return deleted
 
 

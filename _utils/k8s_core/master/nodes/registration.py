@@ -78,8 +78,8 @@ class Admit(Step):
         if any(node.is_ready for node in run.nodes):
             # The labels are set before the test, because DaemonSets may select nodes by label.
             mark(run, declared(members), {node.name: UNTESTED for node in members if node.is_uninitialized})
-            for node in (node for node in members if _may_have_gained_family(run, node)):
-                _delete_stale_pods(run, node, ())
+            if dual_stack := [node.name for node in members if _may_have_gained_family(run, node)]:
+                _delete_stale_pods(run, dual_stack, ())
             obstacles = self._wait(run, members)
         else:
             obstacles = {
@@ -233,10 +233,10 @@ def _owner(run: Run, ranges: Sequence[str]) -> str:
 
 def _clear_network(run: Run, node: Node, ranges: Sequence[str]) -> None:
     run.say(f"{node.name} has another pod range now. Deleting its bridge for {', '.join(ranges)}, and the pods that use it.")
-    _delete_stale_pods(run, node, ranges)
+    _delete_stale_pods(run, [node.name], ranges)
     jobs.call(run, [node], jobs.QUESTION_S, "clear_network", [*ranges])
 
 
-def _delete_stale_pods(run: Run, node: Node, ranges: Sequence[str]) -> None:
-    if deleted := jobs.ask(run, "delete_stale_pods", node.name, [*ranges])["deleted"]:
-        run.warnings.append(f"{node.name}: deleted {some(deleted)}, which used the pod network of its former Node.")
+def _delete_stale_pods(run: Run, names: Sequence[str], ranges: Sequence[str]) -> None:
+    for name, deleted in jobs.ask(run, "delete_stale_pods", [*names], [*ranges])["by_node"].items():
+        run.warnings.append(f"{name}: deleted {some(deleted)}, which used the pod network of its former Node.")

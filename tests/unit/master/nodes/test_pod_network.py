@@ -58,12 +58,29 @@ def test_backend_that_has_never_worked_changes_without_an_override(cluster):
     assert cluster.run("deploy").errors == []
 
 
-def test_ipv6_is_refused_for_nodes_without_such_a_range_even_with_the_override(cluster):
-    turn_on(cluster)
+def add_ipv6(cluster):
     ranges = {"pod_cidr": "10.200.0.0/16,fd10:200::/48", "service_cidr": "10.32.0.0/16,fd10:32::/112"}
     addresses = {name: {"address": [address(name), f"fd10:8::{name[1:]}"]} for name in WORKERS}
     cluster.declare(cluster=ranges, workers=addresses, rollout={"ignore": ["pod-network"]})
+
+
+def test_ipv6_is_refused_for_nodes_without_such_a_range_even_with_the_override(cluster):
+    turn_on(cluster)
+    add_ipv6(cluster)
     assert "1. kubectl delete node w1 w2 w3 w4" in refusal(cluster)
+
+
+@pytest.mark.parametrize("keeps_range", [True, False])
+def test_no_single_stack_pod_stays_on_a_node_that_has_registered_again_for_ipv6(cluster, keeps_range):
+    turn_on(cluster)
+    add_ipv6(cluster)
+    for name in WORKERS:
+        cluster.machines[name].kubelet.keeps_range = keeps_range
+        cluster.machines[name].kubelet.facts["addresses"] = [address(name), f"fd10:8::{name[1:]}"]
+        cluster.kubelets.delete(None, name)
+    trace = cluster.run("deploy")
+    assert trace.errors == [] and not any(of_kubelets(cluster, "has_single_stack_pod").values())
+    assert all(f"{name}: deleted shop/web-{name}" in trace.text for name in WORKERS)
 
 
 def test_list_of_another_network_refuses_flannel_even_with_the_override(cluster):
