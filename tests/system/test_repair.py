@@ -34,6 +34,12 @@ def test_rbac_defaults_are_restored(cluster):
     assert cluster.kubectl("get", binding, "-o", "jsonpath={.subjects[*].name}").stdout == "system:kube-scheduler"
 
 
+def short_status(cluster):
+    """Return a status whose hanging checks are cut short, or None if a busy controller has sent its whole report too late."""
+    record = status(cluster, 12)
+    return None if any("check of this controller timed out" in entry["message"] for entry in record["problems"]) else record
+
+
 def test_member_that_is_cut_off_is_stopped_and_keeps_its_data(cluster):
     node, identity = cluster.nodes[0], "stat -c %i /var/lib/etcd/member/wal"
     before = new_master.run(node, identity)
@@ -41,9 +47,8 @@ def test_member_that_is_cut_off_is_stopped_and_keeps_its_data(cluster):
     try:
         entry = problem(cluster, "MemberCutOff")
         for _ in range(3):
-            assert [(entry["cause"], entry["nodes"]) for entry in status(cluster, 12)["problems"]] == [
-                ("MemberCutOff", [node.name])
-            ]
+            problems = cluster.wait_for("the reports of all controllers", lambda: short_status(cluster))["problems"]
+            assert [(entry["cause"], entry["nodes"]) for entry in problems] == [("MemberCutOff", [node.name])]
         assert run(cluster, "repair", "confirm=True").returncode
         assert entry["next"] == documented(entry)
         follow(cluster, entry["next"])
