@@ -129,9 +129,10 @@ def delete_stale(api: Instance, names: Collection[str], ranges: Collection[str])
     deleted = dict[str, list[str]]()
     with Client(api, TRIES) as client:
         for name in names:
-            node = client.find(f"{NODES}/{name}")
-            for pod in pods_on(client, name):
-                if node and _is_active(pod) and is_stale(pod, node, ranges):
+            if not (node := client.find(f"{NODES}/{name}")):
+                continue  # a Node that was deleted meanwhile must not hold up the others
+            for pod in filter(_is_active, pods_on(client, name)):
+                if is_stale(pod, node, ranges):
                     metadata = pod["metadata"]
                     client.find(f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}", method="DELETE")
                     deleted.setdefault(name, []).append(drain.name_of(pod))

@@ -1,5 +1,8 @@
 """A Node that has registered again loses the pods that its former pod network has left behind, and no others."""
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+
 import pytest
 
 from k8s_core.machine.cluster import workloads
@@ -34,3 +37,20 @@ def test_other_pods_stay():
     assert not is_stale(["10.200.0.5"], BOTH, created=AFTER)
     assert not is_stale(["10.8.0.201"], BOTH, hostNetwork=True)
     assert not is_stale([], BOTH)
+
+
+def test_one_call_deletes_on_several_nodes_and_passes_over_a_node_that_is_gone(monkeypatch):
+    node = {"metadata": {"creationTimestamp": REGISTERED}, "spec": {"podCIDRs": BOTH}}
+    nodes, deletions = {"/api/v1/nodes/w1": node, "/api/v1/nodes/w3": node}, []
+
+    def pods(_, selector):
+        for name, created in (("old", BEFORE), ("new", AFTER)):
+            metadata = {"namespace": "shop", "name": f"{name}-{selector.partition('=')[2]}", "creationTimestamp": created}
+            yield {"metadata": metadata, "spec": {}, "status": {"phase": "Running", "podIPs": [{"ip": "10.200.0.5"}]}}
+
+    def find(path, method="GET"):
+        return deletions.append(path) if method == "DELETE" else nodes.get(path)
+
+    monkeypatch.setattr(workloads, "Client", lambda *_: nullcontext(SimpleNamespace(find=find, items=pods)))
+    assert workloads.delete_stale(None, ["w1", "w2", "w3"], []) == {"w1": ["shop/old-w1"], "w3": ["shop/old-w3"]}
+    assert deletions == ["/api/v1/namespaces/shop/pods/old-w1", "/api/v1/namespaces/shop/pods/old-w3"]
