@@ -46,14 +46,15 @@ from k8s_core.system.waiting import Deadline
 NO_RENEWAL = "No renewal is scheduled, so certificates expire unless you renew them."
 TOOL, CLONE = "tools/configure-master", "/srv/formulas/kubernetes_controller"
 NO_FUNCTION = "is not available"  # Salt says only in these words that a minion lacks a function
-RETURN_S = 2.5  # the time allowed for a job to reach a minion, and for its response to return
+RETURN_S = 2.5  # the least time allowed for a job to reach a minion, and for its response to return
+RETURN_SHARE = 0.2  # of the timeout, so that a longer one also helps a busy controller whose check uses all of its time
 
 
 def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
     """Diagnose all controllers in one job, and return their reports and the problems."""
     minions, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
     pillar.forget(run.transport.opts, minions)
-    checks_s = timeout_s and max(timeout_s - RETURN_S, 1)
+    checks_s = timeout_s and max(timeout_s - max(RETURN_S, RETURN_SHARE * timeout_s), 1)
     responses = run.transport.call(minions, "k8s_controller.diagnose", checks_s, give_up=give_up)
     reports = {minion: cast(Diagnosis, report) for minion, report in responses.items() if isinstance(report, dict)}
     findings = [(minion, finding) for minion in minions for finding in _findings(run, minion, responses)]

@@ -117,6 +117,14 @@ def test_modules_of_another_version_are_no_invalid_pillar(error, fields, cause, 
     assert (problem["cause"], problem["next"]) == (cause, f"salt-run k8s_rollout.{command}")
 
 
+@pytest.mark.parametrize(("timeout_s", "checks_s"), [(2, 1), (12, 9.5), (60, 48), (None, None)])
+def test_longer_timeout_leaves_a_controller_more_time_to_return_its_report(timeout_s, checks_s):
+    run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
+    run.transport.call.return_value = {"c1": {"findings": []}}
+    diagnose(run, timeout_s)
+    assert run.transport.call.call_args.args == (["c1"], "k8s_controller.diagnose", checks_s)
+
+
 def test_equal_findings_are_merged():
     (problem,) = problems(c1=[Cause.WEBHOOK, Cause.WEBHOOK], c2=[Finding(Cause.WEBHOOK, "other evidence")])
     assert problem["nodes"] == ["c1", "c2"]
