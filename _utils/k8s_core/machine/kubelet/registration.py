@@ -51,17 +51,18 @@ def with_log(text: str, unit: str) -> str:
 
 
 def _observe(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> tuple[str, bool]:
-    """Return the node's first problem, and whether its Node has a pod range."""
-    # flanneld waits for the Node, whose faults come first.
-    stopped = [f"{unit} is {process.state}" for unit, process in running.items() if process.state != "active" and unit != FLANNEL]
+    """Return the node's first problem, and whether its Node is known to have a pod range."""
+    for unit, process in running.items():
+        if process.state != "active" and unit != FLANNEL:  # flanneld waits for the Node, whose faults come first
+            return f"{unit} is {process.state}", False
     has_pod_range = False
     try:
         node = node_reports.summarize(get(f"/api/v1/nodes/{name}"))
         has_pod_range = bool(node["pod_ranges"])
         lease = get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
     except (FormulaError, OSError, ValueError) as exc:
-        return stopped[0] if stopped else f"cannot read its Node and lease: {exc}", has_pod_range
-    return stopped[0] if stopped else _problem(node, lease, running, release, expected), has_pod_range
+        return f"cannot read its Node and lease: {exc}", has_pod_range
+    return _problem(node, lease, running, release, expected), has_pod_range
 
 
 def _problem(

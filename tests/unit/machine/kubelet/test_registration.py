@@ -20,13 +20,13 @@ def gate(monkeypatch):
     Each has the Node's ranges, flanneld's state and restarts, and then the resources whose object does not exist yet.
     """
 
-    def run(*moments, expected="ready"):
+    def run(*moments, expected="ready", kubelet="active"):
         timeline, now = itertools.chain(moments, itertools.repeat(moments[-1])), {}
 
         def of_unit(name):
             if name == "kubelet":
                 now["ranges"], now["state"], now["restarts"], *now["missing"] = next(timeline)
-                return processes.Process("active", 1)
+                return processes.Process(kubelet, 1)
             return processes.Process(now["state"], 2, restarts=now["restarts"])
 
         def get(path):
@@ -71,3 +71,7 @@ def test_node_that_gets_no_range_names_the_key(gate):
 
 def test_flanneld_that_hangs_is_quoted_instead_of_the_kubelet(gate):
     assert gate((["10.200.0.0/24"], "activating", 0)).endswith("flanneld is activating (flanneld)")
+
+
+def test_stopped_kubelet_is_named_instead_of_flanneld(gate):
+    assert gate((["10.200.0.0/24"], "activating", 9), kubelet="failed").endswith("kubelet is failed (kubelet)")
