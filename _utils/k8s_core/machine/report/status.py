@@ -25,7 +25,7 @@ from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, Finding
-from k8s_core.model.controllers.status import Diagnosis, EtcdStatus
+from k8s_core.model.controllers.status import NOT_ADOPTED, Diagnosis, EtcdStatus
 from k8s_core.model.etcd import space
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util.job import Job
@@ -91,7 +91,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)
     ]
     report["components"] = {name: _state(name, results[name], report.get("etcd")) for name in components}
-    report["components"] |= dict.fromkeys(previous, "not adopted")
+    report["components"] |= dict.fromkeys(previous, NOT_ADOPTED)
     report["drift"] = {name: reason for name, reason in report["drift"].items() if name not in previous}
     report["findings"] = [check.finding for name, check in results.items() if check.finding and name not in previous] + findings
     return report

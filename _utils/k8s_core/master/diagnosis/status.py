@@ -4,6 +4,7 @@ import concurrent.futures
 import itertools
 import math
 import os
+import re
 import shlex
 import time
 from collections.abc import Collection, Iterator, Mapping
@@ -29,7 +30,7 @@ from k8s_core.model.backups.backup import Copy
 from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes, tasks
 from k8s_core.model.controllers.causes import Cause, Finding, Problem
-from k8s_core.model.controllers.status import Diagnosis
+from k8s_core.model.controllers.status import NOT_ADOPTED, Diagnosis
 from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes import node_reports as node_model
@@ -157,7 +158,7 @@ class ShowStatus(Step):
         notes = {controller: report["restore"] for controller, report in reports.items() if "restore" in report}
         record, unfinished = store.last_rollout(run.declaration.record_dir(run.request.cluster)), list[Operation]()
         try:
-            unfinished = operations.unfinished(run, notes)
+            unfinished = [_with_progress(entry, reports) for entry in operations.unfinished(run, notes)]
         except OSError as exc:
             findings.append(causes.unknown("unfinished operations", files.explain(exc)))
         is_running = "error" not in record and summary.is_running(record)
@@ -194,6 +195,7 @@ class ShowStatus(Step):
             overview["notes"].append(
                 f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."
             )
+        overview["notes"] = [note for note in overview["notes"] if not _advises_refused_command(note, unfinished)]
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
 
@@ -228,6 +230,13 @@ def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str,
     return states | {name: state for name, state in own.items() if state["schedule"] or state["succeeded"]}
 
 
+def _with_progress(entry: Operation, reports: Mapping[str, Diagnosis]) -> Operation:
+    """Return an interrupted adoption as ``partial`` if it has not reached all components, which the master does not record."""
+    is_partial = any(NOT_ADOPTED in report.get("components", {}).values() for report in reports.values())
+    is_interrupted_adoption = entry.kind is OperationKind.ADOPTION and not entry.paused
+    return replace(entry, data=entry.data | {"partial": True}) if is_interrupted_adoption and is_partial else entry
+
+
 def with_operations(problems: list[Problem], unfinished: list[Operation], held: list[str], now: float) -> list[Problem]:
     """
     Return the problems and the interrupted operations, in the order in which their next commands can run.
@@ -238,16 +247,21 @@ def with_operations(problems: list[Problem], unfinished: list[Operation], held: 
     first, last = list[Problem](), list[Problem]()
     for entry in (entry for entry in unfinished if not entry.paused):
         problem = Finding(Cause.UNFINISHED, operations.describe(entry)).problem("master") | {"next": entry.next(now)}
-        (first if operation.blocks_rollouts(entry.kind) else last).append(problem)
-    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry.kind)]
+        (first if operation.blocks_rollouts(entry) else last).append(problem)
+    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry) and not entry.paused]
     unreachable = [problem for problem in problems if problem["cause"] in (Cause.NO_RESPONSE, Cause.INVALID_PILLAR)]
     others = []
     for problem in (problem for problem in problems if problem not in unreachable):
-        if not any(operation.refuses(entry.kind, problem["next"]) for entry in blocking):
+        if not any(operation.refuses(entry, problem["next"]) for entry in blocking):
             others.append(problem)
         elif not {*problem["nodes"]} <= {*held}:
             others.append(problem | {"next": first[0]["next"]})
     return [*unreachable, *first, *others, *last]
+
+
+def _advises_refused_command(note: str, unfinished: list[Operation]) -> bool:
+    """Tell whether a note quotes a command that cannot run until an operation is finished. A note can wait until then."""
+    return any(operation.refuses(entry, command) for entry in unfinished for command in re.findall("`([^`]+)`", note))
 
 
 def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterator[str]:

@@ -22,7 +22,7 @@ from k8s_core.model.backups import restore
 from k8s_core.model.config.schema import listed
 from k8s_core.model.runs import operation as table
 from k8s_core.model.runs.operation import Data, Operation, OperationKind, Relation
-from k8s_core.model.runs.request import Request, Workflow, command
+from k8s_core.model.runs.request import Request, command
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import clock
 from k8s_core.system import files
@@ -81,7 +81,7 @@ def blocked(operation: Operation, operations: Sequence[Operation], request: Requ
     Abandoning it must not start or roll out components that a more urgent operation has stopped.
     """
     first = operations[0]
-    is_blocked = operation.kind in (OperationKind.REBOOT, OperationKind.ROTATION) and table.blocks_rollouts(first.kind)
+    is_blocked = operation.kind in (OperationKind.REBOOT, OperationKind.ROTATION) and table.blocks_rollouts(first)
     is_blocked = is_blocked or (operation.kind is OperationKind.ADOPTION and first.kind is not OperationKind.ADOPTION)
     return f"Another operation has to end first. {advice(first, request)}" if is_blocked else ""
 
@@ -217,9 +217,9 @@ def _relation(operation: Operation, request: Request) -> Relation:
     The table in ``model.runs.operation`` considers only the workflow. Some workflows can begin several operations, and resume
     only the one that their arguments name.
     """
-    relation = table.relation(operation.kind, request.workflow)
-    if operation.data.get("partial") and request.workflow in {*table.WHILE_REVERSIBLE} - {Workflow.BACKUP}:
+    if table.blocks(operation, request.workflow):
         return Relation.REFUSED
+    relation = table.relation(operation.kind, request.workflow)
     if relation is not Relation.RESUMES:
         return relation
     if operation.kind is OperationKind.RESTORE and (operation.subject != request.token or not operation.data.get("resumable")):

@@ -80,7 +80,7 @@ def _preflight(run: Run, controllers: list[str], is_rotation: bool) -> Iterator[
 
 def _refusal(run: Run, changes: list[str]) -> str:
     message = f"The pillar has a change that is not rolled out: {'; '.join(changes)}. Keys cannot be replaced in the same run."
-    if any(operation.blocks_rollouts(unfinished.kind) for unfinished in operations.unfinished(run)):
+    if any(map(operation.blocks_rollouts, operations.unfinished(run))):
         return f"{message} Revert it until the keys are replaced."
     return f"{message} Revert it, or roll it out first.\n  Next: {command(run.request, 'deploy')}"
 

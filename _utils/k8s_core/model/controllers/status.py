@@ -16,6 +16,7 @@ from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.keys.pairs import InUse
 
 PROGRESS = "kubernetes_controller/progress"  # the tag of events
+NOT_ADOPTED = "not adopted"  # the state of a component that the former installer still runs
 
 
 class MemberChange(TypedDict):

@@ -133,14 +133,20 @@ def relation(kind: OperationKind, workflow: Workflow) -> Relation:
     return next((relation for relation, workflows in TABLE[kind].items() if workflow in workflows), default)
 
 
-def blocks_rollouts(kind: OperationKind) -> bool:
-    return relation(kind, Workflow.DEPLOY) is Relation.REFUSED
+def blocks(operation: Operation, workflow: Workflow) -> bool:
+    """Tell whether an unfinished operation refuses a workflow, whatever its arguments are."""
+    is_too_early = operation.data.get("partial", False) and workflow in WHILE_REVERSIBLE and workflow is not Workflow.BACKUP
+    return is_too_early or relation(operation.kind, workflow) is Relation.REFUSED
 
 
-def refuses(kind: OperationKind, command: str) -> bool:
-    """Tell whether an unfinished operation of this kind would block a command line, such as the advice on a problem."""
+def blocks_rollouts(operation: Operation) -> bool:
+    return blocks(operation, Workflow.DEPLOY)
+
+
+def refuses(operation: Operation, command: str) -> bool:
+    """Tell whether an unfinished operation would block a command line, such as the advice on a problem."""
     name = command.removeprefix("salt-run k8s_rollout.").replace("scheduled renewal", "renew").partition(" ")[0]
-    return name in list(Workflow) and relation(kind, Workflow(name)) is Relation.REFUSED
+    return name in list(Workflow) and blocks(operation, Workflow(name))
 
 
 def is_fresh(moment: float, now: float) -> bool:

@@ -5,9 +5,13 @@ import re
 
 import pytest
 
+from k8s_core.master.engine import operations
+from k8s_core.model.config.schema import API
 from k8s_core.model.controllers.causes import Cause
+from k8s_core.model.controllers.status import NOT_ADOPTED
 from k8s_core.model.nodes import drain, node_health
 from k8s_core.model.nodes.node_health import Impact, NodeCheck
+from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated.kubelets import WORKERS, batches, configure, problems
@@ -176,6 +180,26 @@ def test_dns_without_an_endpoint_is_a_problem_and_no_dns_a_note(cluster):
         [],
         True,
     )
+
+
+@pytest.mark.parametrize(
+    ("kind", "state", "is_refused"),
+    [
+        (OperationKind.ADOPTION, NOT_ADOPTED, True),
+        (OperationKind.ADOPTION, "ready", False),
+        (OperationKind.EVICTION, "ready", True),
+        (OperationKind.REBOOT, "ready", False),
+    ],
+)
+def test_status_advises_no_deploy_that_an_operation_would_refuse(cluster, monkeypatch, kind, state, is_refused):
+    diagnose = type(cluster)._diagnose
+    monkeypatch.setattr(type(cluster), "_diagnose", lambda *args, **_: diagnose(*args) | {"components": {API: state}})
+    cluster.dns = DNS | {"name": "", "ready": 0}
+    damage(cluster, FAULTS["no forwarding"])
+    operations.save(cluster.run("status", test=True).runs[0], Operation(kind, kind.value, "salt-run k8s_rollout.resume"))
+    text = cluster.run("status", test=True).text
+    assert ("k8s_rollout.deploy`" in text, "Next: salt-run k8s_rollout.deploy" in text) == (not is_refused, not is_refused)
+    assert "w2: " in text
 
 
 def test_kubelet_that_was_not_probed_is_no_pass(cluster, monkeypatch):
