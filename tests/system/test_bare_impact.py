@@ -27,7 +27,11 @@ ONLY_RBAC = {
 MISTAKES = {
     "controllers": (
         flags("controller_manager", controllers="*,-cronjob,-replicaset,-endpointslice"),
-        ["CronJob team-0/app-3: no new pods", "Deployment team-0/app-0: no new pods", "Service default/web: endpoints"],
+        [
+            "CronJob team-0/app-3: no new pods",
+            "Deployment team-0/app-0: no new pods",
+            "Service default/web, Service kube-system/kube-dns: endpoints",
+        ],
     ),
     "rights of controllers": (
         flags("controller_manager", use_service_account_credentials=False, controllers="*,-csrsigning"),
