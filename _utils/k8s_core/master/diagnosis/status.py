@@ -244,11 +244,12 @@ def with_operations(problems: list[Problem], unfinished: list[Operation], held: 
     ``held`` are the controllers that a restore has stopped. Their problems that a rollout would fix are left out, because the
     restore causes them.
     """
+    interrupted = [entry for entry in unfinished if not entry.paused]
+    blocking = [entry for entry in interrupted if operation.blocks_rollouts(entry)]
     first, last = list[Problem](), list[Problem]()
-    for entry in (entry for entry in unfinished if not entry.paused):
+    for entry in interrupted:
         problem = Finding(Cause.UNFINISHED, operations.describe(entry)).problem("master") | {"next": entry.next(now)}
-        (first if operation.blocks_rollouts(entry) else last).append(problem)
-    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry) and not entry.paused]
+        (first if entry in blocking else last).append(problem)
     unreachable = [problem for problem in problems if problem["cause"] in (Cause.NO_RESPONSE, Cause.INVALID_PILLAR)]
     others = []
     for problem in (problem for problem in problems if problem not in unreachable):
