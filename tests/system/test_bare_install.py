@@ -27,6 +27,7 @@ SETTINGS = {
     "file_roots": {"base": ["/srv/site"], "dev": ["/srv/site-dev"]},
     "ext_pillar": [{"cmd_json": """echo '{"external": "kept"}'"""}],
     "enable_fqdns_grains": False,
+    "timeout": 45,  # as docs/salt.md advises for slow machines: five nodes run apt at once, on the cores of one
 }
 FILES = {
     "/etc/salt/master.d/site.conf": "runner_dirs: [/srv/site-runners]\n",
