@@ -11,8 +11,8 @@ from k8s_core.master.backup import restore_preview
 from k8s_core.master.commands import standalone
 from k8s_core.master.engine import operations
 from k8s_core.model.runs import operation
-from k8s_core.model.runs.operation import OperationKind, Relation
-from k8s_core.model.runs.request import Workflow
+from k8s_core.model.runs.operation import Operation, OperationKind, Relation
+from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.runs.result import Outcome
 from tests.support.simulated import operator_machine, operator_nodes
 from tests.support.simulated.operator_machine import MONTH_S, NODES, next_commands, tree
@@ -62,6 +62,15 @@ def test_refused_rotation_is_not_advised(cluster, name):
     kind, resume = OperationKind(name.removeprefix("rotate_")), f"salt-run k8s_rollout.{name}"
     operations.begin(kind, name, resume).execute(run)
     assert next_commands(cluster.run("rotate_ca", authority=["etcd"]).text) == [resume]
+
+
+@pytest.mark.parametrize("is_partial", [True, False])
+def test_rotation_is_abandoned_only_when_its_rollout_can_run(is_partial):
+    adoption = Operation(OperationKind.ADOPTION, "adoption", "salt-run k8s_rollout.adopt", data={"partial": is_partial})
+    rotation = Operation(OperationKind.ROTATION, "rotation of ca", "salt-run k8s_rollout.rotate_ca ca")
+    error = operations.blocked(rotation, [adoption, rotation], Request(Workflow.ABANDON))
+    assert next_commands(error) == ([adoption.command] if is_partial else [])
+    assert not operation.refuses(rotation, adoption.command)
 
 
 def test_single_state_rotates_no_key_during_a_restore(cluster):
