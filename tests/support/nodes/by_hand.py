@@ -5,6 +5,7 @@ from kclab import binaries, packages, worker
 from k8s_core.model.formats import toml
 from tests.support import TIMEOUT_S
 
+SYSCTL = "/etc/sysctl.d/k8s.conf"
 CONTAINERD = {
     "version": 2,
     "plugins": {"io.containerd.grpc.v1.cri": {**worker.CONTAINERD, "cni": {"bin_dir": "/usr/lib/cni"}}},
@@ -14,8 +15,9 @@ CONTAINERD = {
 def install(node):
     """Give a node containerd with its own configuration, and kubelet and kube-proxy in /usr/bin. Offer the packages first."""
     node.write("/etc/containerd/config.toml", toml.dump(CONTAINERD))
+    node.write(SYSCTL, "net.ipv4.ip_forward = 1\n")  # so that it holds after a reboot, too
     apt = "apt-get -qqy --no-install-recommends -o Dpkg::Options::=--force-confold"
-    node.exec(["sh", "-ec", f"{apt} update; {apt} install {' '.join(worker.PACKAGES)}; sysctl -w net.ipv4.ip_forward=1"])
+    node.exec(["sh", "-ec", f"{apt} update; {apt} install {' '.join(worker.PACKAGES)}; sysctl --load={SYSCTL}"])
     for name in (*binaries.WORKER_BINARIES, "kubectl"):
         node.exec(["ln", "-sf", f"{worker.PROGRAMS}/{name}", f"/usr/bin/{name}"])
 
