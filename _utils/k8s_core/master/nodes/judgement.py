@@ -15,7 +15,7 @@ from k8s_core.model.nodes import blame, node_gate, trial
 from k8s_core.model.nodes.blame import Culprit, GateVerdict
 from k8s_core.model.nodes.hindsight import NodeAilments
 from k8s_core.model.nodes.inventory import Node
-from k8s_core.model.nodes.node_health import CHECKS, OF_TRAFFIC
+from k8s_core.model.nodes.node_health import ADDRESS, CHECKS, DISK, FORWARDING, OF_TRAFFIC
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.request import command
 
@@ -184,7 +184,7 @@ def halt(
     """Return the message for nodes that have failed the gate. The override helps the nodes in ``overridable``."""
     node = run.nodes.nodes.get(next(iter(errors)))
     is_reached = node and node.minion not in run.transport.silent
-    next_command = _inspection(node, verdicts.get(node.name)) if node and is_reached else command(run.request, "status")
+    next_command = _inspection(run, node, verdicts.get(node.name)) if node and is_reached else command(run.request, "status")
     advice = [
         "No further node is changed." if notes else "No other node is changed.",
         override(run, "node-gate", overridable) if overridable else "",
@@ -194,7 +194,9 @@ def halt(
     return "\n".join([*by_reason(errors), *notes, *aside.lines(run), " ".join(filter(None, advice)), f"  Next: {next_command}"])
 
 
-def _inspection(node: Node, verdict: GateVerdict | None) -> str:
-    """Return the command that shows why a node has failed. No journal tells why packets are lost."""
+def _inspection(run: Run, node: Node, verdict: GateVerdict | None) -> str:
+    """Return the command that shows why a node has failed. No journal tells why packets are lost, or what a machine lacks."""
     check = next(iter(verdict.losses), "") if verdict else ""
+    if check in (ADDRESS, DISK, FORWARDING):
+        return command(run.request, "status")
     return Finding(CHECKS[check].cause).problem(node.minion)["next"] if check in OF_TRAFFIC else JOURNAL.format(node.minion)

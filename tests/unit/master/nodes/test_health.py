@@ -99,6 +99,15 @@ def test_new_check_is_known_to_status_plan_gate_and_spares(cluster, monkeypatch)
     assert "w1: the fan stands still. It stays cordoned." in reboot(cluster, "w1").errors[0][0]
 
 
+@pytest.mark.parametrize("fault", ["no forwarding", "full disk", "lost address"])
+def test_reboot_that_breaks_the_machine_leads_to_its_remedy(cluster, monkeypatch, fault):
+    fields, cause, command = UNFIT[fault]
+    boot = Nodes.boot
+    monkeypatch.setattr(Nodes, "boot", lambda self, name: (boot(self, name), damage(cluster, fields)))
+    assert reboot(cluster, "w2").errors[0][0].endswith("Next: salt-run k8s_rollout.status")
+    assert ("w2", cause, command) in advice(cluster)
+
+
 @pytest.mark.parametrize("test", [True, False])
 def test_rollout_does_not_claim_that_all_is_well(cluster, test):
     damage(cluster, FAULTS["pressure"])
