@@ -1,6 +1,7 @@
 """After an adoption, a rotation of CAs waits for kubeadm's kubelets, and its printed commands bring them along."""
 
 import json
+import re
 
 import pytest
 from kclab import master, worker
@@ -57,5 +58,8 @@ def test_replacement_without_overlap_names_the_kubelets(cluster):
 
 def test_reboot_judges_kubeadms_kubelet(cluster):
     output = cluster.run("reboot", "confirm=True")
-    assert "Check that controller-1 works as before: It works" in output and "not checked" not in output
+    assert "Check that controller-1 works as before: It works" in output
+    # worker-1 is not declared, so it cannot be the other end of the traffic.
+    unchecked = re.findall(r"not checked: (.*?\))\.", output)
+    assert unchecked == ["pod traffic (no other node that Salt reaches has started a test pod)"]
     assert_kubelets_work(cluster)
