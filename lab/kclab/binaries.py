@@ -44,11 +44,11 @@ KUBE_BENCH = "0.14.0"
 ETCD_MODULES = {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}
 ARCH = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 USUAL_GO = "/usr/local/go/bin/go"
-# What the releases need, and the Go project's own build for machines that have an older one, with the module's sums.
-GO_NEEDED, GO_VERSION = (1, 26), "1.26.8"
+# What the tests' own programs need, and the Go project's own build for machines that have an older one, with the module's sums.
+GO_NEEDED, GO_VERSION = (1, 27), "1.27.5"
 GO_SUMS = {
-    "amd64": "h1:ZOmGe1OnfREDMIdb1Qi4G9JSuDPBLGExZMQ4nis1RXM=",
-    "arm64": "h1:sYL/O6MqS68ML0kjsQ36WoYIpJqkw60TxizWUYUKQMc=",
+    "amd64": "h1:sPYjVmg/vHAi/rEghTfQ5CSKqd8QbAv6L5gH4KGPkms=",
+    "arm64": "h1:xqtd9UKflCdYzddKKf91/hK230lMTqlPHPimV/aLMlw=",
 }
 CONNECT_TIMEOUT, READ_TIMEOUT, HEARTBEAT = 5, 25, 20
 

@@ -49,7 +49,7 @@ def go(directory, version, download=None):
     return str(path)
 
 
-@pytest.mark.parametrize("version", ["1.26", "1.26.8", "1.27rc1", "1.30.0", "2.0"])
+@pytest.mark.parametrize("version", ["1.27", "1.27.5", "1.28rc1", "1.30.0", "2.0"])
 def test_recent_go_is_used(path, toolchain, version):
     installed = go(path, version)
     assert toolchain() == installed
