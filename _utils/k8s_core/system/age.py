@@ -14,6 +14,7 @@ from k8s_core.system import files
 
 MAGIC = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE")
 MAX_IDENTITY_BYTES = 1 << 24  # age reads no more
+MEMORY = "/dev/shm"  # noqa: S108 (the file there has no name)
 MISSING = "age is not installed on this machine. Install the package age, for instance with `apt-get install age`."
 
 
@@ -64,7 +65,8 @@ def _readable(identity: str) -> Iterator[tuple[str, list[int]]]:
     if clean == data or data.startswith(MAGIC):
         yield identity, []
         return
-    with open(os.memfd_create("identity"), "wb", buffering=0) as copy:
+    # A Python that was built to run with old C libraries, too, has no os.memfd_create.
+    with tempfile.TemporaryFile(dir=MEMORY, buffering=0) as copy:
         copy.write(clean)
         yield f"/proc/self/fd/{copy.fileno()}", [copy.fileno()]
 
