@@ -16,19 +16,24 @@ def _pem(thing):
 
 
 class Authority:
-    """A CA with a key of its own, self-signed or below another one."""
+    """
+    A CA with a key of its own, self-signed or below another one.
 
-    def __init__(self, name, parent=None, days=(-1, 3650)):
-        self.private, self.x509 = _certificate(name, parent, days=days, authority=True)
+    Like many CAs that operators bring, it leaves out extensions that RFC 5280 requires, unless it is ``strict``.
+    """
+
+    def __init__(self, name, parent=None, days=(-1, 3650), strict=False):
+        self.strict = strict
+        self.private, self.x509 = _certificate(name, parent, days=days, authority=True, strict=strict)
         self.crt, self.key = _pem(self.x509), _pem(self.private)
 
     def issue(self, name, usage=("clientAuth",), sans=(), days=(-1, 365)):
         """Return a certificate (``crt``) and its ``key``, valid from and until so many days from now."""
-        private, certificate = _certificate(name, self, usage, sans, days)
+        private, certificate = _certificate(name, self, usage, sans, days, strict=self.strict)
         return SimpleNamespace(crt=_pem(certificate), key=_pem(private))
 
 
-def _certificate(name, parent, usage=(), sans=(), days=(-1, 365), authority=False):
+def _certificate(name, parent, usage=(), sans=(), days=(-1, 365), authority=False, strict=False):
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -41,6 +46,20 @@ def _certificate(name, parent, usage=(), sans=(), days=(-1, 365), authority=Fals
     builder = builder.issuer_name(parent.x509.subject if parent else subject).serial_number(x509.random_serial_number())
     builder = builder.not_valid_before(since).not_valid_after(until)
     builder = builder.add_extension(x509.BasicConstraints(ca=authority, path_length=None), critical=True)
+    if strict:
+        signer = (parent.private if parent else key).public_key()
+        builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer), critical=False)
+        unused = (
+            "content_commitment",
+            "key_encipherment",
+            "data_encipherment",
+            "key_agreement",
+            "encipher_only",
+            "decipher_only",
+        )
+        uses = x509.KeyUsage(digital_signature=True, key_cert_sign=authority, crl_sign=authority, **dict.fromkeys(other, False))
+        builder = builder.add_extension(uses, critical=True)
     if usage:
         builder = builder.add_extension(x509.ExtendedKeyUsage([oids[one] for one in usage]), critical=False)
     if sans:

@@ -31,6 +31,8 @@ SUMS_MIB = 1
 WHOLE = 20  # a whole download may take this many times the limit for one response
 PIECE = 1 << 16  # bytes that are read at once
 UNVERIFIED = "CERTIFICATE_VERIFY_FAILED"
+# What OpenSSL says if a trusted certificate fails only the strict checks, which Python makes since 3.13.
+INCOMPLETE = "Missing (Authority|Subject) Key Identifier|does not include key usage extension|not marked critical"
 WAYS = {  # what requests says, and what helps
     UNVERIFIED: "Put the mirror's CA on each machine, and its path into kubernetes_controller:binaries:ca",
     "401 ": "The mirror requires a login: put it into .netrc in the home of the minion's user on each machine, mode 0600",
@@ -225,9 +227,14 @@ def _trusted(download: Download) -> str | bool:
 def _no_fetch(request: MirrorRequest, exc: "requests.RequestException") -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
     download, message = request.download, str(exc.args[0]) if exc.args else type(exc).__name__
-    message = re.sub(r" (for|with) url: \S+|\?\S+", "", message)
+    message = re.sub(r" (for|with) url: \S+|\?\S+| \(_ssl\.c:\d+\)", "", message)
     advice = next((f". {text}" for sign, text in WAYS.items() if sign in message), "")
-    if download["ca"] and UNVERIFIED in message:
+    if UNVERIFIED in message and re.search(INCOMPLETE, message):
+        advice = (
+            ". Salt's Python requires the extensions of RFC 5280 in the mirror's certificate and in its CA. Issue them again "
+            "with key identifiers, and the CA with a key usage and critical basic constraints"
+        )
+    elif download["ca"] and UNVERIFIED in message:
         advice = (
             f". Only the CAs in {download['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this "
             "mirror's CA to that file on each machine; /etc/ssl/certs/ca-certificates.crt has those of public servers"

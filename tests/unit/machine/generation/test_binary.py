@@ -9,6 +9,7 @@ import io
 import json
 import os
 import shutil
+import sys
 import tarfile
 
 import pytest
@@ -17,6 +18,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.machine.generation import binaries
 from k8s_core.system import checksums
 from k8s_core.system import mirror as system_mirror
+from tests.support.authority import Authority
 
 CONTENT = b"#!/bin/sh\necho kubectl\n"
 
@@ -273,11 +275,11 @@ class Company(http.server.BaseHTTPRequestHandler):
 
 def test_a_mirror_with_a_ca_and_a_login_of_the_company(node, download, https_server, authorities, tmp_path, monkeypatch):
     """Each that is missing is a sentence that says how to give it, and the password is in none."""
-    pair = authorities["etcd"].issue("mirror", ["serverAuth"], ["127.0.0.1"])
-    port = https_server(Company, pair, authorities["etcd"], required=False)
+    company = Authority("company", strict=True)
+    port = https_server(Company, company.issue("mirror", ["serverAuth"], ["127.0.0.1"]), company, required=False)
     download |= {"source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)}
     monkeypatch.setenv("HOME", str(tmp_path))
-    (tmp_path / "ca.pem").write_text(authorities["etcd"].crt)
+    (tmp_path / "ca.pem").write_text(company.crt)
     with pytest.raises(CommandExecutionError, match="Put the mirror's CA on each machine, and its path into .*:binaries:ca$"):
         node.run(binaries.install, download)
     download["ca"] = str(tmp_path / "public.pem")
@@ -294,6 +296,16 @@ def test_a_mirror_with_a_ca_and_a_login_of_the_company(node, download, https_ser
     with pytest.raises(
         CommandExecutionError, match="^kubernetes_controller:binaries:ca: there is no file /not/there.pem on this"
     ):
+        node.run(binaries.install, download)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 13), reason="older Pythons accept such a certificate")
+def test_incomplete_certificate_of_a_mirror_is_not_blamed_on_a_missing_ca(node, download, https_server, tmp_path):
+    company = Authority("company")
+    port = https_server(Company, company.issue("mirror", ["serverAuth"], ["127.0.0.1"]), company, required=False)
+    (tmp_path / "ca.pem").write_text(company.crt)
+    download |= {"source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT), "ca": str(tmp_path / "ca.pem")}
+    with pytest.raises(CommandExecutionError, match=r"kubectl: Missing Authority Key Identifier\. Salt's Python requires"):
         node.run(binaries.install, download)
 
 
@@ -501,16 +513,16 @@ def test_a_failure_after_a_redirect_names_the_host_without_the_signature(node, d
     assert "SIGNATURE" not in str(error.value)
 
 
-def test_no_redirect_leads_from_https_to_plain_http(node, download, mirror, https_server, authorities, tmp_path, monkeypatch):
+def test_no_redirect_leads_from_https_to_plain_http(node, download, mirror, https_server, tmp_path, monkeypatch):
     class Elsewhere(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(302)
             self.send_header("Location", download["source"])
             self.end_headers()
 
-    pair = authorities["kubernetes"].issue("mirror", ["serverAuth"], ["127.0.0.1"])
-    port = https_server(Elsewhere, pair, authorities["kubernetes"], required=False)
-    (tmp_path / "ca.crt").write_text(authorities["kubernetes"].crt)
+    company = Authority("company", strict=True)
+    port = https_server(Elsewhere, company.issue("mirror", ["serverAuth"], ["127.0.0.1"]), company, required=False)
+    (tmp_path / "ca.crt").write_text(company.crt)
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "ca.crt"))
     with pytest.raises(CommandExecutionError, match="redirects to plain http, which anybody could intercept"):
         node.run(binaries.install, {**download, "source": f"https://127.0.0.1:{port}/kubectl", "checksum": digest(CONTENT)})
