@@ -405,6 +405,7 @@ def https_server(tmp_path):
         pem = tmp_path / "server.pem"
         pem.write_text(pair.crt + pair.key)
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=authority.crt)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in Go
         context.load_cert_chain(pem)
         context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)

@@ -131,7 +131,8 @@ def test_a_place_that_cannot_be_written_fails_with_path_and_reason(node, downloa
     real = getattr(place, function)
 
     def full(*args, **kw):
-        if str(tmp_path / "opt/1.37.2/bin") in str((args, kw)) and (refused != "write" or "wb" in args):
+        is_removal = "dir_fd" in kw  # which a full disk allows
+        if str(tmp_path / "opt/1.37.2/bin") in str((args, kw)) and (refused != "write" or "wb" in args) and not is_removal:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         return real(*args, **kw)
 

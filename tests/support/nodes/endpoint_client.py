@@ -65,6 +65,7 @@ def client(keeps, address, timeout_s, context, found, stop):
 def main():
     address, timeout_s, authority, certificate, key = sys.argv[1:6]
     context = ssl.create_default_context(cafile=authority)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in Go, because an adopted cluster's CA may lack extensions
     context.load_cert_chain(certificate, key)
     found, stop = {"answered": 0, "failed": [], "longest_s": 0}, threading.Event()
     common = (address, float(timeout_s), context, found, stop)

@@ -26,6 +26,7 @@ def admission(lab):
     kubeconfig = yaml.safe_load((lab.master.root / master.KUBECONFIG[1:]).read_text())
     cluster, user = kubeconfig["clusters"][0]["cluster"], kubeconfig["users"][0]["user"]
     context = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in Go, because an adopted cluster's CA may lack extensions
     with tempfile.NamedTemporaryFile(buffering=0) as pair:
         pair.write(b"\n".join(base64.b64decode(user[f"client-{part}-data"]) for part in ("certificate", "key")))
         context.load_cert_chain(pair.name)

@@ -213,7 +213,8 @@ def parse_reboot(options: object) -> dict[str, Any]:
     parsers = {"nodes": arguments.names, "if_required": arguments.boolean, "sls": arguments.names, "timeout_s": arguments.SECONDS}
     values = _parse_options("reboot", parsers | {name: ARGUMENTS[name] for name in WAVE_ARGUMENTS}, options)
     waves = {name: values.pop(name) for name in WAVE_ARGUMENTS if name in values}
-    return {"reboot": RebootArguments(**values | {name: tuple(values.get(name, ())) for name in ("nodes", "sls")}), **waves}
+    values.update({name: tuple(values.get(name, ())) for name in ("nodes", "sls")})
+    return {"reboot": RebootArguments(**values), **waves}
 
 
 def parse_restore(options: object) -> dict[str, Any]:

@@ -206,6 +206,8 @@ def test_former_ca_verifies_each_certificate_until_it_is_dropped(master):
 
 def handshake(kubelet, client):
     """Return "" when a server lets a client in that shows its certificate, and else what the server says."""
+    for context in (kubelet, client):
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in Go
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = [
         (client.wrap_bio(to_client, to_server, server_hostname="kubelet"), "client"),

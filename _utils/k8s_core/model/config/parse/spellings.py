@@ -93,7 +93,7 @@ def _is_kept_or_refused(place: str, value: str) -> bool:
 
 def _reading(value: str, is_key: bool, is_option: bool) -> str:
     """Describe the type that YAML gives an unquoted scalar; "" if the scalar keeps its intended meaning."""
-    tag = RESOLVER.resolve(yaml.ScalarNode, value, (True, False)).rpartition(":")[2]  # type: ignore[no-untyped-call]
+    tag = RESOLVER.resolve(yaml.ScalarNode, value, (True, False)).rpartition(":")[2]
     is_meant = not is_key and (tag == "null" or is_option and (tag == "bool" or tag == "float" and value[-1] != "0"))
     return "" if is_meant or re.fullmatch(r"0|-?[1-9][0-9]*", value) else READINGS.get(tag, "")
 
