@@ -50,7 +50,7 @@ def _certificate(name, parent, usage=(), sans=(), days=(-1, 365), authority=Fals
         signer = (parent.private if parent else key).public_key()
         builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer), critical=False)
-        unused = (
+        other = (
             "content_commitment",
             "key_encipherment",
             "data_encipherment",
