@@ -65,7 +65,6 @@ def formula(cluster, names):
 
 def sample(cluster, contender, names):
     """Return the seconds of one rolling reboot, and print them. Both contenders begin with a ready pod on each worker."""
-    cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--namespace=kube-system", WAIT)
     webhook.spread(cluster)
     before, began = four_workers.boot_ids(cluster), time.monotonic()
     steps = contender(cluster, names)
