@@ -27,6 +27,9 @@ def fill(lab, numbers):
 
     for first in range(0, len(numbers), 700):
         busy.create(lab.kubectl, *busy.mixed(numbers[first : first + 700]))
+    # A controller manager that has just restarted is silent, too, until it has its lease.
+    account = ["serviceaccount/default", f"--namespace=team-{numbers[-1] // 25}"]
+    lab.kubectl("wait", "--for=create", *account, f"--timeout={speed.TIMEOUT_S}s")
     for _ in range(SETTLE_S // 5):
         before = revision()
         time.sleep(5)
