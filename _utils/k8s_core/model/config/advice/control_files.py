@@ -25,7 +25,7 @@ FLAGS = {  # the flag of the API server that names a file of each kind
     "apiserver.k8s.io/EgressSelectorConfiguration": "egress-selector-config-file",
 }
 NAMING = (FLAGS[ADMISSION], "authorization-config")  # the flags whose files name other configuration files
-SECOND_DOCUMENT = re.compile(r"^\w.*^---\s*^[ \t]*[\w-]", re.M | re.S)
+FIRST_KEY, NEXT_DOCUMENT = re.compile(r"^\w", re.M), re.compile(r"^---[ \t\r]*\n\s*[\w-]", re.M)
 CONFIGURATION_NAME = re.compile(r".*(\.(ya?ml|json|conf|csv)|kubeconfig)")
 # The admission plugins that take a configuration, and whether Kubernetes enables them by itself.
 PLUGINS = {
@@ -52,13 +52,19 @@ def notes(cfg: Shared, key: ComponentKey, declared: Mapping[str, Any]) -> Iterat
         if name not in read and (text := _unread(cfg, key, name, document, read)):
             yield f"{PILLAR}:{key}:files:{name}: {text}"
             continue
-        if SECOND_DOCUMENT.search(files[name].get("text") or "") and re.search(r"^kind: *Policy\b", files[name]["text"], re.M):
+        if _has_second_document(files[name].get("text") or "") and re.search(r"^kind: *Policy\b", files[name]["text"], re.M):
             yield f"{PILLAR}:{key}:files:{name}:text: {program} reads only the first YAML document. Remove the line `---`."
         place = f"{PILLAR}:{key}:files:{name}:{'yaml' if 'yaml' in files[name] else 'text'}"
         yield from (f"{':'.join((place, *path))}: {text}" for path, text in _problems(cfg, document, program))
     if declared.get("config"):
         problems = fields.of_kind(cfg["scheduler"]["config"], program)
         yield from (f"{':'.join((PILLAR, key, 'config', *path))}: {text}" for path, text in problems)
+
+
+def _has_second_document(text: str) -> bool:
+    """Tell whether content follows a line ``---`` that itself follows content."""
+    first = FIRST_KEY.search(text)  # one pattern for both would search the rest of the text again from each line
+    return bool(first and NEXT_DOCUMENT.search(text, first.end()))
 
 
 def _document(file: DeclaredFile, words: Mapping[str, Any]) -> Any:
