@@ -25,7 +25,7 @@ FLAGS = {  # the flag of the API server that names a file of each kind
     "apiserver.k8s.io/EgressSelectorConfiguration": "egress-selector-config-file",
 }
 NAMING = (FLAGS[ADMISSION], "authorization-config")  # the flags whose files name other configuration files
-FIRST_KEY, NEXT_DOCUMENT = re.compile(r"^\w", re.M), re.compile(r"^---[ \t\r]*\n\s*[\w-]", re.M)
+FIRST_KEY, NEXT_DOCUMENT = re.compile(r"^\w", re.M), re.compile(r"^---\s*^[ \t]*[\w-]", re.M)
 CONFIGURATION_NAME = re.compile(r".*(\.(ya?ml|json|conf|csv)|kubeconfig)")
 # The admission plugins that take a configuration, and whether Kubernetes enables them by itself.
 PLUGINS = {

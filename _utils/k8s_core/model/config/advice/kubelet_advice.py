@@ -163,7 +163,7 @@ def _unread(cfg: Shared, own: NodeSettings) -> Notes:
         elif isinstance(content, dict) and {*content} & {*fields.SOURCES} and {*content} <= {*fields.SOURCES, "mode", "reload"}:
             yield (name,), f"would be written as YAML with the key {next(iter(content))}. {fields.SOURCE_ADVICE}"
         elif name.endswith(".service"):
-            if not isinstance(content, str) or not re.search(r"^[ \t]*Exec(Start|Stop) *= *\S", content, re.M):
+            if not isinstance(content, str) or not re.search(r"^[^\S\n]*Exec(Start|Stop) *= *\S", content, re.M):
                 advice = " Write a proxy for containerd as `proxy`." if name.startswith("containerd") else ""
                 yield (name,), f"replaces any unit of this name, and is not a text with ExecStart, so it cannot start.{advice}"
         elif name in node_schema.CREDENTIALS:

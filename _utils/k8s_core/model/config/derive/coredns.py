@@ -58,7 +58,7 @@ def corefile(cfg: Shared) -> str:
 
 def _monitoring(entries: Sequence[str]) -> list[str]:
     """Return the plugins that each zone gets. A zone's text may have them already, and CoreDNS takes each only once."""
-    present = re.findall(r"^[ \t]*(\S+)", "\n".join(entries), re.M)
+    present = re.findall(r"^\s*(\S+)", "\n".join(entries), re.M)
     return [line for line in ("errors", f"prometheus :{METRICS_PORT}") if line.split()[0] not in present]
 
 
