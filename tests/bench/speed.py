@@ -330,8 +330,7 @@ def positive(text):
 
 
 def parse_options():
-    releases = interface.releases()
-    latest = releases[max(releases, key=lambda version: [int(number) for number in version.split(".")])]
+    *_, latest = interface.releases().values()
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS, help="default: all")
     parser.add_argument("--contenders", nargs="+", choices=CONTENDERS, default=CONTENDERS, help="default: all")

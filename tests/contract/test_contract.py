@@ -1,8 +1,7 @@
-"""What was released keeps working. releases/ lists the interface of each release; interface.py writes these lists."""
+"""What the last release's manual shows keeps working, and each release's pillar and record. interface.py writes the lists."""
 
 import ast
 import inspect
-import itertools
 import json
 import re
 
@@ -10,72 +9,53 @@ import pytest
 import salt.config
 import salt.loader
 import salt.minion
+import yaml
 
 from k8s_core.master.commands import execution
 from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary
 from k8s_core.master.report.record import Recorder
+from k8s_core.model.runs.record import RETCODES
 from k8s_core.model.runs.result import Outcome, Result
 from tests.support import interface
 
 ROOT, RELEASES = interface.ROOT, interface.releases()
 KINDS = ("modules", "states", "runners")
-# The releases disagree on the order of their arguments, so calls prove the positions: here for runners, in test_aliases.py for
-# modules.
-TWO_FORMS = {
-    "modules": ["k8s_config.load", "k8s_encryption.plan"],
-    "states": [],
-    "runners": [
-        f"k8s_rollout.{name}" for name in ("deploy", "renew", "rotate_ca", "rotate_service_account", "rotate_encryption")
-    ],
-}
-SAMPLES = {
-    "authority": "etcd",
-    "cluster": "prod",
-    "confirm": True,
-    "force": True,
-    "ignore_pods": True,
-    "overlap": False,
-    "pillar": {"kubernetes_controller": {"rollout": {"adopt": True}}},
-    "pillarenv": "staging",
-    "remove": "worker-1",
-    "saltenv": "dev",
-    "test": True,
-    "until": "trust",
-}
-# In 0.1.0 the third argument is ``test``, later ``overlap``. The former counts, so that a test run never becomes a real one.
-AMBIGUOUS = [("k8s_rollout.rotate_service_account", (None, None, value)) for value in (True, False)]
+MANUAL = yaml.safe_load(interface.MANUAL.read_text())
 # Fields of a record that only some runs have.
 OPTIONAL = {
     "api_down", "archive", "awaits", "backup", "backups", "behind", "certificates", "changes", "clusters", "error", "extraction",
-    "kubeconfig", "missing", "pending", "problems", "runs", "signer", "status", "summary", "turn", "unfinished", "unrenewed",
-    "workloads",
+    "kubeconfig", "missing", "pending", "problems", "rolls", "runs", "set_aside", "signer", "status", "summary", "turn",
+    "unfinished", "unrenewed", "waves", "workloads",
 }  # fmt: skip
-# Why a function of 0.1.0 has no alias: it took internal data by one of these arguments, or it returned keys.
-INTERNAL_ARGUMENTS = {"row", "components", "cfg", "pki", "api", "handle", "answers", "records", "old"}
-RETURNED_KEYS = {"k8s_encryption.parse", "k8s_kubeconfig.from_references", "k8s_kubeconfig.pair"}
 REQUIRED, COMPUTED = inspect.Parameter.empty, object()
 
 
 def parameters(signature):
-    """Return the named parameters of a recorded signature with their defaults, and its ``*args`` and ``**kwargs``."""
+    """Return the parameters of a recorded signature with their defaults, those that have a position, and its ``**kwargs``."""
     arguments = ast.parse(f"def f{signature}: pass").body[0].args
-    defaults = [COMPUTED if isinstance(node, ast.Name | ast.Attribute) else ast.literal_eval(node) for node in arguments.defaults]
-    defaults = [REQUIRED] * (len(arguments.args) - len(defaults)) + defaults
-    return dict(zip([argument.arg for argument in arguments.args], defaults, strict=True)), arguments.vararg, arguments.kwarg
+    nodes = [*[None] * (len(arguments.args) - len(arguments.defaults)), *arguments.defaults, *arguments.kw_defaults]
+    names = [argument.arg for argument in arguments.args + arguments.kwonlyargs]
+    return dict(zip(names, map(default_of, nodes), strict=True)), names[: len(arguments.args)], arguments.kwarg
 
 
-def incompatibilities(signature, function, check_order=True):
+def default_of(node):
+    if node is None:
+        return REQUIRED
+    return COMPUTED if isinstance(node, ast.Name | ast.Attribute) else ast.literal_eval(node)
+
+
+def incompatibilities(signature, function):
     """Return why a call that fits the recorded ``signature`` would fail or mean something else."""
-    released, varargs, varkw = parameters(signature)
+    released, positional, varkw = parameters(signature)
     spec, current = inspect.getfullargspec(function), inspect.signature(function).parameters
-    errors = [f"{name} is gone" for name in released if name not in spec.args]
-    if (varargs and not spec.varargs) or (varkw and not spec.varkw):
+    errors = [f"{name} is gone" for name in released if name not in spec.args + spec.kwonlyargs]
+    if varkw and not spec.varkw:
         errors.append("takes no further arguments")
     for position, name in enumerate(spec.args + spec.kwonlyargs):
         default = current[name].default
-        if check_order and name in released and position != list(released).index(name):
+        if name in positional and (position != positional.index(name) or name not in spec.args):
             errors.append(f"{name} moved")
         if default is REQUIRED and released.get(name) is not REQUIRED:
             errors.append(f"{name} is required now")
@@ -96,11 +76,6 @@ def key_paths(tree, prefix=""):
 @pytest.fixture(params=RELEASES)
 def release(request):
     return RELEASES[request.param]
-
-
-@pytest.fixture(scope="module")
-def current():
-    return interface.describe(ROOT)
 
 
 @pytest.fixture(scope="module")
@@ -127,83 +102,65 @@ def salt_run(runners, monkeypatch):
 
 
 @pytest.fixture(scope="module")
-def removed():
-    """The functions of 0.1.0 that the upgrade notes list with their replacement."""
-    section = (ROOT / "CHANGELOG.md").read_text().partition("#### Removed functions")[2].partition("\n#")[0]
-    rows = re.findall(r"^\| `(k8s_\w+)` \| (.+) \| \S.+ \|$", section, re.M)
-    return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+def announced():
+    """The names that the upgrade steps since the manual's release have as code. Only those may be gone."""
+    newer = (ROOT / "CHANGELOG.md").read_text().partition(f"\n## {MANUAL['version']}\n")[0]
+    steps = re.findall(r"^### Upgrade steps$(.*?)(?=^##|\Z)", newer, re.M | re.S)
+    return set(re.findall(r"`([\w.]+)`", "".join(steps)))
+
+
+def test_manual_is_that_of_the_last_release():
+    assert MANUAL["version"] == [*RELEASES][-1]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-def test_functions(release, kind, loaders, removed):
+def test_functions(kind, loaders, announced):
     errors = []
-    for name, signature in release[kind].items():
+    for name, signature in MANUAL[kind].items():
         if name in loaders[kind]:
-            problems = incompatibilities(signature, loaders[kind][name].func, check_order=name not in TWO_FORMS[kind])
-            errors += [f"{name}: {problem}" for problem in problems]
-        elif (release["version"], kind) != ("0.1.0", "modules") or name not in removed:
+            errors += [f"{name}: {problem}" for problem in incompatibilities(signature, loaders[kind][name].func)]
+        elif name not in announced:
             errors.append(f"{name} is gone")
     assert errors == []
 
 
-def test_only_internal_functions_were_removed(node, removed):
-    signatures = RELEASES["0.1.0"]["modules"]
-    assert removed == {name for name in signatures if name not in node.modules}
-    assert {name for name in removed if INTERNAL_ARGUMENTS.isdisjoint(parameters(signatures[name])[0])} == RETURNED_KEYS
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("version", "name"),
+    ("name", "argument", "value"),
     [
-        (version, name)
-        for version, release in RELEASES.items()
-        for name in (*TWO_FORMS["runners"], "k8s_rollout.plan")
-        if name in release["runners"]
+        *((name, "cluster", "prod") for name in ("deploy", "plan", "renew", "rotate_service_account", "rotate_encryption")),
+        ("rotate_ca", "authority", "etcd"),
     ],
 )
-def test_positional_runner_arguments(version, name, salt_run, monkeypatch):
-    """Each call by position starts the same run as the call by keywords, and each argument changes the run."""
-    runs = []
-
-    def run(request, *_):
-        runs.append(repr(request))
-        return new_record()
-
-    def started(*args, **kwargs):
-        runs.clear()
-        result = salt_run(name, *args, **kwargs)
-        assert len(runs) == 1, (args, kwargs, result)
-        return runs[0]
-
-    monkeypatch.setattr(execution, "run", run)
-    defaults = parameters(RELEASES[version]["runners"][name])[0]
-    choices = [[SAMPLES[key]] if default is REQUIRED else [default, SAMPLES[key]] for key, default in defaults.items()]
-    distinct_runs = set()
-    for values in itertools.product(*choices):
-        keywords = dict(zip(defaults, values, strict=True))
-        expected = started(**keywords)
-        distinct_runs.add(expected)
-        for count in range(1, len(values) + 1):
-            rest = {key: value for key, value in list(keywords.items())[count:] if value != defaults[key]}
-            if version == "0.1.0" or (name, values[:count]) not in AMBIGUOUS:
-                assert started(*values[:count], **rest) == expected, (values[:count], rest)
-    assert len(distinct_runs) == len(list(itertools.product(*choices)))
+def test_first_argument_needs_no_name(name, argument, value, salt_run, monkeypatch):
+    """A command's signature does not show how many arguments it takes by position."""
+    requests = []
+    monkeypatch.setattr(execution, "run", lambda request, *_: requests.append(request) or new_record())
+    salt_run(f"k8s_rollout.{name}", value)
+    salt_run(f"k8s_rollout.{name}", **{argument: value})
+    by_position, by_name = requests
+    assert by_position == by_name and value in repr(getattr(by_name, argument))
 
 
-@pytest.mark.parametrize("section", ["sls", "metrics", "alerts", "command_line_pillar"])
-def test_names(release, section, current):
-    assert sorted(set(release[section]) - set(current[section])) == []
+def test_names():
+    gone = {kind: sorted({*MANUAL[kind]} - {*names}) for kind, names in interface.names(ROOT).items()}
+    assert gone == dict.fromkeys(gone, [])
 
 
-def test_json_fields(release, current):
-    documents = release["json"].items()
-    missing = [f"{name}: {field}" for name, fields in documents for field in fields if field not in current["json"].get(name, ())]
-    assert missing == [], "If a definition only moved, add its new place to JSON_SOURCES in interface.py."
+def test_json_fields():
+    current, documents = interface.json_fields(ROOT), MANUAL["json"].items()
+    missing = [f"{name}: {field}" for name, fields in documents for field in fields if field not in current.get(name, ())]
+    assert missing == [], "If a definition only moved, correct its place in JSON_SOURCES of interface.py."
 
 
-def test_record_has_the_released_fields(release):
+def test_exit_statuses_of_runs():
+    """The tests of ``plan`` and ``last`` have status 2."""
+    assert RETCODES.items() >= {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}.items()
+    assert {*RETCODES.values(), 2} >= {*MANUAL["exit_statuses"]}
+
+
+def test_record_has_the_fields_of_the_manual():
     """The declarations that test_json_fields reads are not the record itself."""
     recorder = Recorder("1", "rollout", False, 1)
     recorder.progress("controller-1", {"component": "etcd", "step": "promote", "said": "begins"}, 3)
@@ -212,7 +169,7 @@ def test_record_has_the_released_fields(release):
     record = recorder.record
     documents = {"record": record} | {f"record.{key}": record[key][0] for key in ("rows", "steps", "failures", "progress")}
     for name, document in documents.items():
-        assert set(release["json"].get(name, ())) - set(document) <= OPTIONAL, name
+        assert set(MANUAL["json"].get(name, ())) - set(document) <= OPTIONAL, name
 
 
 @pytest.mark.parametrize("node_name", [None, "controller-1"])
@@ -222,10 +179,6 @@ def test_pillar(release, node_name, resolve, declared):
     # For the master, the table of certificates becomes a list.
     expected = {path for path in key_paths(release["pillar"]) if node_name or not path.startswith(":pki:certificates:")}
     assert sorted(expected - key_paths(config)) == []
-
-
-def test_top_level_pillar(release):
-    assert set(release["top_level_pillar"]) <= interface.top_level_pillar(ROOT, *interface.SOURCES)
 
 
 @pytest.mark.parametrize(("fields", "status"), [({}, 0), ({"rows": [{}]}, 2), ({"others": [{}]}, 2), ({"retcode": 1}, 1)])
@@ -266,6 +219,7 @@ def test_last_without_a_record_fails(salt_run, runners, record_dir):
         (lambda name, link="live", added=None: None, []),
         (lambda name: None, ["link is gone"]),
         (lambda name, added=None, link="live": None, ["link moved"]),
+        (lambda name, *, link="live": None, ["link moved"]),
         (lambda name, link="good": None, ["the default of link changed"]),
         (lambda name, link: None, ["link is required now"]),
         (lambda name, link="live", *, added: None, ["added is required now"]),
@@ -273,6 +227,10 @@ def test_last_without_a_record_fails(salt_run, runners, record_dir):
 )
 def test_incompatible_signatures_are_detected(function, errors):
     assert incompatibilities("(name, link='live')", function) == errors
+
+
+def test_argument_after_the_star_may_move():
+    assert incompatibilities("(name, *, link='live')", lambda name, added=None, link="live": None) == []
 
 
 def test_missing_commit_is_an_error(tmp_path):

@@ -21,7 +21,7 @@ from tests.support import interface
 
 HERE, ROOT = Path(__file__).parent, interface.ROOT
 # 0.1.0 has no core to import.
-RELEASES = {version: release for version, release in interface.releases().items() if version != "0.1.0"}
+RELEASES = interface.releases(since="0.2.0")
 KEY, DEFAULTS = "kubernetes_controller", "kubernetes_controller/defaults.yaml"
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 SPELLINGS = {

@@ -26,8 +26,7 @@ from tests.support import interface
 
 SCRIPT = Path(__file__).with_name("stored.py")
 script = SimpleNamespace(**runpy.run_path(str(SCRIPT)))
-# Trials, holds and the runtime's files came together with this function.
-RELEASES = {version: release for version, release in interface.releases().items() if "k8s_node.conclude" in release["modules"]}
+RELEASES = interface.releases(since="1.2.0")  # which brought trials, holds and the runtime's files
 pytestmark = pytest.mark.xdist_group("stored")  # so that only one of pytest's workers runs each release
 
 

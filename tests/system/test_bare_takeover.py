@@ -18,6 +18,7 @@ import yaml
 from kclab import master as lab_master
 from kclab import packages, worker
 
+from tests.support.interface import numbers
 from tests.support.nodes import firewall, new_master, saved
 from tests.support.nodes.kubelets import once
 from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, forget_formula, install
@@ -33,6 +34,14 @@ ANNOUNCED_ON_WORKERS = dict.fromkeys(("1.1.0", "1.1.1"), (UNITS, "restart (conta
 # With the oldest releases, three controllers show that old and new generations serve side by side.
 # The newest comes first: pytest groups tests by a case's index, which has to be the same in each selection of ``since``.
 CASES = [(version, 3 if version.startswith("0.") else 1) for version in reversed(RELEASES)]
+INTRODUCED = {
+    "k8s_health.metrics": "0.2.0",
+    "k8s_rollout.backup": "0.2.0",
+    "k8s_rollout.drill": "1.0.0",
+    "k8s_rollout.reboot": "1.0.0",
+    "k8s_rollout.adopt": "1.1.0",
+    "k8s_rollout.rehearse": "1.2.0",
+}
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
 
@@ -163,9 +172,13 @@ def case_id(case):
     return "{}-{}".format(*case)
 
 
+def has(version, command):
+    return numbers(version) >= numbers(INTRODUCED[command])
+
+
 def since(command):
     """Run a test only for the releases that have this command."""
-    cases = [case for case in CASES if command in RELEASES[case[0]]["runners"]]
+    cases = [case for case in CASES if has(case[0], command)]
     return pytest.mark.parametrize("old", cases, ids=case_id, indirect=True, scope="module")
 
 
@@ -181,7 +194,7 @@ def use_release(cluster, version):
     old = SimpleNamespace(
         cluster=cluster, target=f"controller-[1-{len(cluster.nodes)}]", version=version, backup=None, metrics=set()
     )
-    old.is_encrypted = "k8s_rollout.drill" in release["runners"]
+    old.is_encrypted = has(version, "k8s_rollout.drill")
     if old.is_encrypted:
         declare_backups(cluster)
     old.deploy = salt_run_json(cluster, "k8s_rollout.deploy")
@@ -194,10 +207,10 @@ def use_release(cluster, version):
         cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
     if old.is_encrypted:
         make_backups(old)
-    elif "k8s_rollout.backup" in release["runners"]:
+    elif has(version, "k8s_rollout.backup"):
         salt_run(cluster, "k8s_rollout.backup")
         old.backup = last_set(cluster)
-    if release["metrics"]:
+    if has(version, "k8s_health.metrics"):
         old.metrics = metric_labels(cluster)
     old.health = call(cluster, "k8s_health.status")
     old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
@@ -224,7 +237,7 @@ def old(request, replaceable):
     try:
         old = SimpleNamespace(cluster=cluster, **saved.boot(lab, f"release-{version}", lambda: use_release(cluster, version)))
         cluster.wait_until_settled()
-        if "k8s_rollout.reboot" in RELEASES[version]["runners"]:  # not saved, because its confirmation lasts only an hour
+        if has(version, "k8s_rollout.reboot"):  # not saved, because its confirmation lasts only an hour
             interrupt_reboot(cluster)
         old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
         old.token, old.boot_id = cluster.token(), boot_id(cluster.nodes[0])
@@ -302,12 +315,9 @@ def test_output_keeps_its_fields(old, deploy):
     assert old.metrics <= metric_labels(old.cluster)
 
 
+@since("k8s_rollout.backup")
 def test_backup_passes_its_trial(old, deploy):
-    """A release without the backup command offered a snapshot on a controller, by what is an alias now."""
-    backup = old.backup or call(old.cluster, "k8s_snapshot.save", "kube-apiserver", "/root/etcd.db")
-    if not old.backup:
-        shutil.copy(old.cluster.nodes[0].root / backup[1:], old.cluster.lab.master.root / backup[1:])
-    output = salt_run(old.cluster, "k8s_rollout.restore", backup, *[f"identity={IDENTITY}"] * old.is_encrypted)
+    output = salt_run(old.cluster, "k8s_rollout.restore", old.backup, *[f"identity={IDENTITY}"] * old.is_encrypted)
     assert "passed its rehearsal" in output
     assert "confirm=" in output
 
@@ -376,5 +386,5 @@ def test_rotation_resumes(old, deploy):
     status, health = old.cluster.health(old.target)
     assert status == 0, health
 
-    archived = salt_run_json(old.cluster, "salt.cmd", "k8s_kept.listed", PKI, "authorities/front-proxy-ca.key")
+    archived = salt_run_json(old.cluster, "salt.cmd", "k8s_archive.listed", PKI, "authorities/front-proxy-ca.key")
     assert old.keys["front-proxy-ca.key"] in [sha256(old.cluster.lab.master.root / path[1:]) for path in archived]
