@@ -76,7 +76,7 @@ def _no_test_run(value: object) -> bool:
     return False
 
 
-@RUNNER.command(former_order=("pillar", "test"))
+@RUNNER.command(by_position=1)
 def deploy(
     cluster: KnownName = None,
     pillar: Overrides = None,
@@ -238,7 +238,7 @@ def rehearse(cluster: KnownName = None, pillar: Overrides = None, *, ignore: Che
     return RUNNER.answer(execution.run(*prepared, answer=rehearsal.text))
 
 
-@RUNNER.command(former_order=("force", "pillar", "test"))
+@RUNNER.command(by_position=1)
 def renew(cluster: KnownName = None, force: Switch = False, **common: Any) -> Record:
     """
     Renew the certificates that are due, and roll them out. This is a full ``deploy``: it also applies all pending pillar changes,
@@ -282,7 +282,7 @@ def renew_leftovers(confirm: Token = None, force: Switch = False, **common: Any)
     return _run(Workflow.RENEW_LEFTOVERS, token=confirm, force=force, **common)
 
 
-@RUNNER.command(former_order=("authority", "until", "pillar", "test"))
+@RUNNER.command(by_position=2)
 def rotate_ca(
     authority: Names,
     until: Until = None,
@@ -333,7 +333,7 @@ def rotate_ca(
     return _run(Workflow.ROTATE_CA, cluster=cluster, pillar=pillar, test=test, authority=authority, **options, **common)
 
 
-@RUNNER.command(former_order=("until", "pillar", "test"))
+@RUNNER.command(by_position=1)
 def rotate_service_account(
     cluster: KnownName = None,
     until: Until = None,
@@ -384,7 +384,7 @@ def rotate_issuer(**common: Any) -> Record:
     return _run(Workflow.ROTATE_ISSUER, **common)
 
 
-@RUNNER.command(former_order=("pillar", "test"))
+@RUNNER.command(by_position=1)
 def rotate_encryption(**common: Any) -> Record:
     """
     Re-encrypt stored objects with the encryption keys declared in the pillar.

@@ -52,14 +52,14 @@ class Runner:
         for logger in ("salt.runner", "salt.minion"):  # salt-run ends each command with a warning on its own unclosed resources
             logging.getLogger(logger).addFilter(_is_shown)
 
-    def command(self, former_order: Sequence[str] = (), extra: Mapping[str, Any] | None = None) -> Callable[[Command], Command]:
+    def command(self, by_position: int | None = None, extra: Mapping[str, Any] | None = None) -> Callable[[Command], Command]:
         """
         Decorate a runner function whose arguments have the types of ``model.runs.arguments``.
 
         A wrong argument ends the command with exit status 1 before the function begins, where Salt itself would print the usage
         and exit with 0. A CommandExecutionError also gives exit status 1.
 
-        ``former_order`` has the positional arguments of an earlier release. That order is used if the values fit its types.
+        ``by_position`` is how many arguments may come without their name (default: all).
         ``extra`` has the types of the keywords that ``**options`` takes.
         """
 
@@ -79,10 +79,12 @@ class Runner:
                 try:
                     arguments.refuse_private_keys(positional, keywords)
                     self._refresh(keywords.get("saltenv"))
+                    if by_position is not None:
+                        arguments.refuse_unnamed([parameter.name for parameter in parameters[:by_position]], positional)
                     typed = self._command_line(function.__name__, positional, keywords)
                     for doubt in arguments.doubts(function, typed) if typed else ():
                         self.show(masking.without_private_key(doubt), aside=True)
-                    return function(**_bind(function, positional, keywords, former_order, extra, typed))
+                    return function(**arguments.bind(function, positional, keywords, extra, typed))
                 except _Outdated as outdated:
                     return self._restart(function.__name__, positional, keywords, str(outdated))
                 except ConfigError as exc:
@@ -202,17 +204,3 @@ def _parameters(function: Command) -> list[inspect.Parameter]:
             parameters.setdefault(name, shared)
     ordered = sorted(parameters.values(), key=lambda parameter: parameter.kind is parameter.KEYWORD_ONLY)
     return [parameter.replace(kind=parameter.POSITIONAL_OR_KEYWORD) for parameter in ordered]
-
-
-def _bind(
-    function: Command,
-    positional: Sequence[Any],
-    keywords: Mapping[str, Any],
-    former_order: Sequence[str],
-    extra: Mapping[str, Any] | None,
-    typed: arguments.Typed | None,
-) -> dict[str, Any]:
-    if former_order and positional and type(positional[0]) is not int:  # a number is the name of a cluster
-        with suppress(ConfigError):
-            return arguments.bind(function, positional, keywords, former_order, extra, typed)
-    return arguments.bind(function, positional, keywords, extra=extra, typed=typed)

@@ -222,6 +222,15 @@ def _without_remotes(value: Any, path: tuple[str, ...] = (PILLAR, "backups", "re
     return {key: _without_remotes(item, path[1:]) if key == path[0] else item for key, item in value.items()}
 
 
+def refuse_unnamed(leading: Sequence[str], positional: Sequence[Any]) -> None:
+    """Raise ConfigError if more arguments than the ``leading`` ones come by position, where a True could land in any switch."""
+    if len(positional) > len(leading):
+        raise ConfigError([
+            f"Too many arguments without a name ({len(positional)}). Only {' and '.join(leading)} can be given by position. "
+            "Write each other argument as NAME=VALUE, such as test=True, and a list with commas and without spaces."
+        ])  # fmt: skip
+
+
 def refuse_lost_names(pillar: str) -> None:
     """Raise ConfigError if YAML changes a name in the text of ``pillar={...}``."""
     if errors := [f"pillar: {loss.message}" for loss in spellings.losses(pillar) if loss.is_name]:
@@ -253,15 +262,12 @@ def bind(
     function: Callable[..., Any],
     positional: Sequence[Any],
     keywords: Mapping[str, Any],
-    order: Sequence[str] = (),
     extra: Mapping[str, Any] | None = None,
     typed: Typed | None = None,
 ) -> dict[str, Any]:
     """
     Return the parsed arguments of a call by their names, without those that have their default. Raises ConfigError.
 
-    order
-        The names of the positional arguments, if they are not in the order of the signature.
     extra
         Types of the arguments that ``**options`` takes.
     typed
@@ -274,8 +280,8 @@ def bind(
     parsers = {name: annotation.__metadata__[0] for name, annotation in annotations.items()}
     if typed:
         _refuse_repeated(typed, parsers)
-    _refuse_spaces([*(order or parameters)], typed.positional if typed else [*map(str, positional)], parsers)
-    values = dict(zip(order or parameters, positional, strict=False))
+    _refuse_spaces([*parameters], typed.positional if typed else [*map(str, positional)], parsers)
+    values = dict(zip(parameters, positional, strict=False))
     if len(values) < len(positional):
         raise ConfigError([f"Too many arguments ({len(positional)}). The arguments are: {', '.join(parameters) or 'none'}."])
     if repeated := [name for name in values if name in keywords]:
@@ -285,7 +291,7 @@ def bind(
     defaults = {name: parameter.default for name, parameter in parameters.items()}
     required = [name for name, default in defaults.items() if default is inspect.Parameter.empty]
     if typed:
-        words = dict(zip(order or parameters, typed.positional, strict=False))
+        words = dict(zip(parameters, typed.positional, strict=False))
         for name, word in {**words, **typed.keywords}.items():
             is_left_out = values.get(name) is None and name not in required and (word == "None" or name in [*words][:-1])
             if name in annotations and not is_left_out:

@@ -1,4 +1,4 @@
-"""The arguments of the runner: each is checked before anything begins, in the positional form of either release."""
+"""The arguments of the runner: each is checked before anything begins."""
 
 import base64
 import inspect
@@ -148,10 +148,6 @@ PROD = {"cluster": "prod"}
         ("""rotate_ca kubernetes pillar='{"skip": "w1", "batch_size": "large"}'""", {"skip": (), "batch_size": 0}),
         ("plan prod None dev staging", {**PROD, "saltenv": "dev", "pillarenv": "staging"}),
         ("reboot w1 True False None 900 prod None True dev staging", {**PROD, "test": True, "pillarenv": "staging"}),
-        # 0.1.0
-        (f"deploy {PILLAR} True", {**ADOPT, "test": True}),
-        ("deploy None True", {"test": True}),
-        ("deploy null null True", {"cluster": None, "test": True}),
         ("rotate_ca cluster=eu etcd overlap=False", {"cluster": "eu", "authority": ["etcd"], "overlap": False}),
         ("deploy cluster=None pillarenv=null", {"cluster": None, "pillarenv": None}),
         ("extract etcd.db 1e3 kind=no name=007,a", {"selection": resources.Selection(("1e3",), ("no",), ("007", "a"))}),
@@ -159,24 +155,43 @@ PROD = {"cluster": "prod"}
         ("kubeconfig alice days=7d", {"user": request.User("alice", (), 7)}),
         ("reboot timeout_s=20m", {"reboot": request.RebootArguments(timeout_s=1200)}),
         ("worker w1 1:2:3:4:5:6:7:8", {"worker": request.WorkerArguments("w1", "1:2:3:4:5:6:7:8")}),
-        (f"renew True {PILLAR} True", {"force": True, **ADOPT, "test": True}),
-        (f"rotate_ca etcd sign {PILLAR} True", {"until": "sign", "overlap": True, "confirm": False, **ADOPT, "test": True}),
-        ("rotate_ca etcd None None True", {"overlap": True, "confirm": False, "test": True}),
-        ("rotate_service_account sign", {"until": "sign"}),
-        (f"rotate_encryption {PILLAR} True", {**ADOPT, "test": True}),
-        # 0.2.0
-        (f"deploy prod {PILLAR} True", {**PROD, **ADOPT, "test": True}),
-        ("renew prod True", {**PROD, "force": True}),
-        ("renew None True", {"force": True}),
         ("restore /etcd.db confirm=False", {"source": {"file": "/etcd.db"}, "token": None}),
         ("restore /etcd.db confirm=T1", {"source": {"file": "/etcd.db"}, "token": "T1"}),
         ("renew 1", {"cluster": "1", "force": False}),
-        ("rotate_ca etcd None False True prod", {"overlap": False, "confirm": True, **PROD}),
-        ("rotate_service_account prod sign", {**PROD, "until": "sign"}),
+        ("rotate_ca etcd sign", {"authority": ["etcd"], "until": "sign"}),
+        ("rotate_service_account prod until=sign", {**PROD, "until": "sign"}),
     ],
 )
 def test_arguments_reach_the_request(salt_run, line, expected):
     assert salt_run(line).items() >= expected.items()
+
+
+@pytest.mark.parametrize("is_typed", [True, False])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "deploy None True",
+        f"deploy {PILLAR} True",
+        "renew None None True",
+        "rotate_ca etcd None None True",
+        f"rotate_ca etcd sign {PILLAR} True",
+        "rotate_service_account None None True",
+        "rotate_service_account None None False",
+        "rotate_encryption None True",
+    ],
+)
+def test_switch_without_its_name_starts_nothing(salt_run, line, is_typed):
+    result = salt_run(line, is_typed)
+    assert result["retcode"] == 1
+    assert "such as test=True" in result["error"] and result["error"].endswith("Nothing was started.")
+
+
+@pytest.mark.parametrize("line", ["renew True", "renew False", "rotate_service_account sign", f"deploy {PILLAR}"])
+def test_value_in_the_place_of_the_cluster_is_refused(runner, master_opts, minions, line):
+    name, word = shlex.split(line)
+    master_opts.update(fun=f"k8s_rollout.{name}", arg=[word])
+    assert getattr(runner, name)(salt.utils.args.yamlify_arg(word))["retcode"] == 1
+    assert minions.jobs == []
 
 
 def test_every_command_is_checked(runner):
