@@ -1,7 +1,7 @@
 # This file has the defaults that are whole documents, or that differ between components. The other defaults are in
 # _utils/k8s_core/model/config/sections.py, and docs/pillar-keys.md lists all keys. docs/pillar.md explains how the pillar is
 # merged over the defaults, and what the placeholders in braces stand for.
-version: 1.3.0 # of the formula; after a change, run tools/stamp-version
+version: 2.0.0 # of the formula; after a change, run tools/stamp-version
 
 apiserver:
   user: kube-apiserver

@@ -31,7 +31,7 @@ from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.backups import restore
 from k8s_core.model.config import resolve
 from k8s_core.model.config.parse.merge import with_overrides
-from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER, PILLAR, file_fingerprint
+from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER, PILLAR, VERSION, file_fingerprint
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.etcd import bootstrap, transition
@@ -500,6 +500,7 @@ class Cluster:
         kubelets |= {"restricted": [*self.policies]} if kubelets else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
+            "version": VERSION,
             "findings": findings,
             "restore": machine.note,
             "leftovers": [*machine.leftovers.values()],

@@ -64,6 +64,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
     restricting = pool.submit(contextvars.copy_context().run, policies.restricted, api) if api else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
+        "version": VERSION,
         "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
         "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
         "certificates": expiry.expiry(components),

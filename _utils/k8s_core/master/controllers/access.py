@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -49,8 +48,6 @@ class WriteUserKubeconfig(Step):
             message = f"{path} would be written for {holder}, valid until {expires}."
             return Result(message, run.changed, {path: "would be written"}, warnings, summary=message)
         kubeconfigs.write(path, text)
-        if not run.request.path:
-            warnings += _link_former_directory(run, os.path.dirname(path))
         issued: record.KubeconfigRecord = {
             "user": user.name, "groups": [*user.groups], "expires": expires, "serial": f"{certificate.serial_number:X}",
             "authority": authority, "path": path, "issued_by": _operator(),
@@ -73,27 +70,6 @@ def _default_path(run: Run, user: str) -> str:
     directory, which backups include.
     """
     return os.path.join(run.declaration.opts["cachedir"], schema.PILLAR, run.request.cluster or "", "kubeconfigs", user)
-
-
-def _link_former_directory(run: Run, directory: str) -> list[str]:
-    """
-    Replace the former directory of kubeconfigs with a link to ``directory``, and return warnings.
-
-    Release 1.0.0 wrote kubeconfigs below the directory of records. With the link, scripts that read and delete a file there keep
-    working.
-    """
-    former = os.path.join(run.declaration.record_dir(run.request.cluster), "kubeconfigs")
-    try:
-        if os.path.isdir(former) and not os.path.islink(former):
-            for name in os.listdir(former):
-                is_replaced = os.path.lexists(os.path.join(directory, name))
-                shutil.move(os.path.join(former, name), os.path.join(directory, f"{name}~" if is_replaced else name))
-            os.rmdir(former)
-        if not os.path.lexists(former):
-            os.symlink(directory, former)
-    except OSError as exc:
-        return [f"Cannot make {former} a link to {directory}: {exc.strerror}. A kubeconfig there is not the new one."]
-    return []
 
 
 def name_errors(config: Config, user: User) -> Iterator[str]:

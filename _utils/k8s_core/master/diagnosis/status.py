@@ -33,7 +33,6 @@ from k8s_core.model.controllers.causes import Cause, Finding, Problem
 from k8s_core.model.controllers.status import NOT_ADOPTED, Diagnosis
 from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.nodes import node_health
-from k8s_core.model.nodes import node_reports as node_model
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Operation, OperationKind
@@ -57,8 +56,8 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
     pillar.forget(run.transport.opts, minions)
     checks_s = timeout_s and max(timeout_s - max(RETURN_S, RETURN_SHARE * timeout_s), 1)
     responses = run.transport.call(minions, "k8s_controller.diagnose", checks_s, give_up=give_up)
-    reports = {minion: cast(Diagnosis, report) for minion, report in responses.items() if isinstance(report, dict)}
-    findings = [(minion, finding) for minion in minions for finding in _findings(run, minion, responses)]
+    reports = {minion: _readable(report) for minion, report in responses.items() if isinstance(report, dict)}
+    findings = [(minion, finding) for minion in minions for finding in _findings(run, minion, {**responses, **reports})]
     members = {minion: report["etcd"] for minion, report in reports.items() if "etcd" in report}
     has_leader = {minion: member["has_leader"] for minion, member in members.items() if member["role"] != "learner"}
     longer_s = str(max(causes.LONGER_S, math.ceil(4 * (timeout_s or 0))))
@@ -67,6 +66,11 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
         for controller, finding in causes.with_quorum(findings, has_leader, len(minions))
     ]
     return reports, causes.problems(findings, run.request.cluster)
+
+
+def _readable(report: Mapping[str, Any]) -> Diagnosis:
+    """Return a controller's report, or only that it is not synced: other modules cannot judge this version's pillar."""
+    return cast(Diagnosis, report) if report.get("version") == VERSION else {"findings": [Finding(Cause.NOT_SYNCED)]}
 
 
 def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], list[Problem]]:
@@ -96,12 +100,9 @@ def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], lis
 
 def _objects(listing: Diagnosis, reports: Collection[Diagnosis]) -> dict[str, NodeObject]:
     """Return the Nodes of one report with the probes of all, because a firewall may stop only one of the API servers."""
-    blank = node_model.summarize({"metadata": {}})  # a controller with an earlier release reports fewer fields
-    objects: dict[str, NodeObject] = {name: blank | entry | {"probes": {}} for name, entry in listing["nodes"].items()}
+    objects: dict[str, NodeObject] = {name: entry | {"probes": {}} for name, entry in listing["nodes"].items()}
     for report, (name, node) in itertools.product(reports, objects.items()):
         probes = report.get("nodes", {}).get(name, {}).get("probes", {})
-        if "sandboxes" in report:  # its release does not try the kubelets
-            probes = {node_health.SANDBOX: report["sandboxes"].get(name, ""), node_health.LOGS: ""}
         node["probes"] = probes | node["probes"] | node_health.failures(probes)
     return objects
 
@@ -109,9 +110,7 @@ def _objects(listing: Diagnosis, reports: Collection[Diagnosis]) -> dict[str, No
 def _findings(run: Run, controller: str, responses: Mapping[str, Any]) -> list[Finding]:
     response = responses.get(controller)
     if isinstance(response, dict):
-        findings = [Finding.load(fields) for fields in response["findings"]]
-        is_unsynced = response.get("version") != VERSION and any(own.cause is Cause.INVALID_PILLAR for own in findings)
-        return [Finding(Cause.NOT_SYNCED)] if is_unsynced else findings  # other modules cannot judge this version's pillar
+        return [Finding.load(fields) for fields in response["findings"]]
     if controller in responses:
         if NO_FUNCTION in str(response):
             return [Finding(Cause.NOT_SYNCED)]
@@ -204,7 +203,7 @@ def _unchecked(run: Run, reports: Mapping[str, Diagnosis]) -> Iterator[Finding]:
     """Yield a finding for each check of the nodes that no controller has finished."""
     if names := node_findings.unprobed(run.nodes):
         yield causes.unknown(f"the sandboxes and kubelets of {some(names)}")
-    if not any(report.keys() & {"dns", "sandboxes"} for report in reports.values()):
+    if not any("dns" in report for report in reports.values()):
         yield causes.unknown("the cluster's DNS")
     trips = [trip for node in run.nodes if node.machine for trip in node.machine.get("traffic") or ()]
     if any(trip["error"] for trip in trips) and not any("restricted" in report for report in reports.values()):

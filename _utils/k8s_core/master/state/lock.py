@@ -35,22 +35,13 @@ def run_lock(directory: str, holder: str, keep_waiting: Callable[[str], bool]) -
             if _acquire(handle.fileno()):
                 break
             handle.seek(0)
-            other = handle.read()
-            # The runner of release 0.2.0 takes the lock itself, and starts the orchestration in a child process.
-            if other.endswith(_signature(os.getppid())):
-                yield True
-                return
-            if not keep_waiting(other or "another run"):
+            if not keep_waiting(handle.read() or "another run"):
                 yield False
                 return
         with suppress(OSError):
             handle.truncate(0)
-            os.write(handle.fileno(), f"{holder} {_signature(os.getpid())}".encode())
+            os.write(handle.fileno(), f"{holder} (process {os.getpid()})".encode())
         yield True
-
-
-def _signature(pid: int) -> str:
-    return f"(process {pid})"
 
 
 def _acquire(descriptor: int) -> bool:

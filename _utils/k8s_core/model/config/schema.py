@@ -7,7 +7,7 @@ from typing import Any, Literal
 ComponentKey = Literal["etcd", "apiserver", "controller_manager", "scheduler"]  # in the pillar
 ComponentName = Literal["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
-VERSION = "1.3.0"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
+VERSION = "2.0.0"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
 PILLAR = "kubernetes_controller"
 FORMULA = "kubernetes-controller-formula"  # the formula's name in API requests and in fingerprints
 PREFIX = "/registry"  # of kube-apiserver's objects in etcd, if --etcd-prefix says nothing else

@@ -341,7 +341,7 @@ class Finding(NamedTuple):
 
     @classmethod
     def load(cls, fields: Sequence[Any]) -> "Finding":
-        """Build a finding from the list that Salt delivers. A controller with release 1.0.0 sends only the first three fields."""
+        """Build a finding from the list that Salt delivers."""
         finding = cls(Cause(fields[0]), *fields[1:])
         return finding._replace(needs=tuple(finding.needs))
 

@@ -97,7 +97,7 @@ class Diagnosis(TypedDict, total=False):
     """Holds a controller's part of the status. With an invalid pillar, it has only ``findings`` and ``version``."""
 
     findings: list[Finding]  # Salt delivers each as a list
-    version: str  # of its modules; only with an invalid pillar, and missing up to release 1.2.1
+    version: str  # of its modules
     components: dict[str, str]  # leader, follower, standby, ready, not adopted, FAILED or unknown
     releases: dict[str, str]
     etcd: EtcdStatus
@@ -106,7 +106,6 @@ class Diagnosis(TypedDict, total=False):
     notes: dict[str, str]  # the texts of the notes among them
     tasks: dict[str, Task]
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
-    sandboxes: dict[str, str]  # by node, why pods cannot get a sandbox; only up to release 1.2.0, whose Nodes have no probes
     dns: Dns  # missing if the API server did not respond
     restricted: list[str]  # the namespaces with network policies; missing if the API server did not respond
     drift: dict[str, str]  # by component, what differs from the pillar

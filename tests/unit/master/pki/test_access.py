@@ -86,16 +86,6 @@ def test_test_run_writes_nothing(pki, runner, tmp_path):
     )
 
 
-def test_path_of_release_1_0_0_leads_to_the_new_file(pki, runner, tmp_path):
-    former = tmp_path / "records/kubeconfigs"
-    former.mkdir(parents=True)
-    for name in ("alice", "bob"):
-        (former / name).write_text(f"of {name}")
-    path = Path(runner.kubeconfig("alice")["kubeconfig"]["path"])
-    assert (former.is_symlink(), (former / "alice").read_text()) == (True, path.read_text())
-    assert [path.with_name(name).read_text() for name in ("alice~", "bob")] == ["of alice", "of bob"]
-
-
 def test_replaces_only_its_own_file(pki, runner, tmp_path):
     first, second = (runner.kubeconfig("alice")["kubeconfig"] for _ in range(2))
     assert (first["path"], first["serial"] != second["serial"]) == (second["path"], True)

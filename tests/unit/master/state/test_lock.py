@@ -55,11 +55,3 @@ def test_repair_goes_on_without_a_lock(tmp_path, caplog):
     with lock.run_lock(str(tmp_path / "file/records"), "rollout", never_wait) as acquired:
         assert acquired
     assert str(tmp_path / "file/records") in caplog.text
-
-
-def test_lock_of_the_parent_process_counts(tmp_path, monkeypatch):
-    """A synced runner of release 0.2.0 holds the lock while its child runs today's orchestration."""
-    with lock.run_lock(str(tmp_path), "rollout", never_wait):
-        monkeypatch.setattr(os, "getppid", os.getpid)
-        with lock.run_lock(str(tmp_path), "rollout", never_wait) as acquired:
-            assert acquired

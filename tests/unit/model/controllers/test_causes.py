@@ -97,8 +97,7 @@ def test_a_member_that_leads_itself_is_no_part_of_that_quorum():
     assert "MemberCutOff c1" not in shown(causes.with_quorum(entries, {"c1": False, "c2": True, "c3": True}, 3))
 
 
-def test_finding_of_a_node_with_an_older_formula():
-    assert Finding.load(["Stopped", "a", "b"]) == Finding(Cause.STOPPED, "a", "b")
+def test_finding_is_loaded_from_the_list_that_salt_delivers():
     assert Finding.load(["Stopped", "a", "b", API, [ETCD]]) == Finding(Cause.STOPPED, "a", "b", API, (ETCD,))
 
 
@@ -106,6 +105,7 @@ def test_finding_of_a_node_with_an_older_formula():
     ("error", "fields", "cause", "command"),
     [
         ("this minion has version 1.0.0 of the formula's modules; sync them.", {}, "NotSynced", "deploy"),  # as that release does
+        ("this minion has version 1.3.0 of the formula's modules; sync them.", {"version": "1.3.0"}, "NotSynced", "deploy"),
         ("whatever its wording", {"version": "99.0.0"}, "NotSynced", "deploy"),
         ("kubernetes_controller:relaese: unknown key.", {"version": VERSION}, "InvalidPillar", "plan"),
     ],
@@ -115,6 +115,13 @@ def test_modules_of_another_version_are_no_invalid_pillar(error, fields, cause, 
     run.transport.call.return_value = {"c1": {"findings": [["InvalidPillar", error, ""]], **fields}}
     (problem,) = diagnose(run, None)[1]
     assert (problem["cause"], problem["next"]) == (cause, f"salt-run k8s_rollout.{command}")
+
+
+def test_report_of_another_version_is_not_read():
+    run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
+    run.transport.call.return_value = {"c1": {"findings": [["NoSuchCause"]], "etcd": {}, "nodes": {"w1": {}}}}
+    reports, problems = diagnose(run, None)
+    assert ([*reports["c1"]], [problem["cause"] for problem in problems]) == (["findings"], ["NotSynced"])
 
 
 @pytest.mark.parametrize(("timeout_s", "checks_s"), [(2, 1), (12, 9.5), (60, 48), (None, None)])
