@@ -35,7 +35,7 @@ def functions() -> list[str]:
     - ``k8s_rotation.status``: the stage of each unfinished rotation
     - ``k8s_archive.listed``, ``k8s_archive.restore``: find and restore replaced keys and certificates
 
-    The help of every other function begins with "Internal" or "Deprecated".
+    The help of every other function begins with "Internal".
 
     CLI Example:
 

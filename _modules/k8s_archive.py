@@ -63,7 +63,7 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
 
     def live(text: str) -> bool | None:
         with contextlib.closing(Transport(__opts__)) as transport:
-            responses = transport.call(cluster.read(directory).get("nodes", ()), "k8s_controller.holds").values()
+            responses = transport.call(cluster.read(directory).get("nodes", ()), "k8s_controller.survey").values()
         reports = [status["keys"] for status in responses if isinstance(status, dict) and "keys" in status]
         used = {report["encryption"].get(os.path.basename(name)) for report in reports} - {None}
         return fingerprints.of_secret(text) in used if used else None

@@ -1,15 +1,10 @@
 """This module retries and starts the components of this controller."""
 
-from typing import Any
-
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.machine.clients import progress
-from k8s_core.machine.compat import functions
-from k8s_core.machine.etcd import hold
 from k8s_core.machine.rollout import promotion, together
-from k8s_core.system import pillar, processes
+from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
 
 
@@ -44,46 +39,3 @@ def start() -> list[str]:
         salt 'controller-*' k8s_component.start
     """
     return together.start(pillar.valid(JOB)["components"])
-
-
-# Aliases that keep callers of release 0.1.0 working.
-
-
-def process(name: str) -> dict[str, Any]:
-    """
-    Deprecated. Return what systemd knows of the unit ``name``: state, substate, pid, started, restarts, binary, unit, enabled.
-    """
-    return functions.process(name)
-
-
-def listener(port: int, address: str | None = None) -> dict[str, Any] | None:
-    """
-    Deprecated. Return pid and binary of the process that listens on the TCP ``port`` of ``address`` (default: any), or None.
-    """
-    holder = processes.listener(port, address)
-    return holder._asdict() if holder else None
-
-
-def restart(name: str) -> bool:
-    """
-    Deprecated. Restart the unit ``name`` at once. Unlike a rollout, this takes no lock and checks neither quorum nor health.
-    Raises FormulaError if a restore holds this controller.
-    """
-    if name in (components := pillar.components(JOB)):
-        hold.refuse_if_held(components)
-    processes.restart(name)
-    return True
-
-
-def tell(name: str, step: str, said: str, **facts: Any) -> bool:
-    """
-    Deprecated. Send the master a progress event: the message ``said`` on ``step`` of component ``name``, and other ``facts``.
-    """
-    return progress.tell(JOB, name, step, said, **functions.own_keywords(facts))
-
-
-def complaint(name: str, since: float | None = None) -> str:
-    """
-    Deprecated. Return the last error in the journal of unit ``name`` after ``since`` (seconds of the monotonic clock), or "".
-    """
-    return processes.complaint(name, since)

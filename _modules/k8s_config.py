@@ -7,11 +7,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.machine.probe import vip
-from k8s_core.model.config import resolve as resolver
-from k8s_core.model.config.derive import election
-from k8s_core.model.config.types import Config, ControllerConfig
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB, __opts__
+from k8s_core.system.loader import JOB
 
 
 def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:
@@ -66,21 +63,3 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
     """
     api = pillar.api_server(JOB)
     return {"peers": vip.peers(api, left), "unknown": vip.is_unknown(api), "port": vip.live(api).get("port")}
-
-
-# Aliases that keep callers of release 0.1.0 working.
-
-
-def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> Config | ControllerConfig:
-    """
-    Deprecated. Return the configuration that ``pillar`` (below kubernetes_controller) over ``defaults`` (defaults.yaml) gives
-    ``node`` (id, arch, interfaces; default: the cluster).
-    """
-    return resolver.resolve(defaults, pillar, node, master_id=__opts__["id"])
-
-
-def lease(name: str, flags: dict[str, Any], config: Any = None) -> str:
-    """
-    Deprecated. Return the leader lease of component ``name`` with these ``flags`` and this ``config``, or "" if it has none.
-    """
-    return election.lease(name, flags, config)

@@ -112,8 +112,3 @@ def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[s
     config = pillar.valid(JOB, pillar={**salt_minion.refresh(JOB), **overrides})
     changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
     return suite.early_refusals(config["components"], changing, has_final_files)
-
-
-def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> ControllerStatus:
-    """Deprecated. Alias of ``survey``."""
-    return survey(known, lost)

@@ -7,7 +7,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError
 from k8s_core.machine.report import controller_metrics, health
-from k8s_core.system import files, https, pillar
+from k8s_core.system import files, pillar
 from k8s_core.system.loader import JOB, __context__, __opts__
 
 
@@ -64,15 +64,3 @@ def metrics(path: str | None = None) -> str:
         return text
     files.write(path, text, mode="0644")
     return path
-
-
-# Aliases that keep callers of release 0.1.0 working.
-
-
-def ask(address: str, port: int, path: str, authority: str | None = None, pair: list[str] | None = None) -> dict[str, Any]:
-    """
-    Deprecated. GET ``path`` from ``address`` and ``port`` over TLS, and return status and body. ``authority`` is the CA file
-    (default: no verification), ``pair`` the files of a client certificate and its key.
-    """
-    response = https.request(address, port, path, authority, pair, most_mib=64)  # /metrics returns several MiB
-    return {"status": response["status"], "body": response["body"]}

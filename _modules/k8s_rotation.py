@@ -4,7 +4,6 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.master.pki import rotation
-from k8s_core.model.config.types import Pki
 
 
 def status(directory: str) -> dict[str, str]:
@@ -22,18 +21,3 @@ def status(directory: str) -> dict[str, str]:
         salt-run salt.cmd k8s_rotation.status /srv/kubernetes_controller/pki
     """
     return rotation.status(directory)
-
-
-def plan(
-    pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True
-) -> rotation.RotationPlan:
-    """Deprecated. Return the remaining stages of a rotation; see ``k8s_core.master.pki.rotation.plan``."""
-    return rotation.plan(pki, authority, until, overlap)
-
-
-# Aliases that keep callers of release 0.1.0 working.
-
-
-def said(name: str, step: rotation.RotationStage) -> str:
-    """Deprecated. Describe ``step`` (trust, sign, drop or end) of the rotation of ``name``, a CA or service-account."""
-    return rotation.describe(name, step)

@@ -45,6 +45,7 @@ from k8s_core.system import files as system_files
 from k8s_core.system import synced
 from tests.support.authority import Authority
 from tests.support.minion import Minion, end_core_fakes
+from tests.support.steps import Steps
 
 pytest.register_assert_rewrite("tests.support.nodes")  # so that a failed assertion there shows its values
 salt._logging.shutdown_temp_handler()  # it would tell all that was logged once more at the end
@@ -383,6 +384,28 @@ def apply(tmp_path):
             assert tree(tmp_path) == before
         elif again and ret.result:
             second = minion.state(function, name, **arguments)
+            assert (second.result, second.changes) == (True, {}), second.comment
+        return ret
+
+    return once
+
+
+@pytest.fixture
+def steps(node):
+    return Steps(node.opts)
+
+
+@pytest.fixture
+def apply_step(steps, tmp_path):
+    """Return a function that executes a step of the master, with the checks of ``apply``."""
+
+    def once(testmode, step, config):
+        before = tree(tmp_path)
+        ret = steps.attempt(step, config, testmode)
+        if testmode:
+            assert tree(tmp_path) == before
+        elif ret.result:
+            second = steps.attempt(step, config)
             assert (second.result, second.changes) == (True, {}), second.comment
         return ret
 

@@ -10,7 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/commands.md"
 REQUEST = ROOT / "_utils/k8s_core/model/runs/request.py"
-# The execution functions meant for operators. The others serve the formula's states, or are aliases.
+# The execution functions meant for operators. The others serve the master and the formula's states.
 FUNCTIONS = ("k8s_about.functions", *runpy.run_path(str(ROOT / "_modules/k8s_about.py"))["functions"]())
 HEADER = """\
 # Commands

@@ -12,10 +12,13 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from k8s_core.machine.generation import build
+from k8s_core.master.nodes.manual import PrepareWorker
 from k8s_core.master.pki import eviction, rotation
 from k8s_core.model.pki import contents, pem
+from k8s_core.model.runs.request import WorkerArguments
 from k8s_core.system.pki import expiry, issue, kubeconfig
 
+PREPARE_WORKER = PrepareWorker("Prepare", WorkerArguments("worker-1", "10.8.0.201", ""))
 BOM = "\ufeff"
 FRONT_PROXY = {"pki": {"authorities": {"front-proxy": {"managed": False}}}}
 
@@ -79,13 +82,13 @@ WITH_KEY = {
 
 
 @pytest.mark.parametrize("form", WITH_KEY)
-def test_ca_key_stays_on_master(master, node, authorities, form):
+def test_ca_key_stays_on_master(master, steps, authorities, form):
     ca = authorities["kubernetes"]
     master.put({"authorities/kubernetes-ca.crt": WITH_KEY[form](ca), "authorities/kubernetes-ca.key": ca.key})
     ret = master.apply()
     assert ret.result, ret.comment
     assert f"{master.root}/authorities/kubernetes-ca.crt" in ret.warnings[0]
-    assert node.state("k8s_pki.worker", "worker-1", cfg=master.config(), address="10.8.0.201").result
+    assert steps.attempt(PREPARE_WORKER, master.config()).result
     assert master.share("kubernetes-ca.crt") == ca.crt
     assert (master.root / "admin/kubernetes-ca.crt").read_text() == ca.crt
     assert (master.root / "hosts/worker-1/kubernetes_worker/ca.crt").read_text() == ca.crt
@@ -104,9 +107,9 @@ def test_rotation_bundle_has_no_key(master, authorities):
         assert master.leaks() == []
 
 
-def test_exposed_key_is_withdrawn_and_reported(master, node, testmode):
+def test_exposed_key_is_withdrawn_and_reported(master, steps, testmode):
     master.apply()
-    node.state("k8s_pki.worker", "worker-1", cfg=master.config(), address="10.8.0.201")
+    steps.attempt(PREPARE_WORKER, master.config())
     key = (master.root / "authorities/kubernetes-ca.key").read_text()
     exposed = [*master.root.glob("*/**/kubernetes-ca.crt"), *master.root.glob("hosts/worker-1/*/*ca.crt")]
     for path in exposed:

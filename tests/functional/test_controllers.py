@@ -1,4 +1,4 @@
-"""The states that ask the controllers before anything changes, and after it; minions are stood in for."""
+"""The steps that ask the controllers before anything changes, and after it; minions are stood in for."""
 
 import sys
 from pathlib import Path
@@ -6,8 +6,11 @@ from pathlib import Path
 import pytest
 
 import k8s_core
-from k8s_core.master.controllers import certificates
+from k8s_core.master.controllers import certificates, plan
+from k8s_core.master.controllers.rotation import RejectMinion
+from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.minions import minion_keys
+from k8s_core.master.state import cluster
 from k8s_core.model.config.schema import file_fingerprint
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102"}
@@ -31,9 +34,16 @@ def responses(minions):
 
 
 @pytest.fixture
-def agreed(node, responses):
+def config(resolve, tmp_path):
+    return resolve({"controllers": {"controller-3": None}, "pki": {"directory": str(tmp_path / "pki")}}, node=None)
+
+
+@pytest.fixture
+def agreed(steps, responses, config, monkeypatch):
+    monkeypatch.setattr(cluster, "read", lambda directory: {"state": "founded", "nodes": NODES})
+
     def apply(test=False):
-        ret = node.state("k8s_controllers.agreed", "agreed", test=test, controllers=NODES)
+        ret = steps.attempt(Survey(), config, test)
         assert ret.changes == {}
         return ret
 
@@ -129,17 +139,17 @@ def deny(**_):
     ],
     ids=["cannot list", "lists nothing", "cannot reject", "rejects nothing"],
 )
-def test_key_that_is_not_rejected_fails_the_eviction(node, monkeypatch, keys):
+def test_key_that_is_not_rejected_fails_the_eviction(steps, monkeypatch, keys):
     monkeypatch.setattr(minion_keys.salt.key, "get_key", lambda opts: keys)
-    assert node.state("k8s_controllers.rejected", "controller-2").result is False
+    assert steps.attempt(RejectMinion("Reject", "controller-2"), {}).result is False
 
 
-# -- k8s_controllers.delivered ----------------------------------------------------------------------------------------
+# -- the delivery of certificates ----------------------------------------------------------------------------------------
 
 
 @pytest.fixture
-def delivered(node, responses, tmp_path):
-    return lambda test: node.state("k8s_controllers.delivered", str(tmp_path / "pki"), test=test, controllers=[*NODES], key=KEY)
+def delivered(steps, responses, config):
+    return lambda test: steps.attempt(certificates.AwaitCertificates(), config, test)
 
 
 def hand_out(responses, tmp_path):
@@ -185,10 +195,12 @@ def test_dry_run_does_not_judge_other_code(agreed, delivered, responses, pki, su
     assert delivered(test=True).result is None
 
 
-def test_dry_run_does_not_judge_planned_files(node, delivered, responses, pki, tmp_path):
+def test_dry_run_does_not_judge_planned_files(steps, delivered, responses, pki, tmp_path):
     hand_out(responses, tmp_path)
     files = responses["controller-1"]["files"]
-    assert node.state("k8s_pki.managed", test=True, **pki({"endpoint": {"host": "k8s.example.com"}})).changes
+    assert steps.attempt(
+        certificates.IssueCertificates(existence=("", None)), pki({"endpoint": {"host": "k8s.example.com"}}), True
+    ).changes
     del files["apiserver.crt"], files["apiserver.key"]
     assert delivered(test=True).result is None
     del files["scheduler.crt"]
@@ -278,26 +290,8 @@ def test_a_run_that_was_cut_off_while_it_took_a_pair_back_is_finished(node, pki,
     ],
     ids=["nothing changes", "something else", "one of them", "more than components", "silent"],
 )
-def test_only_a_controller_that_says_that_nothing_changes_is_left_out(
-    node, agreed, responses, testmode, said, sls, left_out, monkeypatch
-):
+def test_only_a_controller_that_says_that_nothing_changes_is_left_out(steps, agreed, responses, said, sls, left_out):
     responses["controller-1"] = said if said is None else {"due": said}
-    agreed(testmode)
-    monkeypatch.setitem(node.compiler.states.opts, "file_client", "remote")  # as on a master
-    ret = node.state("k8s_controllers.compared", "compared", controllers=["controller-1"])
-    assert (ret.result, ret.changes) == (True, {})
+    agreed()
     names = [f"kubernetes_controller.{one}" for one in sls]
-    states = {"test_|-a_|-a_|-nop": {"result": True, "changes": {}}}
-    minions = node.fake("saltutil.cmd", return_value={"controller-1": {"ret": states, "out": "highstate"}})
-    ret = node.state("k8s_controllers.rolled", "rolled", test=testmode, node="controller-1", sls=names, pillar={"a": 1})
-    assert minions.called is (testmode or not left_out)
-    assert ret.result is True
-    if minions.called:
-        (target, function), told = minions.call_args
-        assert (target, function, told["arg"], told["kwarg"]["pillar"]) == (
-            ["controller-1"],
-            "state.sls",
-            [",".join(names)],
-            {"a": 1},
-        )
-        assert type(told["kwarg"]["queue"]) is int  # it waits for what else Salt applies there; True would not wait for an answer
+    assert plan.needs(steps.run.cluster.controllers.get("controller-1"), names) is not left_out

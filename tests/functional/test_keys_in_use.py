@@ -8,6 +8,7 @@ import json
 import shutil
 import struct
 import tarfile
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -16,7 +17,13 @@ import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.generation import keys, store
-from k8s_core.master.backup import transfer
+from k8s_core.master.backup import restoration, transfer
+from k8s_core.master.backup.restore import AdoptKeys, CheckConfirmation
+from k8s_core.master.backup.restore_preview import OpenBackup, TrySnapshot
+from k8s_core.master.backup.steps import WriteBackup
+from k8s_core.master.controllers.certificates import IssueCertificates
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.engine.step import Phase
 from k8s_core.master.minions import orders
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.pki import rotation
@@ -31,7 +38,7 @@ SNAPSHOT = gzip.compress(DATABASE + hashlib.sha256(DATABASE).digest())
 
 
 @pytest.fixture
-def cluster(node, minions, resolve, components, tmp_path):
+def cluster(steps, node, minions, resolve, components, tmp_path):
     """A master, and controllers whose live generations are real. Only Salt's transport and etcd are replaced."""
     root, directory = tmp_path / "pki", tmp_path / "sets"
     this = SimpleNamespace(root=root, layers=[], keys=None, answers={}, faults={}, steps=[])
@@ -52,9 +59,16 @@ def cluster(node, minions, resolve, components, tmp_path):
 
     def manage(test=False):
         cfg = this.config()
-        node.compiler.state_con.clear()
-        assert node.state("k8s_controllers.agreed", "agreed", controllers=cfg["controllers"]).result
-        return node.state("k8s_pki.managed", str(root), test=test, pki=cfg["pki"])
+        assert steps.attempt(Survey(required=False), cfg).result
+        return steps.attempt(IssueCertificates(existence=("", None)), cfg, test)
+
+    def backup(test=False):
+        surveyed = steps.attempt(Survey(required=False), this.config(), test)
+        return surveyed if surveyed.result is False else steps.attempt(WriteBackup(), this.config(), test)
+
+    def confirm(file, name):
+        exchange = Phase("Restore", lambda run: restoration.exchange(run, name, [AdoptKeys("Import the keys", name)]))
+        return steps.execute([CheckConfirmation("Check", name, {"file": str(file)}), exchange], this.config())
 
     def deploy(*layers):
         this.layers += layers
@@ -76,17 +90,16 @@ def cluster(node, minions, resolve, components, tmp_path):
         shutil.rmtree(root)
         shutil.copytree(copy, root)
 
-    minions.functions |= {"k8s_controller.survey": survey, "k8s_controller.holds": survey}
+    minions.functions["k8s_controller.survey"] = survey
     node.fake(orders.ask, side_effect=step)
     node.fake(orders.ask_any, side_effect=step_or_error)
     node.fake(transfer.stream, side_effect=lambda *arguments: arguments[-1](SNAPSHOT))
     node.fake(transfer.deliver, side_effect=lambda *arguments: bool(Path(arguments[3]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
-    this.backup = lambda test=False: node.state("k8s_backup.made", str(directory), test=test, cfg=this.config())
+    this.backup, this.confirm = backup, confirm
     this.sets = lambda: sorted(directory.glob("*.tar"))
-    this.ask = lambda file: node.state("k8s_backup.tried", "tried", cfg=this.config(), source={"file": str(file)})
-    this.confirm = lambda file, name: node.state("k8s_backup.restored", name, cfg=this.config(), source={"file": str(file)})
+    this.ask = lambda file: steps.attempt(TrySnapshot("Try", {"file": str(file)}), this.config())
     this.plan = lambda: restoring.plan(str(directory))
     deploy()
     return this
@@ -135,7 +148,6 @@ def test_pair_lost_without_trace_is_not_generated(cluster, name):
 
 def test_masterless_controller_generates_no_live_key(cluster, node, components):
     node.fake(pillar.components, return_value=components())
-    node.compiler.state_con.clear()
     for path in cluster.root.rglob("encryption-key1"):
         path.unlink()
     ret = node.state("k8s_pki.managed", str(cluster.root), pki=cluster.config()["pki"], masterless=True)
@@ -215,12 +227,12 @@ def test_set_from_before_rotations_passes(cluster, node, earlier_release):
     assert ret.result, ret.comment
 
 
-def test_restore_on_empty_machines_generates_no_key_of_the_set(cluster, node):
+def test_restore_on_empty_machines_generates_no_key_of_the_set(steps, cluster):
     old = cluster.copy()
     cluster.deploy(KEY2)
     cluster.backup()
     cluster.go_back(old)
-    ret = node.state("k8s_backup.unpacked", str(cluster.sets()[0]), pki=cluster.config()["pki"])
+    ret = steps.attempt(OpenBackup("Open", str(cluster.sets()[0])), cluster.config())
     assert (ret.result, "shared/key2" in ret.comment) == (False, True)
 
 
@@ -276,10 +288,10 @@ def test_backup_has_the_keys_behind_links(cluster, tmp_path):
         assert archive.extractfile("pki/shared/encryption-key1").read() == secret
 
 
-def test_backup_has_the_pillar_of_its_named_cluster(cluster, node, monkeypatch):
+def test_backup_has_the_pillar_of_its_named_cluster(steps, cluster, monkeypatch):
     named = {name: {"kubernetes_controller": {"controllers": {name: f"10.8.1.{ord(name)}"}}} for name in "ab"}
     monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller_clusters": named})
-    node.opts["pillar"]["kubernetes_controller_cluster"] = "b"
+    steps.run.request = replace(steps.run.request, cluster="b")
     ret = cluster.backup()
     assert ret.result is True, ret.comment
     with tarfile.open(cluster.sets()[0]) as archive:

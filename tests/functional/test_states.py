@@ -22,8 +22,12 @@ from k8s_core.machine.generation import build, store
 from k8s_core.machine.preflight import accepted, capacity, continuity, etcd_safety, published, suite, units
 from k8s_core.machine.probe import consensus, foreign, gate, host, ports
 from k8s_core.machine.rehearsal import stamps
+from k8s_core.master.controllers.rotation import AdvanceRotation
+from k8s_core.master.nodes import unreached
+from k8s_core.master.nodes.manual import PrepareWorker
 from k8s_core.master.pki import archive, material, rotation
 from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
+from k8s_core.model.runs.request import WorkerArguments
 from k8s_core.system import pillar, processes
 from k8s_core.system.pki import issue
 from k8s_core.system.processes import Process
@@ -1029,63 +1033,67 @@ def test_keys_unknown_to_other_controllers_are_refused_before_a_first_start(
         assert ret.result is expected(testmode), ret.comment
 
 
-def test_nobody_else_can_read_the_masters_files(node, pki, tmp_path):
+def test_nobody_else_can_read_the_masters_files(steps, node, pki, tmp_path):
     node.state("k8s_pki.managed", **pki())
     top = tmp_path / "pki"
     node.state("k8s_pki.managed", force=True, **pki())  # so that there is something kept
-    rotate(node, pki(), "sign")
+    rotate(steps, pki(), "sign")
     assert (top / "kept").is_dir()
     closed = [top, *top.iterdir(), *(top / "kept").rglob("*"), *(path for path in top.rglob("*") if path.is_file())]
     assert [path for path in closed if path.stat().st_mode & 0o077] == []
 
 
-# -- k8s_pki.rotated --------------------------------------------------------------------------------------------------
+# -- rotations --------------------------------------------------------------------------------------------------------
 
 STEPS = ["trust", "sign", "drop", "end"]
 
 
-def rotate(node, declared, step):
+def advance(stage):
+    return AdvanceRotation("Advance", ["kubernetes"], stage)
+
+
+def rotate(steps, declared, step):
     for one in STEPS[: STEPS.index(step) + 1]:
-        ret = node.state("k8s_pki.rotated", authorities=["kubernetes"], step=one, **declared)
+        ret = steps.attempt(advance(one), declared)
         assert ret.result, ret.comment
 
 
 @pytest.mark.parametrize("step", STEPS)
-def test_a_rotation_is_brought_to_a_step_once(node, apply, testmode, pki, step):
+def test_a_rotation_is_brought_to_a_step_once(steps, apply_step, node, testmode, pki, step):
     node.state("k8s_pki.managed", **pki())
     before = [None, *STEPS][STEPS.index(step)]
     if before:
-        rotate(node, pki(), before)
-    ret = apply(testmode, node, "k8s_pki.rotated", authorities=["kubernetes"], step=step, **pki())
+        rotate(steps, pki(), before)
+    ret = apply_step(testmode, advance(step), pki())
     assert ret.changes == {"kubernetes": {"old": before, "new": step}}
     assert ret.result is expected(testmode)
     said = "kubernetes CA: rotated." if step == "end" else f"kubernetes CA: step {STEPS.index(step) + 1} of 3, {step}: "
     assert ret.comment.startswith("This stage would follow: " * testmode + said)
 
 
-def test_a_rotation_that_is_beyond_a_step_stays_there_and_says_where(node, apply, testmode, pki):
+def test_a_rotation_that_is_beyond_a_step_stays_there_and_says_where(steps, apply_step, node, testmode, pki):
     node.state("k8s_pki.managed", **pki())
-    rotate(node, pki(), "sign")
-    ret = apply(testmode, node, "k8s_pki.rotated", authorities=["kubernetes"], step="trust", **pki())
+    rotate(steps, pki(), "sign")
+    ret = apply_step(testmode, advance("trust"), pki())
     assert (ret.result, ret.changes) == (True, {})
     assert ret.comment.startswith("kubernetes CA: step 2 of 3, sign: ")
 
 
-def test_workers_that_are_no_minions_are_named_once_while_both_cas_are_trusted(node, apply, testmode, pki):
+def test_workers_that_are_no_minions_are_named_once_while_both_cas_are_trusted(steps, apply_step, node, testmode, pki):
     node.state("k8s_pki.managed", **pki())
-    rotate(node, pki(), "sign")
-    ret = apply(testmode, node, "k8s_pki.waiting", authorities=["kubernetes"], workers=["worker-2"], **pki())
+    rotate(steps, pki(), "sign")
+    ret = apply_step(testmode, unreached.AwaitNodes("Wait", ["kubernetes"], ["worker-2"]), pki())
     assert (ret.result, ret.changes) == (True, {})
     assert "This master cannot update worker-2" in ret.warnings[0]
     assert bool(ret.pending) is not testmode
     assert rotation.plan(pki()["pki"], "kubernetes")["waited"] is not testmode
 
 
-def test_workers_that_an_exchange_cuts_off_are_named_with_the_commands(node, apply, resolve, testmode, pki):
+def test_workers_that_an_exchange_cuts_off_are_named_with_the_commands(steps, apply_step, node, resolve, testmode, pki):
     node.state("k8s_pki.managed", **pki())
     cfg = resolve({"pki": {"directory": pki()["name"]}}, node=None)
-    assert node.state("k8s_pki.worker", "worker-2", cfg=cfg, address="10.8.0.202").result
-    ret = apply(testmode, node, "k8s_pki.cut_off", pki=cfg["pki"], workers=["worker-2"], name="a sentence")
+    assert steps.attempt(PrepareWorker("Prepare", WorkerArguments("worker-2", "10.8.0.202", "")), cfg).result
+    ret = apply_step(testmode, unreached.ReportCutOff("Report", (), ["worker-2"]), cfg)
     (said,) = ret.warnings
     assert "worker-2. The API servers refuse the former certificates" in said
     assert (
@@ -1094,16 +1102,16 @@ def test_workers_that_an_exchange_cuts_off_are_named_with_the_commands(node, app
     )
 
 
-def test_a_step_before_its_turn_fails(node, apply, pki):
+def test_a_step_before_its_turn_fails(steps, node, pki):
     node.state("k8s_pki.managed", **pki())
-    ret = node.state("k8s_pki.rotated", authorities=["kubernetes"], step="drop", **pki())
+    ret = steps.attempt(advance("drop"), pki())
     assert (ret.result, ret.changes) == (False, {})
     assert "drop does not follow no rotation" in ret.comment
 
 
-def test_the_state_of_the_certificates_says_that_a_rotation_is_under_way(node, apply, testmode, pki):
+def test_the_state_of_the_certificates_says_that_a_rotation_is_under_way(steps, node, apply, testmode, pki):
     node.state("k8s_pki.managed", **pki())
-    rotate(node, pki(), "trust")
+    rotate(steps, pki(), "trust")
     ret = apply(testmode, node, "k8s_pki.managed", again=False, **pki())
     assert f"{')' if testmode else 'were made'}. kubernetes CA: step 1 of 3, trust: " in ret.comment
     assert {Path(path).name for path in ret.changes} == {"kubernetes-ca.crt"}

@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.master.controllers.certificates import IssueCertificates
+
 PKI = "kubernetes_controller_pki"
 TWO = {"controllers": {"controller-2": "10.8.0.102"}}
 GONE = {"controllers": {"controller-2": None}}
@@ -77,8 +79,13 @@ def all_but_kept(tmp_path, helpers):
     return found
 
 
+def issue(steps, declared, mark=None, force=False):
+    """Issue certificates as a rollout does before any controller has accepted the pillar."""
+    return steps.attempt(IssueCertificates(force=force, provisional=True, existence=("", mark)), declared)
+
+
 @pytest.mark.parametrize("slip", [*SLIPS, "controller", "no controller"])
-def test_files_of_a_refused_pillar_are_taken_back(node, pki, all_but_kept, slip):
+def test_files_of_a_refused_pillar_are_taken_back(steps, node, pki, all_but_kept, slip):
     """As often as it is tried. What it asked for is used again if the fault was not the pillar's."""
     new = {"controllers": {"controller-3": "10.8.0.103"}}
     declared = pki(TWO, {**SLIPS, "controller": new, "no controller": GONE}[slip])
@@ -86,26 +93,26 @@ def test_files_of_a_refused_pillar_are_taken_back(node, pki, all_but_kept, slip)
     node.state("k8s_pki.managed", **pki(TWO), mark=mark)
     before = all_but_kept()
     for why in ("another pillar", "reused"):
-        asked = node.state("k8s_pki.managed", **declared, mark={**mark, "coming": {"controller-3": "10.8.0.103"}})
+        asked = issue(steps, declared, mark={**mark, "coming": {"controller-3": "10.8.0.103"}})
         assert asked.changes and ("reused" in asked.comment) == (why == "reused" and slip != "no controller")
-        ret = node.state("k8s_pki.taken_back", declared["name"])
+        ret = steps.attempt(steps.run.undo.pop(), declared)
         assert ret.result is True and {*ret.changes} <= {*asked.changes}
         assert {path: what for path, what in all_but_kept().items() if what[3] is not None or path in before} == before
         assert node.state("k8s_pki.managed", **pki(TWO), mark=mark).changes == {}
-    assert node.state("k8s_pki.taken_back", declared["name"]).changes == {}
+    assert steps.run.undo == []
 
 
-def test_what_was_due_or_lost_stays_if_the_pillar_is_refused(node, pki, share, tmp_path):
+def test_what_was_due_or_lost_stays_if_the_pillar_is_refused(steps, node, pki, share, tmp_path):
     """CAs, shared keys and renewals are no matter of the pillar."""
     node.state("k8s_pki.managed", **pki(TWO))
     before = share()
-    node.state("k8s_pki.managed", **pki(TWO), force=True)
-    assert node.state("k8s_pki.taken_back", str(tmp_path / "pki")).changes == {}
+    issue(steps, pki(TWO), force=True)
+    assert steps.run.undo == []
     assert share()["apiserver.key"] != before["apiserver.key"]
     keys = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2", "encryption-key1"]}}]}]}
-    node.state("k8s_pki.managed", **pki(TWO, keys))
+    issue(steps, pki(TWO, keys))
     key = (tmp_path / "pki/shared/key2").read_text()
-    assert node.state("k8s_pki.taken_back", str(tmp_path / "pki")).changes
+    assert steps.attempt(steps.run.undo.pop(), pki(TWO, keys)).changes
     assert "key2" not in share() and (tmp_path / "pki/shared/key2").read_text() == key
 
 

@@ -10,7 +10,9 @@ import yaml
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from k8s_core.master.pki import workers
+from k8s_core.master.nodes.manual import PrepareWorker, RenewWorkers, WithdrawWorker
+from k8s_core.master.pki import rotation, workers
+from k8s_core.model.runs.request import WorkerArguments
 
 WORKER = {"name": "worker-1", "address": "10.8.0.201"}
 FILES = [
@@ -19,15 +21,13 @@ FILES = [
 ]
 
 
+def prepare(name=WORKER["name"], address=WORKER["address"], server=""):
+    return PrepareWorker("Prepare", WorkerArguments(name, address, server))
+
+
 @pytest.fixture(scope="module")
-def _master(new_minion):
+def master(new_minion):
     return new_minion()
-
-
-@pytest.fixture
-def master(_master):
-    _master.compiler.state_con.clear()  # each test is a state run of its own
-    return _master
 
 
 @pytest.fixture
@@ -37,11 +37,11 @@ def config(resolve, tmp_path):
 
 
 @pytest.fixture
-def made(master, config):
+def made(steps, master, config):
     """The certificates of a cluster, and the share of a worker."""
     cfg = config()
     assert master.state("k8s_pki.managed", name="pki", pki=cfg["pki"]).result
-    assert master.state("k8s_pki.worker", cfg=cfg, **WORKER).result
+    assert steps.attempt(prepare(), cfg).result
     return Path(cfg["pki"]["directory"])
 
 
@@ -49,7 +49,7 @@ def certificate(made):
     return x509.load_pem_x509_certificate((made / "hosts/worker-1/kubernetes_worker/kubelet.crt").read_bytes())
 
 
-def test_a_share_has_all_that_a_kubelet_needs_for_root_alone(master, config, made):
+def test_a_share_has_all_that_a_kubelet_needs_for_root_alone(steps, config, made):
     share = made / "hosts/worker-1/kubernetes_worker"
     assert sorted(path.name for path in share.iterdir()) == FILES
     assert {stat.S_IMODE(path.stat().st_mode) for path in share.iterdir()} == {0o600}
@@ -64,7 +64,7 @@ def test_a_share_has_all_that_a_kubelet_needs_for_root_alone(master, config, mad
     assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://10.8.0.101:6443"
     assert yaml.safe_load((share / "kubelet.yaml").read_text())["clusterDNS"] == ["10.32.0.10"]
     assert "--hostname-override=worker-1 --node-ip=10.8.0.201" in (share / "kubelet.service").read_text()
-    quiet = master.state("k8s_pki.worker", cfg=config(), **WORKER)
+    quiet = steps.attempt(prepare(), config())
     assert (quiet.result, quiet.changes) == (True, {})
 
 
@@ -74,15 +74,15 @@ def test_a_worker_with_an_ipv6_address_gets_commands_that_a_shell_takes():
     assert "  ssh root@fd00::9 install " in said
 
 
-def test_change_to_an_unresolvable_server_is_reported_before_it_is_written(master, config, made, testmode):
+def test_change_to_an_unresolvable_server_is_reported_before_it_is_written(steps, config, made, testmode):
     file = made / "hosts/worker-1/kubernetes_worker/bootstrap.kubeconfig"
     before, server = file.read_text(), "https://127.0.0.1:6443"
-    ret = master.state("k8s_pki.worker", cfg=config(), server=server, test=testmode, **WORKER)
+    ret = steps.attempt(prepare(server=server), config(), testmode)
     assert ret.result is (None if testmode else True)
     assert ret.changes == {str(file): {"old": "not as declared", "new": "as declared"}}
     assert (file.read_text() == before) is testmode
     assert ret.warnings == []
-    (said,) = master.state("k8s_pki.worker", cfg=config(), server="https://k8s.invalid", test=True, **WORKER).warnings
+    (said,) = steps.attempt(prepare(server="https://k8s.invalid"), config(), test=True).warnings
     assert said.startswith("The kubeconfig of worker-1 points to https://k8s.invalid, but k8s.invalid has no address")
 
 
@@ -93,11 +93,11 @@ def test_worker_certificate_and_ca_follow_those_of_the_controllers(master, confi
     after = certificate(made)
     assert after.serial_number != before.serial_number
     assert (after.subject, after.extensions[-1]) == (before.subject, before.extensions[-1])
-    master.state("k8s_pki.rotated", name=str(made), pki=pki, authorities=["kubernetes"], step="trust")
+    rotation.advance(pki, ["kubernetes"], "trust")
     assert master.state("k8s_pki.managed", name="pki", pki=pki).result
     assert (made / "hosts/worker-1/kubernetes_worker/ca.crt").read_text().count("BEGIN CERTIFICATE") == 2
     trusted = (made / "hosts/worker-1/kubernetes_worker/client-ca.crt").read_text()
-    master.state("k8s_pki.rotated", name=str(made), pki=pki, authorities=["kubernetes"], step="sign")
+    rotation.advance(pki, ["kubernetes"], "sign")
     assert master.state("k8s_pki.managed", name="pki", pki=pki).result
     assert (made / "hosts/worker-1/kubernetes_worker/client-ca.crt").read_text() != trusted, "so the kubelet drops its former one"
 
@@ -110,9 +110,9 @@ def test_worker_certificate_and_ca_follow_those_of_the_controllers(master, confi
         ({"server": "k8s.example.com:6443"}, "https://"),
     ],
 )
-def test_what_is_no_node_gets_nothing(master, config, made, helpers, worker, says):
+def test_what_is_no_node_gets_nothing(steps, config, made, helpers, worker, says):
     before = helpers.tree(made)
-    ret = master.state("k8s_pki.worker", cfg=config(), **{**WORKER, **worker})
+    ret = steps.attempt(prepare(**worker), config())
     assert ret.result is False
     assert says in ret.comment
     assert helpers.tree(made) == before
@@ -125,8 +125,8 @@ def test_what_is_no_node_gets_nothing(master, config, made, helpers, worker, say
         ({"pki": {"authorities": {"kubernetes": {"managed": False}}}}, "the master lacks this CA's key"),
     ],
 )
-def test_missing_signing_ca_is_one_clear_error(master, config, layer, says):
-    ret = master.state("k8s_pki.worker", cfg=config(layer), **WORKER)
+def test_missing_signing_ca_is_one_clear_error(steps, config, layer, says):
+    ret = steps.attempt(prepare(), config(layer))
     assert ret.result is False
     assert says in ret.comment
 
@@ -183,28 +183,28 @@ def test_a_worker_that_is_served_is_not_led_to_where_nobody_answers(new_minion, 
         )
 
 
-def test_the_files_of_a_worker_are_kept_and_removed(master, apply, config, made, testmode):
+def test_the_files_of_a_worker_are_kept_and_removed(apply_step, config, made, testmode):
     share = made / "hosts/worker-1/kubernetes_worker"
-    ret = apply(testmode, master, "k8s_pki.withdrawn", name="worker-1", pki=config()["pki"])
+    ret = apply_step(testmode, WithdrawWorker("Withdraw", "worker-1"), config())
     assert ret.changes == {str(share / name): {"old": "handed out", "new": "removed"} for name in FILES}
     kept = list(made.glob("kept/*/hosts/worker-1/kubernetes_worker/*"))
     assert sorted(path.name for path in (share.iterdir() if testmode else kept)) == FILES
     assert not (kept if testmode else list(share.iterdir()))
 
 
-def test_kubelets_tell_pods_the_declared_address_of_dns(master, config, made):
-    assert master.state("k8s_pki.worker", cfg=config({"cluster": {"dns_ip": "169.254.20.10"}}), **WORKER).result
+def test_kubelets_tell_pods_the_declared_address_of_dns(steps, config, made):
+    assert steps.attempt(prepare(), config({"cluster": {"dns_ip": "169.254.20.10"}})).result
     assert yaml.safe_load((made / "hosts/worker-1/kubernetes_worker/kubelet.yaml").read_text())["clusterDNS"] == ["169.254.20.10"]
 
 
 @pytest.fixture
-def kubelet(master, minions, config, made, https_server, authorities):
+def kubelet(steps, master, minions, config, made, https_server, authorities):
     """
     A worker on the loopback, whose certificate the master has renewed since. Returns a function that lets it serve a pair, by
     default the master's present one, as Salt does if it is a minion.
     """
     share = made / "hosts/worker-1/kubernetes_worker"
-    assert master.state("k8s_pki.worker", name="worker-1", address="127.0.0.1", cfg=config()).result
+    assert steps.attempt(prepare(address="127.0.0.1"), config()).result
 
     def serve(pair=None):
         pair = pair or SimpleNamespace(crt=(share / "kubelet.crt").read_text(), key=(share / "kubelet.key").read_text())
@@ -218,27 +218,27 @@ def kubelet(master, minions, config, made, https_server, authorities):
     return serve
 
 
-def test_a_renewed_certificate_reaches_a_worker_that_is_a_minion(master, minions, apply, config, kubelet, testmode):
+def test_a_renewed_certificate_reaches_a_worker_that_is_a_minion(apply_step, minions, config, kubelet, testmode):
     minions.keys["minions"].append("worker-1")
-    ret = apply(testmode, master, "k8s_workers.renewed", name="workers", cfg=config())
+    ret = apply_step(testmode, RenewWorkers(), config())
     assert (ret.result, ret.warnings) == (None if testmode else True, [])
     assert ret.changes == {"worker-1": {"old": "former certificate", "new": "renewed certificate"}}
 
 
-def test_any_other_worker_is_named_until_it_has_its_certificate(master, config, made, kubelet):
-    ret = master.state("k8s_workers.renewed", name="workers", cfg=config())
+def test_any_other_worker_is_named_until_it_has_its_certificate(steps, config, made, kubelet):
+    ret = steps.attempt(RenewWorkers(), config())
     (said,) = ret.warnings
     assert (ret.result, ret.changes) == (True, {})
     assert said.startswith("These workers still use an old certificate: worker-1.")
     assert said.endswith(f"scp {made}/hosts/worker-1/kubernetes_worker/kubelet.{{crt,key}} root@127.0.0.1:/etc/kubernetes/")
     kubelet()
-    assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []
+    assert steps.attempt(RenewWorkers(), config()).warnings == []
 
 
-def test_renewal_skips_a_self_managed_kubelet_and_names_a_silent_one(master, config, made, kubelet, new_authority):
+def test_renewal_skips_a_self_managed_kubelet_and_names_a_silent_one(steps, config, made, kubelet, new_authority):
     kubelet(new_authority("another"))
-    assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []
+    assert steps.attempt(RenewWorkers(), config()).warnings == []
     (made / "hosts/worker-1/kubernetes_worker/kubelet.yaml").write_text("port: 1")
-    ret = master.state("k8s_workers.renewed", name="workers", cfg=config())
+    ret = steps.attempt(RenewWorkers(), config())
     assert ret.result
     assert ret.warnings[0].startswith("The kubelet of worker-1 did not respond")

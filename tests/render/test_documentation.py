@@ -24,7 +24,7 @@ FUNCTIONS = [
     for _, node in PUBLIC(path)
 ]
 MODULES = sorted({(kind, module) for kind, module, _ in FUNCTIONS})
-MARKS = ("Internal. ", "Deprecated. ")  # begin the docstring of a function that operators should not call, which has no example
+MARK = "Internal. "  # begins the docstring of a function that operators should not call, which has no example
 EACH = pytest.mark.parametrize(("kind", "module"), MODULES, ids=["/".join(one) for one in MODULES])
 
 
@@ -36,7 +36,7 @@ def public(kind, module):
 
 def has_example(kind, module, function, text):
     name = f"{module}.{function.name}"
-    if text.startswith(MARKS):
+    if text.startswith(MARK):
         return "code-block" not in text
     if kind != "_states":
         return "CLI Example:" in text and name in text.partition(".. code-block:: bash")[2]
@@ -54,7 +54,7 @@ def test_each_execution_function_is_in_the_manual_or_marked():
         f"{module}.{function.name}"
         for kind, module in MODULES
         for function, text in public(kind, module)
-        if kind == "_modules" and not text.startswith(MARKS)
+        if kind == "_modules" and not text.startswith(MARK)
     }
     assert unmarked == set(COMMANDS["FUNCTIONS"])
 
@@ -64,22 +64,16 @@ def test_the_list_for_operators_is_the_first_function_that_sys_doc_shows(node):
 
 
 @EACH
-def test_functions_for_operators_come_first_in_their_file_and_deprecated_ones_last(kind, module):
-    ranks = [[text.startswith(mark) for mark in reversed(MARKS)] for _, text in public(kind, module)]
+def test_functions_for_operators_come_first_in_their_file(kind, module):
+    ranks = [text.startswith(MARK) for _, text in public(kind, module)]
     assert ranks == sorted(ranks)
-
-
-@EACH
-def test_a_file_with_only_deprecated_functions_says_so_first(kind, module):
-    summary = ast.get_docstring(ast.parse((ROOT / kind / f"{module}.py").read_text()))
-    assert summary.startswith("Deprecated. ") == all(text.startswith("Deprecated. ") for _, text in public(kind, module))
 
 
 @EACH
 def test_every_argument_is_documented(kind, module):
     missing = []
     for function, text in public(kind, module):
-        if text.startswith(MARKS):
+        if text.startswith(MARK):
             continue
         names = [argument.arg for argument in function.args.args + function.args.kwonlyargs]
         headings = {name for line in re.findall(r"^([a-z_0-9, ]+)$", text, re.M) for name in line.split(", ")}

@@ -41,7 +41,7 @@ ROOMS = {
     ],
     "machine": [
         *("generation", "clients", "etcd", "cluster", "probe", "kubelet", "rehearsal"),
-        *("preflight", "rollout", "backup", "operations", "report", "compat"),
+        *("preflight", "rollout", "backup", "operations", "report"),
     ],
     "master": [
         *("minions", "pki", "report", "state", "engine", "controllers", "nodes"),
@@ -219,7 +219,6 @@ def test_only_clients_read_and_write_objects():
     """The others ask a server how it is, and for nothing that it stores."""
     users = files_with(ast.Attribute, r"\bhttps\.(request|Session|greet)\b")
     assert {name for name in users if not name.startswith("machine.clients.")} == {
-        "_modules/k8s_health",  # a deprecated function, whose caller names the path
         "machine.kubelet.machine",  # /livez of the endpoint
         "machine.operations.reboot",  # /readyz at the shared address
         "machine.probe.consensus",  # /health of an external etcd

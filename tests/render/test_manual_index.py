@@ -27,9 +27,8 @@ def test_command_reference_is_current(reference):
 def test_reference_has_every_command_that_the_manual_runs(reference):
     text = "\n".join((ROOT / page).read_text() for page in PAGES - {"docs/compatibility.md", "docs/commands.md"})
     commands = set(re.findall(r"\bsalt(?:-run|-call)?\s+(?:\S+\s+)?(k8s_\w+\.\w+)", text))
-    aliases = {"k8s_snapshot.save"}  # for the update from 0.1.0
     assert "k8s_health.status" in commands
-    assert commands - aliases <= set(re.findall(r"^### (.+)$", reference, re.M))
+    assert commands <= set(re.findall(r"^### (.+)$", reference, re.M))
 
 
 @pytest.fixture(scope="module")

@@ -21,8 +21,7 @@ __grains__ = loader_context.named_context("__grains__")
 __opts__ = loader_context.named_context("__opts__")
 __pillar__ = loader_context.named_context("__pillar__")
 __salt__ = loader_context.named_context("__salt__")
-__states__ = loader_context.named_context("__states__")
-__all__ = ["JOB", "Outcome", "__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "__states__", "state"]
+__all__ = ["JOB", "Outcome", "__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "state"]
 
 JOB = Job(__opts__, __pillar__, __grains__, __context__, __salt__)
 BOUND = ("component", "components", "api", "row", "rows")  # arguments of states that hold components or downloads

@@ -70,13 +70,12 @@ class CheckConfirmation(RestoreStep):
     """
 
     source: Mapping[str, str]
-    repeatable: bool = False  # for a Salt state, which must keep passing after its restore has ended
 
     def execute(self, run: Run) -> Result:
         plan, pki = restoring.plan(run.config["backups"]["sets"]), run.config["pki"]
         if error := restoring.refusal(plan, run.request, self.source, self.name, run.config["controllers"]):
             raise FormulaError(error)
-        if plan["state"] == restoring.DONE and not self.repeatable and not operation.is_fresh(plan["ended"], time.time()):
+        if plan["state"] == restoring.DONE and not operation.is_fresh(plan["ended"], time.time()):
             raise FormulaError(
                 f"The restore {self.name} ended at {clock.timestamp(plan['ended'])}, and its confirmation has expired. To "
                 f"restore again, preview it first.\n  Next: {plan.get('preview') or restoring.command(run.request, self.source)}"

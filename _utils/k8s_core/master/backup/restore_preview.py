@@ -61,17 +61,6 @@ class OpenBackup(PreviewStep):
 
 
 @dataclass(frozen=True)
-class UnpackCertificates(OpenBackup):
-    """Opens a backup, and imports its certificates on a new master at once, without a preview, for ``k8s_backup.unpacked``."""
-
-    def execute(self, run: Run) -> Result:
-        result, pki = super().execute(run), run.config["pki"]
-        if run.test or material.begun(pki) or not run.backup:
-            return result
-        return keys.adopt(keys.without_foreign(run, run.backup.pki), pki, self.file)
-
-
-@dataclass(frozen=True)
 class InstallBinaries(Apply):
     """Installs the declared releases. No running component changes, so the controllers need not report their health again."""
 

@@ -67,15 +67,6 @@ class Survey(Step):
         return verdict
 
 
-@dataclass(frozen=True)
-class CheckControllers(Step):
-    """Surveys the controllers for ``k8s_controllers.agreed``, which knows nothing of the cluster but its controllers."""
-
-    def execute(self, run: Run) -> Result:
-        run.cluster = survey.gather(run, run.config["controllers"], {})
-        return agreement(run)
-
-
 def agreement(run: Run) -> Result:
     """Judge whether the surveyed controllers can take part in the run."""
     statuses, errors = run.cluster.controllers, list(run.cluster.errors)

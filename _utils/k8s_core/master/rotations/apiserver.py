@@ -110,7 +110,7 @@ def _encryption_steps(config: Config, request: Request, plan: Mapping[str, Any])
 
 
 def encryption_plan(config: Config, live: dict[str, Any]) -> dict[str, Any]:
-    """Return ``steps``, ``fault`` and ``notes`` from each controller's ``k8s_encryption.live``; see ``k8s_encryption.plan``."""
+    """Return ``steps``, ``fault`` and ``notes`` from each controller's ``k8s_encryption.live``."""
     if errors := configuration.judged(live, material.key_names(config)) or configuration.differing(config["encryption"], live):
         return {"steps": [], "fault": "\n".join(errors), "notes": []}
     elsewhere = [resource for response in live.values() for resource in response.get("elsewhere") or []]

@@ -1,16 +1,14 @@
 """While a restore holds a controller, nothing else there starts its components or moves its data."""
 
-import contextlib
 import json
 
 import pytest
-from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.operations import boot, departure, reboot, repair
 from k8s_core.machine.rollout import together
-from k8s_core.system import pillar, processes, salt_minion
+from k8s_core.system import processes, salt_minion
 
 HELD = [{"step": "ready", "held": True}, {"step": "in", "held": True}, {"step": "aside"}]  # the last as release 1.0.0 wrote it
 STARTS = {
@@ -58,13 +56,3 @@ def test_controller_starts_outside_a_hold(action, note, config, commands, tmp_pa
     (tmp_path / hold.NOTE).write_text(json.dumps(note))
     ACTIONS[action](config)
     assert commands == ["reset-failed", "start"]
-
-
-@pytest.mark.parametrize(("has_pillar", "is_held"), [(True, True), (True, False), (False, False)])
-def test_restart_is_refused_only_in_a_hold(node, config, tmp_path, has_pillar, is_held):
-    (tmp_path / hold.NOTE).write_text(json.dumps({"name": "monday", "step": "in", "held": is_held}))
-    node.fake(pillar.load, return_value=config if has_pillar else {"errors": ["invalid"]})
-    restart = node.fake(processes.restart)
-    with pytest.raises(CommandExecutionError, match="monday is unfinished") if is_held else contextlib.nullcontext():
-        node.modules["k8s_component.restart"]("etcd")
-    assert restart.called is not is_held

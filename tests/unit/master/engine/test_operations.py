@@ -8,7 +8,6 @@ from unittest import mock
 import pytest
 
 from k8s_core.master.backup import restore_preview
-from k8s_core.master.commands import standalone
 from k8s_core.master.engine import operations
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Operation, OperationKind, Relation
@@ -71,17 +70,6 @@ def test_rotation_is_abandoned_only_when_its_rollout_can_run(is_partial):
     error = operations.blocked(rotation, [adoption, rotation], Request(Workflow.ABANDON))
     assert next_commands(error) == ([adoption.command] if is_partial else [])
     assert not operation.refuses(rotation, adoption.command)
-
-
-def test_single_state_rotates_no_key_during_a_restore(cluster):
-    token = preview(cluster)
-    run = cluster.run("status", test=True).runs[0]
-    run.config, run.declaration.resolve = {"pki": cluster.config["pki"]}, lambda _: cluster.config
-    assert standalone.rotation_refusal(run) == ""
-    cluster.run("restore", Interruption("kill", "ExchangeData"), source=OWN, token=token)
-    assert next_commands(standalone.rotation_refusal(run)) == [f"salt-run k8s_rollout.restore from=c1 confirm={token}"]
-    run.config = {"pki": {"directory": str(cluster.state / "of another cluster")}}
-    assert standalone.rotation_refusal(run) == ""
 
 
 def test_silent_node_in_the_stop_leaves_the_others_serving(cluster):

@@ -17,6 +17,7 @@ from k8s_core.machine.clients import apiserver, etcdctl, readiness
 from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.cluster import kms as cluster_kms
 from k8s_core.machine.generation import disk
+from k8s_core.master.rotations.apiserver import encryption_plan
 from k8s_core.model.keys import configuration
 from k8s_core.system import pillar, run
 
@@ -130,7 +131,7 @@ def test_a_controller_with_another_encryption_in_its_pillar_is_named(etcd, node)
     ],
     ids=["a former one", "a new one", "one of a rotation that was cut off", "nothing changes", "encryption is turned on"],
 )
-def test_a_former_key_that_comes_back_is_told(node, encryption, resolve, tmp_path, wanted, live, made, notes):
+def test_a_former_key_that_comes_back_is_told(encryption, resolve, tmp_path, wanted, live, made, notes):
     """The master has it still, and took it: whoever had stolen it could read all again."""
     (tmp_path / "shared").mkdir()
     for name, moment in made.items():
@@ -138,7 +139,7 @@ def test_a_former_key_that_comes_back_is_told(node, encryption, resolve, tmp_pat
         os.utime(tmp_path / "shared" / name, (moment, moment))
     layer = {"pki": {"directory": str(tmp_path)}, "encryption": [entry(box(wanted), PLAIN)]}
     answers = {"controller-1": {"providers": encryption.flat([entry(box(live), PLAIN)] if live else NONE), "elsewhere": []}}
-    plan = node.modules["k8s_encryption.plan"](resolve(layer, node=None), answers)
+    plan = encryption_plan(resolve(layer, node=None), answers)
     assert (plan["fault"], [one.split()[1] for one in plan["notes"]]) == ("", notes)
 
 
@@ -466,12 +467,12 @@ def test_resource_in_a_separate_etcd_is_an_error_and_not_a_count_of_zero(etcd, n
         encrypted.left(held.component)
 
 
-def test_execution_functions_use_the_api_server_of_the_pillar(encryption, etcd, node):
+def test_execution_function_uses_the_api_server_of_the_pillar(encryption, etcd, node):
     """As docs/security.md has it: salt controller-1 k8s_encryption.left"""
     held = etcd("secrets")
     held.put("/registry/secrets/a/b")
     node.fake(pillar.load, return_value={"components": {"kube-apiserver": held.component}})
-    assert node.modules["k8s_encryption.left"]() == node.modules["k8s_encryption.rewrite"]() == {"secrets": 1}
+    assert node.modules["k8s_encryption.left"]() == {"secrets": 1}
 
 
 def test_resource_in_etcd_that_the_api_lacks_is_named(etcd):
