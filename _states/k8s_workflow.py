@@ -10,7 +10,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.master.backup import catalog
-from k8s_core.master.commands import execution, runner
+from k8s_core.master.commands import execution, origin, runner
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.parse.merge import with_overrides
@@ -46,7 +46,8 @@ def run(name: str, workflow: str) -> dict[str, Any]:
         wanted = _request(workflow, declaration, *typed)
         if not wanted.test:
             runner.sync_runners(declaration)
-        return execution.run_as_state(name, wanted, declaration, jid)
+        with origin.noted("state.orchestrate", _arguments(wanted, declaration), __opts__, globals().get("__user__")):
+            return execution.run_as_state(name, wanted, declaration, jid)
     except FormulaError as exc:
         return {"name": name, "result": False, "changes": {}, "comment": f"{exc}\nNothing was started."}
 
@@ -57,6 +58,18 @@ def _declaration(typed: dict[str, Any]) -> Declaration:
     if pillarenv and not typed.get("pillarenv") and pillarenv == salt.config.master_config(__opts__["conf_file"])["pillarenv"]:
         pillarenv = None
     return Declaration(__opts__, typed.get("saltenv") or (saltenv if saltenv != "base" else None), pillarenv)
+
+
+def _arguments(wanted: Request, declaration: Declaration) -> dict[str, Any]:
+    """Return the arguments of the orchestration that concern the workflow, for its record. Only salt-run tells them directly."""
+    keys = (*request.ARGUMENTS, *pillar.KEYS, *(f"{PILLAR}_{name}" for name in ("restore", "worker", "reboot")))
+    own = {key: __pillar__.get(key) for key in keys if key in __pillar__}
+    return {
+        "mods": globals().get("__low__", {}).get("__sls__"),
+        "pillar": request.differences(own, declaration.stored) or None,
+        "saltenv": wanted.saltenv,
+        "pillarenv": wanted.pillarenv,
+    }
 
 
 def _request(workflow: str, declaration: Declaration, positional: list[Any], typed: dict[str, Any]) -> Request:

@@ -8,6 +8,7 @@ from typing import Any
 
 import salt.utils.jid
 
+from k8s_core.master.commands import origin
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.reporter import Reporter
 from k8s_core.master.minions.declaration import Declaration
@@ -81,6 +82,8 @@ def _execute(
 ) -> Reporter:
     workflow, opts = WORKFLOWS[request.workflow], declaration.opts
     reporter = Reporter(jid or salt.utils.jid.gen_jid(opts), what or workflow.noun, request, show, alert or show)
+    if started_by := origin.current():
+        reporter.record["origin"] = started_by
     loop.run(workflow.phases, request, declaration, reporter)
     task_log.record(request, declaration, reporter.record)
     return reporter

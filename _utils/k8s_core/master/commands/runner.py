@@ -13,6 +13,7 @@ import salt.version
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, FormulaError, suppress
+from k8s_core.master.commands import origin
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import terminal
 from k8s_core.model.config import masking
@@ -25,6 +26,7 @@ CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  
 OLDEST_MASTER = (3008, 2)  # as in map.jinja and FORMULA
 SHOWN = "k8s_shown"  # in the context: the command has printed its own result
 RESTARTED = "k8s_restarted"  # in the context: the environment that the code was just synced from
+CALLER = "k8s_caller"  # in the context: Salt's user of the command that has started again
 # A command that takes ``**common`` or ``**environments`` has these arguments after its own, unless it lists them itself.
 # Its keyword-only parameters come last, and so leave the released positions as they are.
 ENVIRONMENTS = {"saltenv": arguments.OptionalName, "pillarenv": arguments.OptionalName}
@@ -84,7 +86,9 @@ class Runner:
                     typed = self._command_line(function.__name__, positional, keywords)
                     for doubt in arguments.doubts(function, typed) if typed else ():
                         self.show(masking.without_private_key(doubt), aside=True)
-                    return function(**arguments.bind(function, positional, keywords, extra, typed))
+                    values = arguments.bind(function, positional, keywords, extra, typed)
+                    with origin.noted(f"{self._name}.{function.__name__}", values, self._opts, self._salt_user):
+                        return function(**values)
                 except _Outdated as outdated:
                     return self._restart(function.__name__, positional, keywords, str(outdated))
                 except ConfigError as exc:
@@ -133,6 +137,12 @@ class Runner:
         return record
 
     @property
+    def _salt_user(self) -> str | None:
+        """Return Salt's ``__user__``. Salt puts it into the globals of ``run``, but not into those of a restarted command."""
+        user = self._context.get(CALLER) or globals().get("__user__")
+        return str(user) if user else None
+
+    @property
     def _is_typed(self) -> bool:
         """Tell whether salt-run started this command, and not a schedule, a reactor or salt-api."""
         return bool(self._opts.get("fun"))
@@ -161,7 +171,7 @@ class Runner:
 
     def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any], saltenv: str) -> Any:
         """Load the runner again after a sync, and call the same function in the new code."""
-        context: dict[str, Any] = {RESTARTED: saltenv}
+        context: dict[str, Any] = {RESTARTED: saltenv, CALLER: self._salt_user}
         result = salt.loader.runner(dict(self._opts), context=context)[f"{self._name}.{function}"](*positional, **keywords)
         self._context["retcode"] = context.get("retcode", 0)
         return self.answer(result) if context.get(SHOWN) else result

@@ -10,6 +10,7 @@ import yaml
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import admin, rotation
+from k8s_core.master.state import login
 from k8s_core.model.config import schema
 from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.types import Config
@@ -50,7 +51,7 @@ class WriteUserKubeconfig(Step):
         kubeconfigs.write(path, text)
         issued: record.KubeconfigRecord = {
             "user": user.name, "groups": [*user.groups], "expires": expires, "serial": f"{certificate.serial_number:X}",
-            "authority": authority, "path": path, "issued_by": _operator(),
+            "authority": authority, "path": path, "issued_by": login.name(),
         }  # fmt: skip
         message = f"Wrote {path} for {holder}, valid until {expires}."
         advice = (
@@ -139,12 +140,3 @@ def _is_replaceable(path: str, cluster: str, user: str) -> bool:
         names = [[entry["name"] for entry in document[section]] for section in ("clusters", "contexts", "users")]
         return names == [[cluster], [cluster], [user]] and "client-key-data" in document["users"][0]["user"]
     return False
-
-
-def _operator() -> str:
-    """Return the login name of the operator, even after sudo, or after salt-run has switched to the master's user."""
-    if name := os.environ.get("SUDO_USER"):
-        return name
-    with suppress(OSError):
-        return os.getlogin()
-    return files.account()

@@ -12,6 +12,7 @@ from k8s_core.model.controllers.status import Overview
 from k8s_core.model.nodes.blockers import Blocker
 
 Status = Literal["running", "ok", "failed", "stopped", "paused"]
+Via = Literal["salt-run", "timer", "schedule", "reactor", "api"]
 RETCODES: dict[Status, int] = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
 FACTS = ("from", "to", "process", "seconds", "away_s", "result", "step")  # the fields of a row in the table of changes
 UNKNOWN = "not known yet"  # the result of a row in a test run
@@ -51,6 +52,7 @@ class ProgressEvent(TypedDict):
 
 class _Kind(TypedDict, total=False):
     kind: Literal["question", "silence"]  # set if a failure is a question or a missing response, and not an error
+    names: list[str]  # of what a step has changed, if its message only counts that
 
 
 class Message(_Kind):
@@ -101,14 +103,55 @@ class RollRecord(TypedDict):
     blockers: list[Blocker]
 
 
+class Origin(TypedDict):
+    """Records who has started a run, and with which command."""
+
+    user: str | None  # the login name on the master, or the user that Salt has authenticated; None if no person is known
+    via: Via
+    command: str  # with its arguments, and without secrets
+
+
+class Change(TypedDict):
+    """Describes one thing that a run has changed."""
+
+    subject: str  # a component, or a part such as "certificates", "objects", "members" or "nodes"
+    machines: list[str]  # empty if the master has made the change
+    details: list[str]  # for people: what has changed, and why
+    result: str | None  # of a component or a wave, or "unfinished"
+
+
+class HistoryEntry(TypedDict):
+    """Describes a run that has changed something. Every entry has all fields."""
+
+    record: str  # its name, as ``k8s_rollout.report`` takes it
+    jid: str
+    started: str
+    seconds: float | None
+    what: str
+    user: str | None
+    via: Via | None
+    command: str | None
+    plan: str | None
+    approved: bool
+    edits: list[str]
+    changes: list[Change]
+    result: Status | Literal["interrupted"]
+
+
 class Record(TypedDict, total=False):
     """Holds the result of a run. Which fields are present depends on the command."""
 
     error: str  # alone, with ``retcode``, if there is no record
     runs: list[dict[str, Any]]  # with ``retcode``, of ``k8s_rollout.scheduled``
     clusters: dict[str, str]  # with ``retcode``, of a run over several: a sentence for each
+    history: list[HistoryEntry]  # with ``retcode``, ``has_more`` and ``warnings``, of ``k8s_rollout.history``
+    has_more: bool  # the limit has left earlier entries out
     jid: str
     what: str
+    origin: Origin
+    plan: str  # the ID of the plan, in 12 hex digits; of every plan and deploy
+    approved: bool  # the deploy was given ``plan=ID``
+    edits: list[str]  # the pillar keys that the run has put into force, such as ``scheduler:settings:v``
     pids: list[int]
     test: bool
     started: str
@@ -144,5 +187,6 @@ class Record(TypedDict, total=False):
     api_down: list[str]  # after a failure or a stop at which no API server is ready: the controllers that reported so
     certificates: dict[str, Any]  # at the end, by minion and component
     awaits: str  # while it runs: the present step
+    changing: Message  # while a step that changes machines runs: that step
     turn: str  # until it has the run lock: the run that holds it
     behind: list[str]  # added by ``k8s_rollout.last``: a sentence on each run that waits for the lock
