@@ -38,7 +38,8 @@ class WriteBackup(Step):
         try:
             upload = making.upload(run, path) if run.config["backups"]["destination"] else None
         except FormulaError as exc:
-            return Result("\n".join([message, *pruned, f"It was NOT uploaded: {exc}"]), Outcome.FAILED, warnings=warnings)
+            message = "\n".join([message, *pruned, f"It was NOT uploaded: {exc}"])
+            return Result(message, Outcome.FAILED, warnings=warnings, fields={"backup": path})
         message += f"\nA verified copy is at {upload.path}." if upload else ""
         message = "\n".join([message, *pruned, *(upload.pruned if upload else ())])
         return Result(message, changes={path: "made"}, warnings=warnings, summary=message, fields={"backup": path})

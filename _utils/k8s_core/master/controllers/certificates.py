@@ -73,7 +73,8 @@ class IssueCertificates(PkiStep):
             path: {"old": change.why, "new": "removed" if change.done == "removed" else "as declared"}
             for path, change in files.items()
         }
-        return Result(f"{_describe(files, directory, run.test)}.{rotations}", run.changed, changes, warnings)
+        names = sorted({os.path.basename(path) for path in files}, key=lambda name: (not name.endswith(".crt"), name))
+        return Result(f"{_describe(files, directory, run.test)}.{rotations}", run.changed, changes, warnings, names=names)
 
 
 def _describe(files: Mapping[str, material.FileChange], directory: str, test: bool) -> str:

@@ -112,6 +112,9 @@ class Reporter(Observer):
     def started(self, step: Step) -> None:
         self._step, self._began, self._doing = step, time.time(), {}
         self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"
+        if step.changes_machines and not self.record["test"]:  # all that the history learns of the step if the run is killed
+            part = step.subject or self.record["what"]
+            self.record["changing"] = {"node": "master", "state": step.title, "part": part, "said": ""}
         minions = step.minions
         self._recorder.add_machines(minions)
         if step.listed:
@@ -120,6 +123,7 @@ class Reporter(Observer):
             )
 
     def ended(self, step: Step, result: Result) -> None:
+        self.record.pop("changing", None)
         if not step.listed and result.passed:
             return
         now, part = time.time(), step.subject

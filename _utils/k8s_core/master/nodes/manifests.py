@@ -128,7 +128,9 @@ def _result(run: Run, reports: Mapping[str, FileReport]) -> Result:
             changes[name] = outcome.listing(report)
             lines += [headline, *(f"  {line}" for line in changes[name] if run.test)]
     warnings = [text for report in reports.values() for text in report["warnings"]]
-    return Result("\n".join(lines) or "No object has changed.", run.changed if changes else Outcome.OK, changes, warnings)
+    names = [line for name, report in reports.items() for line in outcome.names(name, report)]
+    message = "\n".join(lines) or "No object has changed."
+    return Result(message, run.changed if changes else Outcome.OK, changes, warnings, names=names)
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 """Builds the record of a run from step results and progress events. It does no I/O, and distrusts data from minions."""
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, cast
 
 from k8s_core.errors import suppress
@@ -18,7 +18,7 @@ NO_RESPONSE = "The minion did not respond. Start salt-minion there if it is not 
 NO_REASON = "No reason was reported. Check Salt's log on that machine."
 TRACEBACK = "Traceback (most recent call last):"
 STATUSES: dict[Outcome, Status] = {Outcome.OK: "ok", Outcome.STOPPED: "stopped", Outcome.PAUSED: "paused"}
-MAX_ROWS, MAX_FACT_CHARS = 1000, 300
+MAX_ROWS, MAX_NAMES, MAX_FACT_CHARS = 1000, 500, 300
 MAX_EVENTS, MAX_EVENT_CHARS = 5000, 1000  # a rotation of all CAs has 800 events
 # By step: the text to show for an event that has none, and the prefix for an event's own text.
 ACTIVITIES = {"turn": "acquiring the restart lock", "gate": "waiting until it is ready", "remember": "keeping this generation"}
@@ -86,7 +86,7 @@ class Recorder:
             self._row("master", "all")["result"] = UNKNOWN
             _add(record["unknown"], message)
         elif result.changes:
-            _add(record["others"], message)
+            _add(record["others"], {**message, "names": _some(result.names)} if result.names else message)
         for warning in [result.message] if result.outcome is Outcome.PAUSED else result.warnings:
             _add(record["warnings"], warning.strip())
         record.update(cast(Record, result.fields))
@@ -197,6 +197,11 @@ def as_number(value: object) -> float:
 def _add(items: list[Any], item: object) -> None:
     if item not in items:
         items.append(item)
+
+
+def _some(names: Sequence[str]) -> list[str]:
+    more = [f"and {len(names) - MAX_NAMES} more"] if len(names) > MAX_NAMES else []
+    return [*map(word, names[:MAX_NAMES]), *more]
 
 
 def _fact(key: str, value: object) -> object:

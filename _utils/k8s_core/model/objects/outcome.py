@@ -90,6 +90,12 @@ def headline(name: str, report: FileReport, is_preview: bool) -> str:
     return f"Objects of {name}: {', '.join(parts)}." if parts else ""
 
 
+def names(name: str, report: FileReport) -> list[str]:
+    """Return a line for each object of a file that was changed or created, without its content."""
+    labels = {"changed": [*report["changed"]], "created": report["created"]}
+    return [f"{label} {verb} (objects:{name})" for verb in labels for label in labels[verb]]
+
+
 def listing(report: FileReport) -> list[str]:
     """Return the lines that name the new objects by their kinds, and show what differs in the others."""
     kinds: dict[str, list[str]] = {}

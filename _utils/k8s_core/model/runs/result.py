@@ -29,6 +29,7 @@ class Result:
     responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by minion; None for one that did not respond
     summary: str = ""  # the answer to the command
     fields: Mapping[str, Any] = field(default_factory=dict)  # for the record
+    names: Sequence[str] = ()  # for the history: what has changed, if the message only counts it
     rows: Sequence[Mapping[str, Any]] = ()  # for the record's table: the changes of kubelets, which run no state
     pending: str = ""  # what is left to do although nothing failed, as a phrase that follows the command's name
     unrenewed: Sequence[str] = ()  # the working machines that still lack a renewed certificate
