@@ -16,6 +16,7 @@ from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.backup import catalog
 from k8s_core.master.commands import execution
 from k8s_core.master.commands import fleet as several
+from k8s_core.master.commands import history as past
 from k8s_core.master.commands import scheduled as unattended
 from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
@@ -1000,6 +1001,30 @@ def last(cluster: KnownName = None, **environments: Any) -> Record:
     if "error" not in record and summary.is_running(record):
         record["retcode"] = 2
     return RUNNER.answer(record)
+
+
+@RUNNER.command()
+def history(cluster: KnownName = None, limit: Annotated[int, arguments.integer(1, 10**9)] = 20, **environments: Any) -> Record:
+    """
+    List the runs that have changed something, newest last: time, user or timer, command, plan, what changed, and the result.
+
+    limit
+        How many of the newest runs to list (default 20).
+    cluster, saltenv, pillarenv
+        See ``deploy``.
+
+    A run that failed, was stopped or was killed is listed if it had changed something by then. Plans, previews, refused runs and
+    runs with nothing to do are not listed, and a plain ``state.apply`` leaves no record. With ``--out=json``, the runs are in
+    ``history`` (docs/change.md). The command asks no minion. A damaged record is named in a warning, and the exit status stays 0.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.history
+        salt-run k8s_rollout.history limit=500 --out=json
+    """
+    return RUNNER.answer(past.show(cluster, limit, RUNNER.declaration(**environments)))
 
 
 @RUNNER.command()

@@ -6,6 +6,7 @@ The master has ``failhard``, lets pillars overwrite each other, and has two envi
 
 import contextlib
 import json
+import os
 import shutil
 import subprocess
 import time
@@ -134,6 +135,7 @@ def test_schedule(salted):
     (record,) = salted.records("scheduled")
     assert outline(record) == ("ok", STEPS[PKI]), record["failures"]
     assert (salted.pki / "authorities/kubernetes-ca.key").exists()
+    assert record["origin"] == {"user": None, "via": "schedule", "command": f"state.orchestrate mods={PKI}"}
     wait_for(lambda: lock_is_free(salted.directory / "scheduled"))
 
 
@@ -154,6 +156,7 @@ def test_reactor(salted, master, runner, arguments, steps):
     """The reactor's process lives on, so a lock that is not released would stay."""
     react(master, runner, arguments)
     (record,) = wait_for(lambda: ended(salted))
+    assert (record["origin"]["via"], record["origin"]["user"]) == ("reactor", None)
     if steps:
         assert outline(record) == ("ok", steps), record["failures"]
     else:
@@ -171,6 +174,29 @@ def test_salt_api(salted, master):
     orchestration, runner = salted.records()
     assert outline(orchestration) == ("ok", STEPS[PKI])
     assert [failure.get("kind") for failure in runner["failures"]] == ["question"]
+    assert orchestration["origin"] == {"user": "operator", "via": "api", "command": f"state.orchestrate mods={PKI}"}
+    assert runner["origin"] == {"user": "operator", "via": "api", "command": "k8s_rollout.rotate_ca authority=etcd overlap=False"}
+
+
+def test_history_names_user_command_and_change(salted, master):
+    def run(*words, user="carol"):
+        return master.salt_run_cli(timeout=TIMEOUT_S).run(*words, env={**os.environ, "SUDO_USER": user})
+
+    secret = {"site": {"db": "open-sesame"}}
+    assert run("k8s_rollout.kubeconfig", "alice", "days=2", f"pillar={json.dumps(secret)}").returncode == 0
+    assert run("k8s_rollout.kubeconfig", "system:masters").returncode == 1
+    (salted.pki / f"hosts/{MINION}/kubernetes_controller_pki/apiserver.crt").unlink()
+    assert run("state.orchestrate", PKI, f"pillar={json.dumps({'force': False, **secret})}", user="dave").returncode == 0
+    (salted.directory / "records/rollout-20250101T000000Z.json").write_text("{")
+    done = run("k8s_rollout.history")
+    issued, renewed = done.data["history"]
+    assert (done.returncode, len(done.data["warnings"])) == (0, 1)
+    assert (issued["user"], issued["via"], issued["result"]) == ("carol", "salt-run", "ok")
+    assert issued["command"] == """k8s_rollout.kubeconfig user=alice days=2 pillar='{"site": {"db": "(masked)"}}'"""
+    assert (renewed["user"], renewed["command"]) == ("dave", f"""state.orchestrate mods={PKI} pillar='{{"force": false}}'""")
+    assert renewed["changes"][0]["subject"] == "certificates" and "apiserver.crt" in renewed["changes"][0]["details"]
+    assert "kubeconfig by carol: ok" in done.stderr
+    assert not any("open-sesame" in path.read_text() for path in (salted.directory / "records").glob("rollout-*"))
 
 
 def test_soft_kill_stops_the_run_of_a_reactor(salted, master):

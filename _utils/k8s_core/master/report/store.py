@@ -1,5 +1,6 @@
 """Saves, loads and prunes the records of runs on the master."""
 
+import fnmatch
 import glob
 import itertools
 import json
@@ -9,13 +10,16 @@ from collections.abc import Iterator
 from typing import cast
 
 from k8s_core.errors import suppress
-from k8s_core.master.report import summary
+from k8s_core.master.report import history, summary
 from k8s_core.model.runs.record import Record
 from k8s_core.model.util import clock
 from k8s_core.system import files
 
 NO_ROLLOUT = ("preparation", "backup", "drill", "extraction", "survey", "kubeconfig")  # runs that change no controller
 KEEP, NEWEST = 100, 20  # how many records of each kind are kept, and how many are read to estimate durations
+HISTORY = "history"  # the subdirectory with the older records of runs that have changed something
+DAMAGE = (AttributeError, LookupError, TypeError)  # what reading valid JSON of another shape raises
+NO_RECORD = "it is not the record of a run"
 # Failures in the records of release 0.2.0 have no ``kind``. It is inferred from these endings of their texts.
 FORMER_KINDS = {"To do it, run this again with confirm=True.": "question", "The next rollout goes on from there.": "silence"}
 
@@ -46,27 +50,50 @@ def save(path: str, record: Record) -> int:
 
 def prune(directory: str) -> None:
     """
-    Remove the oldest records.
+    Remove the oldest records. Those of runs that have changed something move to HISTORY, which no other run has to read.
 
     Plans, backups and runs that never began are counted separately, so that they do not displace the records of rollouts. The
     record of a kubeconfig stays until the kubeconfig expires, because nothing else shows who has access.
     """
-    names = sorted({name.partition(".")[0] for name in os.listdir(directory) if name.startswith("rollout-")})
-    if len(names) <= KEEP:
+    runs = sorted({name.partition(".")[0] for name in os.listdir(directory) if name.startswith("rollout-")})
+    if len(runs) <= KEEP:
         return
     rollouts, others, now = list[str](), list[str](), clock.timestamp(time.time())
-    for name in names:
+    for name in runs:
         record = load(os.path.join(directory, f"{name}.json"))
         if "kubeconfig" not in record or record["kubeconfig"]["expires"] < now:
             (rollouts if _is_rollout(record) else others).append(name)
-    for name, suffix in itertools.product(rollouts[:-KEEP] + others[:-KEEP], ("json", "log", "html")):
+    for name in rollouts[:-KEEP] + others[:-KEEP]:
+        with suppress(OSError):  # a record that cannot be moved stays
+            _retire(directory, name)
+
+
+def _retire(directory: str, name: str) -> None:
+    """Delete the files of a run, except the record of a change. Raises OSError."""
+    path = os.path.join(directory, name)
+    with suppress(*DAMAGE):
+        if history.has_changed(load(f"{path}.json")):
+            os.makedirs(os.path.join(directory, HISTORY), mode=0o700, exist_ok=True)
+            files.move(f"{path}.json", os.path.join(directory, HISTORY, f"{name}.json"))
+    for suffix in ("json", "log", "html"):
         with suppress(OSError):
-            os.unlink(os.path.join(directory, f"{name}.{suffix}"))
+            os.unlink(f"{path}.{suffix}")
+
+
+def names(directory: str) -> list[str]:
+    """Return the names of all records, also of those in HISTORY, newest first. Raises OSError if they cannot be listed."""
+    entries = []
+    for place in (directory, os.path.join(directory, HISTORY)):
+        with suppress(FileNotFoundError):
+            entries += os.listdir(place)
+    return sorted({name.removesuffix(".json") for name in fnmatch.filter(entries, "rollout-*.json")}, reverse=True)
 
 
 def path_of(directory: str, name: str = "last") -> str:
     """Return the path of the record with this name, with links resolved. ``name`` may end in ``.json``."""
-    return os.path.realpath(os.path.join(directory, f"{os.path.basename(name).removesuffix('.json')}.json"))
+    file = f"{os.path.basename(name).removesuffix('.json')}.json"
+    retired = os.path.join(directory, HISTORY, file)
+    return os.path.realpath(retired if os.path.exists(retired) else os.path.join(directory, file))
 
 
 def load(path: str) -> Record:
@@ -76,9 +103,12 @@ def load(path: str) -> Record:
             record = json.load(handle)
     except (OSError, ValueError) as exc:
         return {"retcode": 1, "error": f"{path} cannot be read: {getattr(exc, 'strerror', 'it is not valid JSON')}"}
-    for failure, (ending, kind) in itertools.product(record.get("failures", ()), FORMER_KINDS.items()):
-        if failure["said"].endswith(ending):
-            failure.setdefault("kind", kind)
+    try:
+        for failure, (ending, kind) in itertools.product(record.get("failures", ()), FORMER_KINDS.items()):
+            if failure["said"].endswith(ending):
+                failure.setdefault("kind", kind)
+    except DAMAGE:
+        return {"retcode": 1, "error": f"{path} cannot be read: {NO_RECORD}"}
     return cast(Record, record)
 
 

@@ -73,7 +73,7 @@ def unchecked(pillar: Mapping[str, Any], name: str | None) -> Any:
     """Return as much as is known of a cluster for which ``declared`` raises, so that the failure can be recorded."""
     if name not in (named := _named(pillar)) or not NAME.fullmatch(name):
         return declared(pillar, name)
-    return named[name] or _places(name)
+    return named[name] or places(name)
 
 
 def foreign_machines(pillar: Mapping[str, Any], name: str) -> set[str]:
@@ -106,11 +106,12 @@ def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     for name, own in ((str(name), own) for name, own in given.items()):
         declaration = normalise.form(own.get(PILLAR) if isinstance(own, dict) else None)
         is_valid = isinstance(declaration, dict) and NAME.fullmatch(name)
-        clusters[name] = merge.with_overrides(_places(name), declaration) if is_valid else {}
+        clusters[name] = merge.with_overrides(places(name), declaration) if is_valid else {}
     return clusters
 
 
-def _places(name: str) -> dict[str, Any]:
+def places(name: str) -> dict[str, Any]:
+    """Return the default directories and files of a named cluster on the master, as a pillar."""
     return {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
 
 
