@@ -3,7 +3,8 @@ Let the code of one checkout write what it keeps between runs. Its real workflow
 
 Usage: PYTHONPATH=ROOT:ROOT/_utils stored.py DIRECTORY. Each of SITUATIONS gets a directory there, with the master's records.
 ``task log`` has the results of scheduled tasks, and ``node`` is the directory of a node's generations. From 1.2.1 on, ``edited``
-is the directory of a component whose certificate was renewed after an edit.
+is the directory of a component whose certificate was renewed after an edit. ``pki-backup-state/sets`` has a backup of the keys in
+``pki-backup``.
 """
 
 import shutil
@@ -119,12 +120,18 @@ def write_edited(home: Path) -> None:
     store.promote(str(home), renewed, "good")
 
 
+def write_backup(cluster: Cluster) -> None:
+    cluster.writes_backups = True
+    assert cluster.run("backup").errors == []
+
+
 def main() -> None:
     directory = Path(sys.argv[1])
     original = found(directory / "pki")
     for name, situation in SITUATIONS.items():
         situation(cluster := original.copy(directory / f"pki-{situation.__name__}"))
         shutil.copytree(cluster.state, directory / name)
+    write_backup(original.copy(directory / "pki-backup"))
     write_task_log(directory / "task log")
     write_node(directory / "node", original)
     if hasattr(renewal, "edits"):

@@ -5,10 +5,12 @@ The checkout brings a simulated cluster into the same situation, and then gets t
 """
 
 import json
+import re
 import runpy
 import shutil
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -16,12 +18,14 @@ import pytest
 
 from k8s_core.machine.generation import build, disk, edits, store
 from k8s_core.machine.kubelet import containerd, layout
+from k8s_core.master.backup import catalog
 from k8s_core.master.state import node_notes
+from k8s_core.model.backups import backup
 from k8s_core.model.config import node_schema
 from k8s_core.model.controllers import tasks
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.runs.result import Outcome
-from k8s_core.system import files
+from k8s_core.system import backups, files
 from tests.support import interface
 
 SCRIPT = Path(__file__).with_name("stored.py")
@@ -144,6 +148,30 @@ def test_task_log_keeps_success_failure_and_deadline(stored):
     assert renewal["succeeded"] == script.SUCCEEDED
     assert tasks.failure(renewal, script.FAILED) == f"failed at {tasks.moment(script.FAILED)}: {script.ERROR}"
     assert not tasks.failure(drill, script.TIMEOUT - 1) and "it hangs, or was killed" in tasks.failure(drill, script.TIMEOUT + 1)
+
+
+def test_backup_is_listed_and_unpacked_whole(stored, tmp_path):
+    """From 1.3.0 on, it was written while its snapshot arrived."""
+    sets = str(stored / "pki-backup-state/sets")
+    (copy,) = backup.copies("master", sets, **backups.scan(sets))
+    assert (copy["complete"], copy["release"], copy["unreadable_note"]) == (True, "1.37.2", False)
+    catalog.unpack(copy["path"], str(unpacked := tmp_path / "unpacked"), "", "")
+    with tarfile.open(copy["path"]) as archive:
+        written = {member.name: archive.extractfile(member).read() for member in archive if member.isreg()}
+    assert json.loads((unpacked / backup.FACTS).read_text()) == json.loads(written.pop(backup.FACTS))
+    assert {name: (unpacked / name).read_bytes() for name in written} == written
+    assert written.keys() >= {backup.SNAPSHOT, backup.PILLAR}
+    key = "authorities/kubernetes-ca.key"
+    assert (unpacked / backup.PKI / key).read_text() == (stored / "pki-backup" / key).read_text()
+
+
+def test_backup_is_restored_by_a_new_master_on_new_machines(stored, tmp_path):
+    cluster = script.Cluster(tmp_path / "pki", ["c1"])
+    source = {"file": str(next(stored.glob("pki-backup-state/sets/*.tar")))}
+    token = re.search(r"confirm=(\w+)", cluster.run("restore", source=source).text)[1]
+    assert cluster.run("restore", source=source, token=token).errors == [] and cluster.serves
+    for key in ("authorities/kubernetes-ca.key", "shared/service-account.key", "shared/encryption-key1"):
+        assert (cluster.directory / key).read_text() == (stored / "pki-backup" / key).read_text()
 
 
 @pytest.fixture

@@ -61,7 +61,7 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
 
 
 def judged(response: Any) -> dict[str, dict[str, Expiry]]:
-    """Return the valid part of a minion's response to ``expiry``. Release 0.1.0 returns sentences, which are left out."""
+    """Return the valid part of a minion's response to ``expiry``."""
     valid: dict[str, dict[str, Expiry]] = {}
     for component, by_file in response.items() if isinstance(response, dict) else ():
         for file, facts in by_file.items() if isinstance(by_file, dict) else ():
