@@ -127,7 +127,7 @@ def needs(job: Job, question: SurveyRequest) -> Needs:
     is_debian, is_own = job.grains.get("os_family") == "Debian", installs_runtime(question["socket"])
     is_left_alone = layout.has_kubelet_files() and plugins.untrusted()  # a node that works with another account's plugins
     has_plugins = is_debian and (is_own or (plugins.is_due() and not is_left_alone))
-    tools = {"nftables": "nft"} | ({"curl": "curl"} if is_own or question["adopts_runtime"] else {})  # by package
+    tools = {"nftables": "nft"} | ({"curl": "curl"} if is_own or question.get("adopts_runtime") else {})  # by package
     units = [KUBELET, PROXY, containerd.UNIT]
     if question.get("flanneld"):  # it exits without iptables, even if it writes its rules with nft
         tools, units = tools | {"iproute2": "ip", "iptables": "iptables"}, [*units, FLANNEL]
