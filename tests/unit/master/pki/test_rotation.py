@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.master.controllers.rotation import AdvanceRotation
 from k8s_core.master.pki import archive, material, rotation
 from k8s_core.model.pki import pem
 from k8s_core.system.pki import kubeconfig
@@ -722,15 +723,16 @@ def test_only_what_cannot_be_made_again_is_restored(master, name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("text", [b"`step: sign`", b"step: [", b"\0", b"\xff", b"step: 2026-99-99", b"nonsense"])
-def test_unreadable_stage_is_one_error_that_says_what_to_write(master, node, text):
+def test_unreadable_stage_is_one_error_that_says_what_to_write(master, node, steps, text):
     list(master.run(["signer"], until="trust"))
     path = master.root / "authorities/signer-ca.rotation"
     path.write_bytes(text)
     said = f"{path}: expected a step (trust, sign, drop). Restore it from a backup, or replace its content by step: trust"
     assert rotation.plan(master.pki, "signer")["fault"] == said
     assert rotation.status(str(master.root)) == {"signer": said}
-    for state, more in (("managed", {}), ("rotated", {"authorities": ["signer"], "step": "sign"})):
-        ret = node.state(f"k8s_pki.{state}", str(master.root), pki=master.pki, **more)
+    managed = node.state("k8s_pki.managed", str(master.root), pki=master.pki)
+    advanced = steps.attempt(AdvanceRotation("Advance", ["signer"], "sign"), {"pki": master.pki})
+    for ret in (managed, advanced):
         assert (ret.result, ret.comment) == (False, said)
     path.write_text("step: trust")
     assert rotation.plan(master.pki, "signer")["steps"] == list(STEPS)
