@@ -59,12 +59,14 @@ NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller
 
 
 def over(base, *layers):
-    """Return ``base`` with the dictionaries ``layers`` laid over it."""
+    """Return ``base`` with the dictionaries ``layers`` laid over it. A controller that a layer sets to None is left out."""
     merged = copy.deepcopy(base)
     for layer in layers:
         for key, value in layer.items():
             both = isinstance(value, dict) and isinstance(merged.get(key), dict)
             merged[key] = over(merged[key], value) if both else copy.deepcopy(value)
+            if both and key == "controllers":
+                merged[key] = {name: address for name, address in merged[key].items() if address is not None}
     return merged
 
 

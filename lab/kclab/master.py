@@ -4,6 +4,7 @@ import base64
 import concurrent.futures
 import hashlib
 import json
+import re
 import secrets
 import shutil
 
@@ -128,14 +129,22 @@ print(" ".join(sorted(missing)), flush=True)
 os._exit(1 if missing else 0)
 """
 CHECK_PILLAR = """
-import sys, yaml
+import json, sys, yaml
 try:
     found = yaml.safe_load(sys.stdin.read())
 except yaml.YAMLError as exc:
     sys.exit("is not valid YAML: " + " ".join(str(exc).split()))
 if not isinstance(found, dict):
     sys.exit("must be a mapping of pillar keys, but is " + type(found).__name__)
+declared = found.get("kubernetes_controller")
+controllers = declared.get("controllers") if isinstance(declared, dict) else None
+omitted = [name for name in controllers if controllers[name] is None] if isinstance(controllers, dict) else []
+for name in omitted:
+    del controllers[name]
+print(json.dumps([omitted, yaml.safe_dump(found, sort_keys=False) if omitted else None]))
 """
+OWN_PILLAR = "/srv/pillar/kubernetes_controller.sls"
+CONTROLLER = re.compile(r"^(# omitted:)?(    (controller-\d+): .*)$", re.MULTILINE)
 
 
 def make_keys(image, directory, names):
@@ -230,10 +239,25 @@ def write_pillar(node, minions):
     """Write the lab's own pillar, and an empty overlay where there is none."""
     controllers = "\n".join(f"    {minion.name}: {minion.address}" for minion in minions)
     node.write("/srv/pillar/top.sls", TOP)
-    node.write("/srv/pillar/kubernetes_controller.sls", PILLAR.format(controllers=controllers))
+    node.write(OWN_PILLAR, _without(PILLAR.format(controllers=controllers), omitted_controllers(node)))
     for name in ("workers", "overlay"):
         if not (node.root / f"srv/pillar/{name}.sls").exists():
             node.write(f"/srv/pillar/{name}.sls", EMPTY_OVERLAY)
+
+
+def omitted_controllers(node):
+    """Return the controllers that the overlay has taken out of the lab's pillar."""
+    return [match[3] for match in CONTROLLER.finditer(_own_pillar(node)) if match[1]]
+
+
+def _own_pillar(node):
+    path = node.root / OWN_PILLAR.lstrip("/")
+    return path.read_text() if path.exists() else ""
+
+
+def _without(pillar, omitted):
+    """Return the lab's own pillar with the lines of these controllers, and no others, as comments."""
+    return CONTROLLER.sub(lambda match: f"# omitted:{match[2]}" if match[3] in omitted else match[2], pillar)
 
 
 def declare_workers(node, declared):
@@ -242,11 +266,20 @@ def declare_workers(node, declared):
 
 
 def lay_over(node, text, source="the overlay"):
-    """Lay the YAML ``text`` over the lab's pillar; None takes it away. Anything but a mapping is refused."""
+    """
+    Lay the YAML ``text`` over the lab's pillar; None takes it away. Anything but a mapping is refused.
+
+    Salt cannot take a key out of another file, so a controller that the text sets to null is deleted from both.
+    """
+    omitted = []
     if text is not None:
         checked = node.exec([PYTHON, "-c", CHECK_PILLAR], input=text, check=False)
         if checked.returncode:
             raise LabError(f"{source} {checked.stderr.strip().splitlines()[-1]}. The pillar is as it was.")
+        omitted, rest = json.loads(checked.stdout)
+        text = rest or text
+    if (own := _without(_own_pillar(node), omitted)) != _own_pillar(node):
+        node.write(OWN_PILLAR, own)
     # Renamed, so that no minion reads half of it; and plain YAML, so that a brace in it is nobody's Jinja.
     node.write("/srv/pillar/.overlay", EMPTY_OVERLAY if text is None else f"#!yaml\n{text}\n")
     (node.root / "srv/pillar/.overlay").rename(node.root / "srv/pillar/overlay.sls")

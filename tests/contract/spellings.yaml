@@ -93,6 +93,5 @@ nulls that remove nothing:
   - apiserver: {settings: {--profiling: null}}
   - apiserver: {settings: {audit_log_maxage: null}}
   - unit: {Service: {Nothing: null}}
-  - controllers: {controller-4: null}
   - objects: {nothing: null}
   - scheduler: {config: {nothing: null}}

@@ -76,12 +76,12 @@ def master_pillar(declared, helpers, tmp_path, monkeypatch, defaults):
 
 
 @pytest.fixture
-def new_run(master_opts, master_pillar, minions):
+def new_run(master_opts, master_pillar, minions, helpers):
     """Return a function: a run with these values over the pillar, and these fields of its request."""
 
     def make(overrides=None, **request):
         declaration = Declaration(master_opts)
-        config = declaration.resolve(declaration.declared(None, {"kubernetes_controller": overrides or {}}))
+        config = declaration.resolve(helpers.over(declaration.declared(None), overrides or {}))
         return Run(Request(Workflow.DEPLOY, **request), config, declaration, minions.transport)
 
     return make

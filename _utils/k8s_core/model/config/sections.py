@@ -157,8 +157,8 @@ class ComponentRollout(TypedDict):
     #: The controllers whose etcd data is permanently lost, and whose members are to be replaced. You have to name them, because
     #: an empty data directory could also be a missing mount. For one run only.
     replace: Annotated[list[str], Many(values.minion, optional=True), []]
-    #: `true`: uninstalling a controller (`kubernetes_controller.clean`) deletes its data and keys instead of moving them aside.
-    #: For one run only.
+    #: `true`: uninstalling a controller (`kubernetes_controller.clean`) deletes etcd's data, snapshots and scheduled backups even
+    #: if they may be the last copy. For one run only.
     delete_data: Annotated[bool, False]
     #: `true`: allow removing or replacing an encryption key that is in use. Objects encrypted with that key become unreadable.
     #: For one run only.
@@ -660,6 +660,9 @@ class CoreDns(TypedDict):
     check_names: Annotated[list[str], Many(dns_values.name, optional=True), []]
 
 
+NO_ADDRESS = "has no address. Write its IP address. To remove this controller, delete the line, and name it in `deploy remove=`."
+
+
 class Shared(TypedDict):
     """Holds the keys that have the same type in every form of the configuration."""
 
@@ -667,7 +670,7 @@ class Shared(TypedDict):
     release: Annotated[str, values.release, "1.37.2"]
     #: Required. The control plane machines, as `minion ID: IP address`, in the order of a rollout. With a managed etcd, each
     #: controller also runs a member.
-    controllers: Annotated[dict[str, str], Table(values.address), {}]
+    controllers: Annotated[dict[str, str], Table(values.address, if_null=NO_ADDRESS), {}]
     #: The network interface that has the controller's address. You need this key only if several interfaces have that address.
     interface: Annotated[str, values.word, "tap0"]
     #: The directory of the API server's generations. After a change, the next rollout needs `rollout:adopt`.

@@ -736,10 +736,6 @@ def test_a_newer_formula_upgrades_nothing_by_itself(loaded, defaults, tmp_path, 
         ({"cluster": {"pod_cidr": "fd00::/48,10.200.0.0/16"}}, None),
         ({"cluster": {"service_cidr": "10.8.0.0/16"}}, "10.8.0.0/16 contains 10.8.0.101, the address of controller-1"),
         ({"cluster": {"pod_cidr": "10.0.0.0/12"}}, "If a pod gets it, too"),
-        (
-            {"controllers": {"controller-1": "10.8.0.101", "c": None}},
-            "controllers:c: has no address, so this controller is taken out of the cluster",
-        ),
         ({"cluster": {"service_cidr": "10.32.0.0/16,fd01::/112"}}, "cluster:pod_cidr: has no range of IPv6, as"),
         ({"cluster": {"pod_cidr": "10.200.0.0/16,fd02::/48"}}, None),
         ({"rollout": {"ignore": ["identity"]}}, "rollout: ignore: for one run only"),
@@ -816,6 +812,13 @@ def test_disabled_component_that_still_runs_causes_a_note(loaded, tmp_path, key,
 
 def test_load_on_the_master_is_the_clusters_view(loaded):
     assert loaded(master=True)["components"] == {}
+
+
+@pytest.mark.parametrize("address", [None, ""])
+@pytest.mark.parametrize("master", [False, True])
+def test_controller_without_an_address_is_an_error(loaded, address, master):
+    (error,) = loaded({"controllers": {"controller-1": "10.8.0.101", "controller-2": address}}, master=master)["errors"]
+    assert error.startswith("kubernetes_controller:controllers:controller-2: has no address.")
 
 
 def test_load_tells_faults_instead_of_raising(loaded):

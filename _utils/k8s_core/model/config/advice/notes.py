@@ -51,12 +51,6 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
         "address would reach no pod. Add one."
         for version in sorted({network.version for network in services} - {network.version for network in pods})
     ]
-    warnings += [
-        f"{PILLAR}:controllers:{minion}: has no address, so this controller is taken out of the cluster. If it belongs to it, "
-        "write its address."
-        for minion, address in pillar["controllers"].items()
-        if address is None
-    ]
     if cfg["pki"]["days_valid"] == 1:
         warnings.append(
             f"{PILLAR}:pki:days_valid: 1 day: all certificates expire before a daily renewal makes new ones. Write 2 or more, or "

@@ -356,6 +356,7 @@ class Table(ValueKind):
     entry: ValueKind
     name: Scalar | None = None
     keeps_null: bool = False  # a null survives the merge, to remove an entry of another table later
+    if_null: str = ""  # the error for an entry without a value, where a null must not remove anything
 
     def child(self, key: str) -> ValueKind:
         return self.entry
@@ -371,13 +372,15 @@ class Table(ValueKind):
 
     def _entry(self, name: str, value: Any, place: Place) -> Any:
         count = len(place.errors)
+        if self.if_null and value in (None, ""):
+            place.fail(self.if_null)
         if self.name and value is not None:
             self.name.read(name, place)
         return value if value is None or len(place.errors) > count else self.entry.read(value, place)
 
     def json(self) -> Json:
         names = {"propertyNames": self.name.forms} if self.name else {}
-        entry = nullable(described(self.entry))
+        entry = described(self.entry) if self.if_null else nullable(described(self.entry))
         return {"type": ["object", "array", "null"], "additionalProperties": entry, **names, "items": {"type": "object"}}
 
 

@@ -76,7 +76,7 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
     if pillar.get("pools"):  # each is merged over ``worker``
         common = _laid(TABLE.completed(defaults)["worker"], pillar.get("worker", {}), TABLE.child("worker"), Place())
         known["pools"] = dict.fromkeys(pillar["pools"], common)
-    return _idle(known, {key: value for key, value in pillar.items() if key not in ("controllers", "workers")}, (PILLAR,))
+    return _idle(known, {key: value for key, value in pillar.items() if key != "workers"}, (PILLAR,))
 
 
 def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterator[str]:
