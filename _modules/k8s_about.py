@@ -24,6 +24,7 @@ def functions() -> list[str]:
     On a node:
 
     - ``k8s_node.metrics``: the health of its machine and programs, as Prometheus metrics
+    - ``k8s_node.uninstall``: deletes the kubelet and the keys of a node that was removed while it was down
 
     On any minion:
 

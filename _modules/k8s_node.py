@@ -17,7 +17,7 @@ from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
-from k8s_core.model.config.node_schema import Dns, DnsServer, Marks
+from k8s_core.model.config.node_schema import SHARE, Dns, DnsServer, Marks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import WaveCondition
 from k8s_core.model.config.types import Component, Download
@@ -55,6 +55,29 @@ def metrics(path: str | None = None) -> str:
     if path:
         files.write(path, text, mode="0644")
     return path or text
+
+
+def uninstall(test: bool = False) -> str:
+    """
+    Stop the kubelet of a node that was removed while it was down, and delete its programs, keys and passwords.
+
+    test
+        True: change nothing (default False).
+
+    A node that has not been removed with ``salt-run k8s_rollout.deploy remove=NAME`` is refused.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt worker-3 k8s_node.uninstall
+    """
+    if salt_minion.present_pillar(JOB).get(SHARE):
+        raise FormulaError(f"{JOB.minion} is still a node. Remove it first: salt-run k8s_rollout.deploy remove={JOB.minion}")
+    if test or JOB.forbids_changes:
+        return "The kubelet would be uninstalled."
+    remove()
+    return "The kubelet is uninstalled. Reboot the machine to clear the mounts and network of its pods."
 
 
 def survey(
@@ -220,7 +243,7 @@ def journals() -> dict[str, Any]:
 def remove() -> bool:
     """Internal. Stop and remove kubelet and kube-proxy, and their credentials."""
     with layout.locked():
-        lifecycle.remove()
+        lifecycle.remove(JOB)
     return True
 
 

@@ -7,7 +7,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import describe
 from k8s_core.machine.generation import difference
-from k8s_core.machine.operations import departure, takeover
+from k8s_core.machine.operations import departure, remains, takeover
 from k8s_core.machine.rollout import promotion, together
 from k8s_core.model.config.schema import ORDER
 from k8s_core.model.config.types import Component, Components
@@ -112,8 +112,8 @@ def removed(name: str, component: Component) -> Outcome:
     component
         Its entry in the configuration's ``components``.
 
-    Its generations, with their keys, and the data of etcd are moved aside, or deleted with ``rollout:delete_data: true``. A
-    component that the formula did not start is left alone.
+    Its generations are deleted with their keys. etcd's data are left to ``k8s_etcd.erased``. A component that the formula did not
+    start is left alone.
 
     .. code-block:: yaml
 
@@ -126,8 +126,36 @@ def removed(name: str, component: Component) -> Outcome:
         return {"comment": f"Nothing of {name} is here."}
     if JOB.test:
         return {"changes": changes, "comment": f"{name} would be stopped and removed."}
-    kept = f" Its files are in {', '.join(moved)}." if (moved := departure.remove(component)) else ""
-    return {"changes": changes, "comment": f"{name} was stopped and removed.{kept}"}
+    departure.remove(component)
+    return {"changes": changes, "comment": f"{name} was stopped and removed."}
+
+
+@state()
+def credentials_absent(name: str, components: Components, sources: list[str] | None = None) -> Outcome:
+    """
+    Ensure that an uninstalled controller has none of the formula's keys, passwords and scratch copies of data any more.
+
+    name
+        The configuration's ``conf_dir``.
+    components
+        The configuration's ``components``.
+    sources
+        The URLs of the files of manifests, whose copies in the minion's cache are deleted (default: none).
+
+    Keys in files that the formula did not make are not deleted, but named.
+
+    .. code-block:: yaml
+
+        No key or password is left:
+          k8s_component.credentials_absent:
+            - name: /var/lib/kubernetes
+            - components: {{ cfg.components | json }}
+    """
+    paths, others = remains.credentials(components, name, sources or []), [*remains.foreign(components)]
+    if not JOB.test:
+        remains.delete_credentials(paths, name)
+    comment = f"Keys that the formula did not make stay in {', '.join(others)}. Delete them yourself."
+    return {"changes": dict.fromkeys(paths, "deleted"), "comment": comment if others else "No key stays.", "stays": bool(others)}
 
 
 @state("{name}")

@@ -6,8 +6,8 @@ k8s_core.renew(__file__)
 from k8s_core.machine.backup import program
 from k8s_core.machine.clients import progress
 from k8s_core.machine.etcd import quota
-from k8s_core.machine.operations import defragmentation, departure
-from k8s_core.model.config.types import Component
+from k8s_core.machine.operations import defragmentation, departure, remains
+from k8s_core.model.config.types import Component, Components
 from k8s_core.model.formats import rclone
 from k8s_core.system import pillar, processes
 from k8s_core.system.loader import JOB, Outcome, state
@@ -139,6 +139,41 @@ def left(name: str, component: Component) -> Outcome:
     if not (change := (departure.own_member if JOB.test else departure.leave)(component)):
         return {"comment": "This controller has no etcd member that other controllers depend on."}
     return {"changes": {change.member: str(change)}, "comment": str(change)}
+
+
+@state()
+def erased(name: str, components: Components, backups: str = "") -> Outcome:
+    """
+    Ensure that a controller which leaves keeps no copy of etcd's data, unless that may be the last one.
+
+    name
+        The ID of the state; not used.
+    components
+        The configuration's ``components``.
+    backups
+        The directory of scheduled backups (default: none).
+
+    The member's data, its former data, snapshots, scheduled backups and quarantined objects are deleted once the member has left
+    a healthy quorum with the same data, or with ``rollout:delete_data: true``. Otherwise the member's data are moved aside, and
+    the comment says what stays. etcd is asked with this controller's certificate, so apply this before the last component goes.
+
+    .. code-block:: yaml
+
+        No copy of etcd's data is left that the cluster can spare:
+          k8s_etcd.erased:
+            - components: {{ cfg.components | json }}
+            - backups: {{ cfg.backups.directory | json }}
+    """
+    present = remains.copies(components, backups)
+    paths = [*present.live, *present.stored]
+    reason = remains.reason_to_keep(components) if paths else ""
+    if paths and not JOB.test:
+        remains.dispose(components, present, is_dispensable=not reason)
+    notes = [f"{directory} may be shared with other machines, so its files stay." for directory in present.shared]
+    if reason:
+        notes.append(remains.describe_kept(components, backups, reason))
+    changes = dict.fromkeys(present.live, "moved aside") if reason else dict.fromkeys(paths, "deleted")
+    return {"changes": changes, "comment": " ".join(notes) or "No copy of etcd's data stays.", "stays": bool(notes)}
 
 
 @state()

@@ -2,16 +2,21 @@
 
 import contextlib
 import json
+import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.errors import FormulaError
+from k8s_core.machine.backup import transfer
 from k8s_core.machine.clients import etcdctl
+from k8s_core.machine.cluster import identity, revision
 from k8s_core.machine.etcd import datadir, members, restart_lock, survey
-from k8s_core.machine.generation import service, store
+from k8s_core.machine.generation import adoption, build, service, store
+from k8s_core.machine.rehearsal import sandbox
 from k8s_core.model.etcd.transition import MembershipChange
-from k8s_core.system import processes, run
+from k8s_core.system import mounts, processes, run, waiting
 from k8s_core.system.processes import Process
 
 CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}}
@@ -39,55 +44,20 @@ def installed(node, components, tmp_path, monkeypatch):
     return made
 
 
-def kept(tmp_path, pattern):
-    return list((tmp_path / "lib").glob(pattern))
-
-
-@pytest.mark.parametrize("name", ["etcd", "kube-scheduler"])
-def test_a_component_is_taken_away_and_its_data_and_keys_are_moved_aside(node, apply, installed, tmp_path, testmode, name):
-    component = installed(name)
-    ret = apply(testmode, node, "k8s_component.removed", name, component=component)
-    assert ret.result is (None if testmode else True), ret.comment
-    assert ret.changes["unit"] == "stopped and removed"
-    assert ret.changes[f"{component['home']}/generations"] == "moved aside"
-    if not testmode:
-        assert not Path(component["home"]).exists()
-        assert not (tmp_path / f"units/{name}.service").exists()
-        home = Path(component["home"]).name
-        assert kept(tmp_path, f"{home}.removed-*/generations/*/start")
-        assert bool(kept(tmp_path, "etcd-data.removed-*/etcd-member/wal/0.wal")) is (name == "etcd")
-        assert datadir.beside(component) == [] or name != "etcd", "what was removed hinders no new cluster"
-
-
-def test_the_operator_may_have_all_deleted(node, apply, installed, tmp_path):
-    component = installed("etcd", {"rollout": {"delete_data": True}})
-    ret = apply(False, node, "k8s_component.removed", "etcd", component=component)
-    assert set(ret.changes.values()) == {"stopped and removed", "deleted"}
-    assert not kept(tmp_path, "*removed*")
-    assert not Path(component["settings"]["data-dir"]).exists()
-
-
-def test_what_the_formula_did_not_start_is_left_alone(node, apply, components):
-    node.fake(processes.of_unit, return_value=Process("active", 77, 1.0))
-    ret = apply(False, node, "k8s_component.removed", "kube-scheduler", component=components()["kube-scheduler"])
-    assert (ret.result, ret.changes) == (True, {})
-
-
-def test_the_data_of_an_etcd_that_is_not_adopted_yet_stay(node, apply, components):
-    component = components({"rollout": {"delete_data": True}})["etcd"]
-    log = Path(component["settings"]["data-dir"], "member/wal/0.wal")
-    log.parent.mkdir(parents=True)
-    log.write_text("")
-    ret = apply(False, node, "k8s_component.removed", "etcd", component=component)
-    assert (ret.result, ret.changes, log.exists()) == (True, {}, True)
-
-
-def test_a_unit_that_somebody_put_in_the_place_of_the_formulas_stays(node, apply, installed, tmp_path, testmode):
-    component, unit = installed("kube-scheduler"), tmp_path / "units/kube-scheduler.service"
-    unit.write_text("[Service]\nExecStart=/usr/bin/kube-scheduler\n")
-    node.fake(processes.of_unit, return_value=Process("active", 77, 1.0))
-    ret = apply(testmode, node, "k8s_component.removed", "kube-scheduler", component=component)
-    assert (unit.exists(), "unit" in ret.changes, bool(ret.changes)) == (True, False, True)
+STAMP = "20261217T203000Z"
+DATA = (
+    f"lib/etcd-data.before-{STAMP}/member/snap/db",
+    f"lib/etcd-data.before-repair-{STAMP}/member/snap/db",
+    f"lib/etcd-data.removed-{STAMP}/etcd-member/snap/db",
+    f"lib/etcd-data.restored-{STAMP}/made/member/snap/db",
+    f"lib/kubernetes/quarantine/{STAMP}-0123456789ab.json",
+    f"snapshots/etcd-{STAMP}-before-3.7.3.db",
+    f"scheduled/kubernetes-{STAMP}.tar.age",
+    f"scheduled/kubernetes-{STAMP}.json",
+    f"scheduled/etcd-{STAMP}.db.gz.part",
+)
+THEIRS = ("lib/etcd-data.before/member/snap/db", "lib/etcd-data/copy.db", "snapshots/etcd-mine.db", "scheduled/notes.txt")
+OWN = {"kube_system": "uid", "etcd_cluster": "c1"}
 
 
 def heard(*silent, members=(1, 2, 3)):
@@ -108,6 +78,131 @@ def heard(*silent, members=(1, 2, 3)):
         asked[url] = {"state": "answers" if well else "refuses", "reason": "" if well else "refused", "healthy": well}
         asked[url] |= {"member": f"{number}" * 4} if well else {}
     return {"members": listed, "asked": asked}
+
+
+def create(tmp_path, *names):
+    for name in names:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("secret")
+
+
+def existing(tmp_path, names):
+    return tuple(name for name in names if (tmp_path / name).exists())
+
+
+@pytest.mark.parametrize("name", ["etcd", "kube-scheduler"])
+def test_a_component_is_taken_away_with_its_keys(node, apply, installed, tmp_path, testmode, name):
+    component = installed(name)
+    earlier = Path(f"{component['home']}.removed-{STAMP}")
+    shutil.copytree(component["home"], earlier, symlinks=True)
+    ret = apply(testmode, node, "k8s_component.removed", name, component=component)
+    assert ret.result is (None if testmode else True), ret.comment
+    assert (ret.changes["unit"], ret.changes[f"{component['home']}/live"]) == ("stopped and removed", "deleted")
+    assert {path.exists() for path in (Path(component["home"]), earlier, tmp_path / f"units/{name}.service")} == {testmode}
+
+
+@pytest.fixture
+def leaving(node, installed, components, tmp_path):
+    """Return a function: the arguments of k8s_etcd.erased for a controller with copies of the data, whose member has left."""
+    node.fake(datadir.member, return_value="1111")
+    node.fake(datadir.cluster, return_value="c1")
+    node.fake(identity.remembered, side_effect=lambda _: dict(OWN))
+    node.fake(identity.ask, return_value={**OWN, "empty": False})
+    node.fake(revision.regression, return_value="")
+    node.fake(survey.survey, return_value=heard(members=[2, 3]))
+    node.fake(waiting.tries, side_effect=lambda *_: [0])
+
+    def arguments(**rollout):
+        layer = {"rollout": {"snapshots": {"directory": str(tmp_path / "snapshots")}, **rollout}}
+        installed("etcd", layer)
+        create(tmp_path, *DATA, *THEIRS)
+        return {"components": components(layer), "backups": str(tmp_path / "scheduled")}
+
+    return arguments
+
+
+def test_data_are_deleted_once_a_healthy_quorum_has_them(node, apply, leaving, tmp_path, testmode):
+    ret = apply(testmode, node, "k8s_etcd.erased", "erased", **leaving())
+    assert (set(ret.changes.values()), len(ret.changes)) == ({"deleted"}, len(DATA) + 1), ret.comment
+    left = existing(tmp_path, (*DATA, "lib/etcd-data/member", *THEIRS))
+    assert left == ((*DATA, "lib/etcd-data/member", *THEIRS) if testmode else THEIRS)
+
+
+DOUBTS = {
+    "still a member": (survey.survey, heard, "its member has not left etcd"),
+    "no quorum": (survey.survey, lambda: heard(2, members=[2, 3]), "no healthy quorum"),
+    "nobody responds": (survey.survey, lambda: {"members": None, "asked": {}}, "no member of etcd responds"),
+    "no quorum read": (identity.ask, dict, "etcd does not respond"),
+    "restored since": (datadir.cluster, lambda: "c0", "not known to have the same data"),
+    "another cluster": (identity.ask, lambda: {**OWN, "kube_system": "new", "empty": False}, "not known to have the same data"),
+    "empty cluster": (identity.ask, lambda: {**OWN, "kube_system": None, "empty": True}, "not known to have the same data"),
+    "older data": (revision.regression, lambda: "have gone back", "not known to have the same data"),
+}
+
+
+@pytest.mark.parametrize("doubt", DOUBTS)
+def test_what_may_be_the_last_copy_stays(node, apply, leaving, tmp_path, doubt):
+    arguments, (function, response, words) = leaving(), DOUBTS[doubt]
+    node.fake(function, return_value=response())
+    ret = apply(False, node, "k8s_etcd.erased", "erased", **arguments)
+    assert (ret.result, [*ret.changes.values()], existing(tmp_path, DATA)) == (True, ["moved aside"], DATA)
+    (log,) = tmp_path.glob("lib/etcd-data.removed-*/etcd-member/wal/0.wal")
+    assert words in ret.comment and str(log.parents[2]) in ret.comment and '"delete_data": true' in ret.comment
+
+
+def test_the_operator_may_have_the_last_copy_deleted(node, apply, leaving, tmp_path):
+    arguments = leaving(delete_data=True)
+    node.fake(survey.survey, return_value=heard(members=[1]))
+    assert apply(False, node, "k8s_etcd.erased", "erased", **arguments).result is True
+    assert existing(tmp_path, (*DATA, "lib/etcd-data/member", *THEIRS)) == THEIRS
+
+
+def test_backups_on_a_shared_file_system_stay(node, apply, leaving, tmp_path, monkeypatch):
+    (tmp_path / "mounts").write_text(f"/dev/a / ext4 rw 0 0\nnas:/backups {tmp_path}/scheduled nfs4 rw 0 0\n")
+    monkeypatch.setattr(mounts, "MOUNTS", str(tmp_path / "mounts"))
+    ret = apply(False, node, "k8s_etcd.erased", "erased", **leaving())
+    assert (existing(tmp_path, DATA), "scheduled may be shared" in ret.comment) == (DATA[-3:], True)
+
+
+def test_credentials_are_deleted_and_those_of_others_named(node, apply, components, tmp_path, monkeypatch, testmode):
+    for module, name, path in ((adoption, "HOME", "adoption"), (transfer, "PRIVATE_KEY", "run/key"), (build, "DRAFT", "run/d")):
+        monkeypatch.setattr(module, name, str(tmp_path / path))
+    node.fake(sandbox.sweep)
+    own = (
+        *("lib/kubernetes/backup-keys.tar", "lib/kubernetes/backup-rclone.conf", "lib/kubernetes/backup.json"),
+        *("adoption/new-keys.json", "run/key", "run/d-99999999-abc/tls.key", f"snapshots/restore-{STAMP}.db.gz"),
+        "rehearsals/kubernetes-rehearsal/member/snap/db",
+    )
+    others = ("lib/kubernetes/generations/my-copy/tls.key", "lib/kubernetes/notes.txt", "rehearsals/other")
+    create(tmp_path, *own, *others)
+    places = {"snapshots": {"directory": str(tmp_path / "snapshots")}, "rehearsal": {"directory": str(tmp_path / "rehearsals")}}
+    name, declared = str(tmp_path / "lib/kubernetes"), components({"rollout": places})
+    ret = apply(testmode, node, "k8s_component.credentials_absent", name, components=declared)
+    assert (len(ret.changes), existing(tmp_path, (*own, *others))) == (len(own), (*own, *others) if testmode else others)
+    assert f"stay in {name}/generations/my-copy." in ret.comment
+
+
+def test_what_the_formula_did_not_start_is_left_alone(node, apply, components):
+    node.fake(processes.of_unit, return_value=Process("active", 77, 1.0))
+    ret = apply(False, node, "k8s_component.removed", "kube-scheduler", component=components()["kube-scheduler"])
+    assert (ret.result, ret.changes) == (True, {})
+
+
+def test_the_data_of_an_etcd_that_is_not_adopted_yet_stay(node, apply, components, tmp_path):
+    declared = components({"rollout": {"delete_data": True, "snapshots": {"directory": str(tmp_path / "snapshots")}}})
+    log = Path(declared["etcd"]["settings"]["data-dir"], "member/wal/0.wal")
+    log.parent.mkdir(parents=True)
+    log.write_text("")
+    ret = apply(False, node, "k8s_etcd.erased", "erased", components=declared)
+    assert (ret.result, ret.changes, log.exists()) == (True, {}, True)
+
+
+def test_a_unit_that_somebody_put_in_the_place_of_the_formulas_stays(node, apply, installed, tmp_path, testmode):
+    component, unit = installed("kube-scheduler"), tmp_path / "units/kube-scheduler.service"
+    unit.write_text("[Service]\nExecStart=/usr/bin/kube-scheduler\n")
+    node.fake(processes.of_unit, return_value=Process("active", 77, 1.0))
+    ret = apply(testmode, node, "k8s_component.removed", "kube-scheduler", component=component)
+    assert (unit.exists(), "unit" in ret.changes, bool(ret.changes)) == (True, False, True)
 
 
 @pytest.mark.parametrize(
@@ -158,6 +253,17 @@ def test_dead_members_are_removed_first_and_running_ones_last(node, components, 
     assert node.state("k8s_etcd.settled", "settled", **arguments).changes == {}, "it answers, and its clients need it yet"
     assert node.state("k8s_etcd.settled", "settled", component=component, release=True).result is True
     assert made == ["remove", "release"]
+
+
+def test_a_joining_member_removes_no_omitted_one(node, components, tmp_path, monkeypatch):
+    monkeypatch.setattr(members, "FIRST_START", str(tmp_path / "first-start"))
+    known = {**CLUSTER, "nodes": {**CLUSTER["nodes"], "controller-4": "10.8.0.104"}}
+    node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(known)
+    node.fake(survey.survey, return_value=heard(4, members=[2, 3, 4]))
+    make = node.fake(members.make)
+    with pytest.raises(FormulaError, match="deploy remove=controller-4"):
+        node.run(members.allow_first_start, components()["etcd"], "/none")
+    assert not make.called
 
 
 @pytest.mark.parametrize("how", ["remove", "relaese"])

@@ -11,13 +11,14 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import transfer
 from k8s_core.machine.etcd import exchange, snapshot
 from k8s_core.machine.generation import adoption, binaries, owners, service, store
-from k8s_core.machine.kubelet import layout, lifecycle
-from k8s_core.machine.operations import departure, takeover
+from k8s_core.machine.kubelet import containerd, flannel, layout, lifecycle
+from k8s_core.machine.operations import takeover
 from k8s_core.machine.preflight import directories, suite, way_back
 from k8s_core.machine.probe import host, installer, triage
 from k8s_core.machine.rehearsal import sandbox
 from k8s_core.machine.rollout import predecessor, promotion
 from k8s_core.master.backup import catalog
+from k8s_core.model.config import node_schema
 from k8s_core.system import processes, run
 from k8s_core.system.processes import Process
 
@@ -149,10 +150,12 @@ def test_copy_of_a_generation_is_not_pruned(node, components):
 
 
 def test_removal_deletes_only_the_write_ahead_log(node, components, records, tmp_path):
-    etcd = components({"etcd": {"settings": {"wal-dir": str(tmp_path / "wal")}}, "rollout": {"delete_data": True}})["etcd"]
-    promote(node, etcd)
+    rollout = {"delete_data": True, "snapshots": {"directory": str(tmp_path / "snapshots")}}
+    declared = components({"etcd": {"settings": {"wal-dir": str(tmp_path / "wal")}}, "rollout": rollout})
+    promote(node, declared["etcd"])
+    node.fake(processes.systemctl)
     log, other = write(tmp_path / "wal/0-0.wal"), write(tmp_path / "wal/snapshot.db")
-    departure.remove(etcd)
+    assert node.state("k8s_etcd.erased", "erased", components=declared).result
     assert other.exists() and not log.exists()
 
 
@@ -238,10 +241,32 @@ def test_masked_drop_in_is_kept_for_root(worker):
     assert copy.read_text() == "theirs" and access(copy) == [("root", "root", 0o600)]
 
 
-def test_removal_leaves_the_kubelet_of_another_installer(worker):
+def test_removal_leaves_the_kubelet_of_another_installer(node, worker):
     certificate = write(Path(layout.STATE, "pki/kubelet-client-current.pem"))
-    lifecycle.remove()
+    node.run(lifecycle.remove)
     assert worker[0].exists() and certificate.exists()
+
+
+def test_removal_leaves_no_key_or_password_of_a_node(node, worker, tmp_path, monkeypatch):
+    monkeypatch.setattr(node_schema, "REGISTRIES", str(tmp_path / "certs.d"))
+    monkeypatch.setattr(node_schema, "RUNTIME_PATHS", {node_schema.RUNTIME_CONFIG: layout.RUNTIME_CONFIG})
+    monkeypatch.setattr(lifecycle, "FORMER", str(tmp_path / "former.json"))
+    node.fake(containerd.stop_containers)
+    node.fake(flannel.remove_bridge)
+    texts = {"containerd.toml": 'password = "made up"', "kubelet.yaml": "made up"}
+    layout.put({**texts, "kubelet.key": "made up"})
+    store.promote(layout.HOME, layout.keep(texts))
+    copies = [
+        f"{layout.RUNTIME_CONFIG}.edited",
+        f"{layout.CONFIG}/kubelet.yaml.edited",
+        f"{lifecycle.KUBECONFIG}.before-adoption",
+    ]
+    for path in (*copies, f"{node_schema.REGISTRIES}/registry.test/hosts.toml.edited"):
+        write(Path(path)).write_text("made up")
+    theirs = write(Path(layout.CONFIG, "notes.txt"))
+    node.run(lifecycle.remove)
+    assert [path for path in tmp_path.rglob("*") if path.is_file() and b"made up" in path.read_bytes()] == []
+    assert theirs.exists()
 
 
 def test_repair_moves_only_etcds_files_aside(tmp_path):

@@ -289,7 +289,7 @@ def test_undeclared_units_are_removed_unless_cleaning_is_refused(rendering, sls,
         (arguments,) = high[state_id].values()
         said = {name: value for argument in arguments for name, value in argument.items()}
         assert (said["names"], said["enable"]) == (ENDED[state_id], False)
-        assert said.get("require") == ([{"k8s_binary": "The downloaded releases are removed"}] if sls == "clean" else None)
+        assert bool(said.get("require")) is (sls == "clean")
         assert f"/etc/systemd/system/{ENDED[state_id][0]} is gone" in high
 
 

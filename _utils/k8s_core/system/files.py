@@ -172,6 +172,12 @@ def aside(directory: str, label: str) -> str:
     return os.path.join(place, label) if os.path.ismount(place) else f"{place}.{label}"
 
 
+def set_aside(directory: str, pattern: str) -> list[str]:
+    """Return the places of ``aside`` that exist for a directory, and whose labels match a glob."""
+    place = glob.escape(os.path.realpath(directory))
+    return sorted([*glob.glob(f"{place}.{pattern}"), *glob.glob(f"{place}/{pattern}")])
+
+
 def load(path: str) -> dict[str, Any]:
     """Return the object in a JSON file; {} if it cannot be read."""
     document = None

@@ -32,6 +32,17 @@ def disks() -> list[str]:
     return [*dict.fromkeys(["/", *points])]
 
 
+def is_shared(path: str) -> bool:
+    """Tell whether a path is on a file system that other machines may use too, such as NFS."""
+    kinds = dict(_table(MOUNTS))
+
+    def is_local(place: str) -> bool:
+        point = max((point for point in kinds if holds(point, place)), key=len, default="/")
+        return point == "/" or kinds[point] in (*DISKS, "tmpfs", "overlay")
+
+    return not (is_local(path) and is_local(os.path.realpath(path)))  # in this order, because a server may be gone
+
+
 def resolve(path: str, key: str) -> str:
     """
     Return a path without links, after starting its automount. Raises FormulaError if its file system does not respond.

@@ -1,7 +1,8 @@
 """This module asks Salt about this minion: its environments, present pillar, architecture and addresses."""
 
 import contextlib
-from collections.abc import Iterator, Mapping
+import os
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, cast
 
 import salt.pillar
@@ -101,3 +102,11 @@ def compiler(job: Job, **settings: object) -> Iterator[Any]:
     finally:
         if hasattr(source, "destroy"):  # the cache of Salt 3006 and 3007 has nothing to close
             source.destroy()
+
+
+def cached(job: Job, sources: Sequence[str] = ()) -> list[str]:
+    """Return the paths of this minion's copies of files of the file server, and of its pillar (``minion_pillar_cache``)."""
+    cache = job.opts["cachedir"]
+    copies = [job.functions["cp.is_cached"](source, saltenv=saltenv(job)) for source in sources]
+    # Without a master, Salt may return the original.
+    return [path for path in (*copies, f"{cache}/pillar/cache.sls") if path.startswith(f"{cache}/") and os.path.isfile(path)]

@@ -32,6 +32,7 @@ from k8s_core.system.destination import Destination
 KEY = "kubernetes_controller:backups"
 QUORUM_WAIT_S, RETRY_S = 30, 5  # after a boot, etcd needs a moment
 SCRATCH = ".etcd-"
+UNFINISHED = (SCRATCH + "[a-z0-9_]" * 8, f"kubernetes-{backup.ANY_STAMP}.tar*.part", f"etcd-{backup.ANY_STAMP}.db.gz*.part")
 
 
 class Interrupted(BaseException):
@@ -188,8 +189,7 @@ def _was_taken(settings: Settings, since: float) -> bool:
 @contextlib.contextmanager
 def _scratch(directory: str) -> Iterator[str]:
     """Yield a private directory, after removing what a run that was killed has left."""
-    unfinished = f"kubernetes-{backup.ANY_STAMP}.tar*.part", f"etcd-{backup.ANY_STAMP}.db.gz*.part"
-    for pattern in (SCRATCH + "[a-z0-9_]" * 8, *unfinished):
+    for pattern in UNFINISHED:
         for path in glob.glob(f"{glob.escape(directory)}/{pattern}"):
             files.remove_tree(path)
     with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=directory) as scratch:

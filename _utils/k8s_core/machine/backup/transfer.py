@@ -27,6 +27,7 @@ AT_ONCE = 2  # uploads or downloads: within one, minion and master wait for each
 OLD_S = 7200
 PUSH_BYTES = 2 << 20
 PREFIX = "restore-"  # of a snapshot while it is on its way
+STAGED = (f"{PREFIX}{backup.ANY_STAMP}.db*", f"{PREFIX}{'[0-9a-f]' * 16}.db.part", f"{snapshot.PLACE}{PREFIX}*.db*")
 PRIVATE_KEY = "/run/kubernetes-backup.key"
 
 
@@ -124,8 +125,7 @@ def received(components: Components, order: Order) -> str:
 
 def sweep(directory: str) -> None:
     """Remove what interrupted backups and restores left."""
-    patterns = (f"{PREFIX}{backup.ANY_STAMP}.db*", f"{PREFIX}{'[0-9a-f]' * 16}.db.part", f"{snapshot.PLACE}{PREFIX}*.db*")
-    for path in [path for pattern in patterns for path in glob.glob(f"{glob.escape(directory)}/{pattern}")]:
+    for path in [path for pattern in STAGED for path in glob.glob(f"{glob.escape(directory)}/{pattern}")]:
         if time.time() - os.path.getmtime(path) > OLD_S:
             files.remove_tree(path)
 

@@ -17,6 +17,7 @@ DATABASE = "/member/snap/db"
 RECORD_BYTES = 8  # a length stands before each record of a write-ahead log
 LENGTH_MASK = (1 << 56) - 1  # the highest byte counts the padding
 METADATA = 1  # the kind of record that says which member of which cluster wrote the log
+MEMBER_ID, CLUSTER_ID = 1, 2  # its fields
 FLAG = re.compile(r"--?data-dir[= ]\s*[\"']?([^\s\"'$\\]+)")
 VARIABLE = re.compile(r"(?:^|[\s\"'=])ETCD_DATA_DIR=[\"']?([^\s\"']+)", re.MULTILINE)
 FILE = re.compile(r"(?:--?config-file[= ]\s*|ETCD_CONFIG_FILE=)[\"']?([^\s\"'$\\]+)")
@@ -78,10 +79,19 @@ def beside(etcd: Component) -> list[str]:
 
 def member(etcd: Component) -> str | None:
     """Return the member ID (hex) in the write-ahead log of the declared directory, if it can be read."""
+    return _writer(etcd, MEMBER_ID)
+
+
+def cluster(etcd: Component) -> str | None:
+    """Return the cluster ID (hex) in the write-ahead log of the declared directory, if it can be read."""
+    return _writer(etcd, CLUSTER_ID)
+
+
+def _writer(etcd: Component, field: int) -> str | None:
     logs = _logs(wal_directory(etcd["settings"]))
     with suppress(OSError, IndexError, ValueError), open(logs[-1], "rb") as handle:
-        if member_id := _metadata(handle.read(4096)):  # a checksum and the metadata begin each file
-            return format(member_id, "x")
+        if number := _metadata(handle.read(4096), field):  # a checksum and the metadata begin each file
+            return format(number, "x")
     return None
 
 
@@ -134,9 +144,9 @@ def _logs(directory: str) -> list[str]:
     return sorted(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
 
 
-def _metadata(head: bytes) -> int | None:
+def _metadata(head: bytes, field: int) -> int | None:
     """
-    Return the member's id from the first bytes of a write-ahead log, or None.
+    Return a field of the metadata from the first bytes of a write-ahead log, or None.
 
     https://github.com/etcd-io/etcd, server/storage/wal: records are protocol buffers, and so is the metadata in one.
     """
@@ -151,7 +161,7 @@ def _metadata(head: bytes) -> int | None:
             return None
         if record.get(1) == METADATA:
             data = record.get(3)
-            member_id = dict(protobuf.fields(data)).get(1) if isinstance(data, bytes) else None
-            return member_id if isinstance(member_id, int) else None
+            number = dict(protobuf.fields(data)).get(field) if isinstance(data, bytes) else None
+            return number if isinstance(number, int) else None
         at += size + padding
     return None

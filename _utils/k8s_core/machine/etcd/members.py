@@ -77,6 +77,12 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
             raise FormulaError(plan.refusal)
         if not plan.before:
             break
+        if (minion := plan.before[0].minion) not in cluster_mark.controllers(etcd):  # a deploy has removed it before
+            forbid_first_start()
+            raise FormulaError(
+                f"etcd accepts no new member while it lists {minion}, which is neither declared nor running. Declare and start "
+                f"it, or remove it: `salt-run k8s_rollout.deploy remove={minion}`"
+            )
         if cluster:
             tell(str(plan.before[0]))
             make(etcd, plan.before[0], cluster, directory)

@@ -14,6 +14,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.system import files
 
 FAILED = "failed.json"
+UNFINISHED = ".prepare-"  # how the name of a generation begins while it is written
 NAME = re.compile(rf"[0-9a-f]{{{disk.DIGITS}}}(\.\d+)?")  # an operator's copy of a generation has another name
 
 
@@ -54,7 +55,7 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
     parent, owner = os.path.join(home, "generations"), owners.ids(owners.Account("root", group))
     sweep(parent)
     try:
-        scratch = tempfile.mkdtemp(prefix=".prepare-", dir=parent)
+        scratch = tempfile.mkdtemp(prefix=UNFINISHED, dir=parent)
     except OSError as exc:
         raise FormulaError(f"{exc.filename}: {exc.strerror}. Nothing was promoted.") from exc
     try:
@@ -72,7 +73,7 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
 def sweep(parent: str) -> None:
     """Delete the generations that killed runs left unfinished."""
     for name in os.listdir(parent):
-        if name.startswith(".prepare-"):
+        if name.startswith(UNFINISHED):
             shutil.rmtree(os.path.join(parent, name))
 
 

@@ -25,6 +25,7 @@ from k8s_core.system import files, mirror, processes, run, salt_minion
 CLIENT_CERTIFICATE = f"{layout.STATE}/pki/kubelet-client-current.pem"
 FORMER = f"{HOME}/former.json"  # by the good generation, the one that was good before it
 STANDARD_UNITS = (f"{KUBELET}.service", f"{PROXY}.service")  # of a worker that was set up by hand
+PASSWORD = re.compile(r"\b(password|auth|identitytoken|authorization)\b", re.IGNORECASE)  # in containerd's configuration
 UNDELIVERED = (
     "its pillar lacks the files that the master has for it. The master's ext_pillar needs `file_tree` (docs/salt.md), and no "
     f"other source of {SHARE}"
@@ -171,7 +172,7 @@ def _set_server(server: str) -> None:
     files.remove(KUBECONFIG)
 
 
-def remove() -> None:
+def remove(job: Job) -> None:
     """
     Stop the kubelet and its containers, and delete its credentials and programs. The distribution's containerd and the pods'
     volumes stay, and so does another installer's kubelet that the formula has never replaced.
@@ -189,8 +190,9 @@ def remove() -> None:
         with suppress(FormulaError):  # a broken runtime must not prevent the removal
             containerd.restart({})
     credentials = [*map(layout.place, node_schema.CREDENTIALS), *glob.glob(f"{layout.STATE}/pki/kubelet[.-]*")]
-    for path in (*credentials, KUBECONFIG, layout.TRUST, FORMER):
+    for path in (*credentials, KUBECONFIG, layout.TRUST, FORMER, *_copies(), *salt_minion.cached(job)):
         files.remove(path)
+    files.remove_empty(*glob.glob(f"{node_schema.REGISTRIES}/*"))
     files.remove_empty(f"{layout.STATE}/pki")
     if manifest := layout.manifest(texts):
         binaries.remove(_stale_releases(manifest, {}, 0))
@@ -198,6 +200,17 @@ def remove() -> None:
         files.remove(f"{HOME}/{name}")
     shutil.rmtree(f"{HOME}/generations", ignore_errors=True)
     files.flush([layout.CONFIG, layout.STATE])
+
+
+def _copies() -> list[str]:
+    """Return the copies that the formula has made of files with keys or passwords: edited, replaced or half-written ones."""
+    names = {name for path in glob.glob(f"{HOME}/generations/*") for name in os.listdir(path)}
+    places = [*map(layout.place, {*names, *node_schema.RUNTIME_PATHS})]
+    patterns = [f"{glob.escape(path)}{node_schema.EDITED}" for path in places]
+    patterns += [f"{glob.escape(os.path.dirname(path))}/{files.SCRATCH}*" for path in (*places, KUBECONFIG)]
+    patterns += [f"{directory}/*{node_schema.EDITED}" for directory in (layout.CONFIG, f"{node_schema.REGISTRIES}/*")]
+    patterns += [f"{path}{binaries.BEFORE_ADOPTION}" for path in (KUBECONFIG, layout.place("kubelet.key"))]
+    return [path for pattern in {*patterns} for path in glob.glob(pattern) if os.path.isfile(path)]
 
 
 def _flatten_unit() -> None:
@@ -309,7 +322,10 @@ def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:
         if unit == FLANNEL and flannel.of(texts):
             flannel.withdraw()
     # The formula's own containerd keeps its configuration, unless that may have the passwords of registries.
-    is_kept = not layout.manifest(texts).get("adopts_runtime") and not any(name.endswith("@hosts.toml") for name in texts)
+    has_passwords = any(name.endswith("@hosts.toml") for name in texts) or PASSWORD.search(
+        texts.get(node_schema.RUNTIME_CONFIG, "")
+    )
+    is_kept = not layout.manifest(texts).get("adopts_runtime") and not has_passwords
     for name in names:
         if not node_schema.is_runtime_file(name):
             files.remove(layout.place(name))

@@ -1,32 +1,24 @@
 """Remove a controller: its member of etcd, and what the formula made on its machine."""
 
+import glob
 import os
-import time
-from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import revision
 from k8s_core.machine.etcd import datadir, hold, members, restart_lock, survey
-from k8s_core.machine.generation import adoption, belongings, disk, service
+from k8s_core.machine.generation import adoption, disk, service, store
 from k8s_core.machine.rollout import connections
+from k8s_core.model.backups.backup import ANY_STAMP
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.transition import How, MembershipChange
-from k8s_core.model.util import clock, messages
+from k8s_core.model.util import messages
 from k8s_core.system import files, processes
 from k8s_core.system.waiting import Deadline
 
 RECORDS = ("rehearsed.json", "failed.json", "identity.json", "published.json", connections.FILE, revision.FILE, bootstrap.FILE)
 OURS = ("generations", "live", "good", *RECORDS)
-MEMBER = "member"  # what etcd calls the directory of its data
-ASIDE = "removed"  # in the name of the directory that has what was moved away, with the moment
-
-
-class OwnedDirectory(NamedTuple):
-    """A directory, and what the formula, or a component, made in it."""
-
-    directory: str
-    names: list[str]
+ASIDE = "removed"  # in the name of a directory with what an uninstall has moved away, before the time
 
 
 def due(etcd: Component, release: bool) -> list[MembershipChange]:
@@ -98,43 +90,58 @@ def leave(component: Component) -> MembershipChange | None:
 
 
 def left(component: Component) -> dict[str, str]:
-    """
-    Return what the formula made of a component here: {what: what is done to it}; {} for nothing. A component that the
-    formula did not start has nothing.
-    """
-    if not disk.is_installed(component) and not _places(component):
+    """Return what is left of a component here, and what ``remove`` does to it. One that the formula did not start has nothing."""
+    if not (paths := belongings(component)):
         return {}
-    changes, unit = {}, processes.of_unit(component["name"])
-    if not _is_foreign(component) and (unit.pid or os.path.exists(_unit(component))):
-        changes["unit"] = "stopped and removed"
-    action = "deleted" if component["delete_data"] else "moved aside"
-    return changes | {os.path.join(place.directory, name): action for place in _places(component) for name in place.names}
+    has_unit = has_run(component) and not _is_foreign(component)
+    is_there = has_unit and (processes.of_unit(component["name"]).pid or os.path.exists(_unit(component)))
+    return ({"unit": "stopped and removed"} if is_there else {}) | dict.fromkeys(paths, "deleted")
 
 
-def remove(component: Component) -> list[str]:
-    """Stop a component for good, and move its files aside, or delete them with ``delete_data``. Returns where they are now."""
-    name, places = f"{component['name']}.service", _places(component)
+def stop(component: Component) -> None:
+    """Stop a component, and keep it from starting at the next boot."""
     if os.path.exists(_unit(component)) and not _is_foreign(component):
-        processes.systemctl("disable", "--now", name)
+        processes.systemctl("disable", "--now", f"{component['name']}.service")
+
+
+def remove(component: Component) -> None:
+    """Stop a component for good, and delete its unit and its generations."""
+    if has_run(component) and os.path.exists(_unit(component)) and not _is_foreign(component):
+        stop(component)
         os.unlink(_unit(component))
         processes.systemctl("daemon-reload")
-        processes.systemctl("reset-failed", name, check=False)
+        processes.systemctl("reset-failed", f"{component['name']}.service", check=False)
     if disk.is_installed(component):
         adoption.forget(component["name"])
-    moved, stamp = [], clock.compact(time.time())
-    for place in places:
-        target = None if component["delete_data"] else files.aside(place.directory, f"{ASIDE}-{stamp}")
-        if target:
-            os.makedirs(target, mode=0o700, exist_ok=True)
-        for entry in sorted(place.names, key=lambda entry: entry == "live"):  # last: it tells the next run that there is more
-            path = os.path.join(place.directory, entry)
-            if target:  # under another name, a member's data are not taken for those of a cluster that is yet to be adopted
-                os.rename(path, os.path.join(target, f"etcd-{entry}" if entry == MEMBER else entry))
-            else:
-                files.remove_tree(path)
-        moved += [target] if target else []
-        files.remove_empty(place.directory)
-    return moved
+    for path in belongings(component):
+        files.remove_tree(path)
+    for home in reversed(_homes(component)):
+        files.remove_empty(f"{home}/generations", home)
+
+
+def has_run(component: Component) -> bool:
+    """Tell whether the formula has installed or prepared a component here."""
+    return disk.is_installed(component) or bool(_generations(component["home"]))
+
+
+def belongings(component: Component) -> list[str]:
+    """Return the paths of a component's generations and records, in the order in which to delete them."""
+    names = (*RECORDS, hold.NOTE, f"{files.SCRATCH}*", ".good.new", ".live.new", "good", "live")
+    return [
+        path
+        for home in reversed(_homes(component))
+        for path in (*_generations(home), *(path for name in names for path in glob.glob(f"{glob.escape(home)}/{name}")))
+    ]
+
+
+def _homes(component: Component) -> list[str]:
+    """Return a component's directory, and those to which releases before 2.0.0 have moved its content."""
+    return [component["home"], *files.set_aside(component["home"], f"{ASIDE}-{ANY_STAMP}")]
+
+
+def _generations(home: str) -> list[str]:
+    names = sorted(os.listdir(parent)) if os.path.isdir(parent := f"{home}/generations") else []
+    return [f"{parent}/{name}" for name in names if store.NAME.fullmatch(name) or name.startswith(store.UNFINISHED)]
 
 
 def _make(component: Component, change: MembershipChange) -> None:
@@ -148,22 +155,6 @@ def _make(component: Component, change: MembershipChange) -> None:
             f"etcd: {change}, but not while other members are unhealthy: {reason}. Repair them first: "
             "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
         )
-
-
-def _places(component: Component) -> list[OwnedDirectory]:
-    """Return where a component has something: its generations, and the data of a member."""
-    candidates = [OwnedDirectory(component["home"], [*OURS])]
-    has_run = disk.is_installed(component) or os.path.isdir(f"{component['home']}/generations")
-    if component["name"] == "etcd" and has_run and not adoption.pending(component):  # other data are another installer's
-        flags = disk.flags(component["home"]) or component["settings"]
-        candidates.insert(0, OwnedDirectory(flags.get("data-dir", ""), [MEMBER]))
-        if os.path.isdir(wal := flags.get("wal-dir", "").rstrip("/")):
-            candidates.insert(0, OwnedDirectory(wal, sorted(filter(belongings.WAL_FILE.fullmatch, os.listdir(wal)))))
-    places = []
-    for directory, names in candidates:
-        present = [name for name in names if directory and os.path.lexists(os.path.join(directory, name))]
-        places += [OwnedDirectory(directory, present)] if present else []
-    return places
 
 
 def _is_foreign(component: Component) -> bool:

@@ -79,36 +79,36 @@ def _is_object_key(api: Component, key: object) -> bool:
     return isinstance(key, str) and key.startswith(f"{schema.prefix(live.flags(api))}/")
 
 
-def _directory(api: Component) -> str:
+def directory(api: Component) -> str:
     return os.path.join(api["home"], "quarantine")
 
 
 def _path(api: Component, value: bytes) -> str:
     """Return an unused path for an object. Two objects can have the same bytes."""
     stamp = clock.compact(time.time())
-    stem = os.path.join(_directory(api), f"{stamp}-{hashlib.sha256(value).hexdigest()[:12]}")
+    stem = os.path.join(directory(api), f"{stamp}-{hashlib.sha256(value).hexdigest()[:12]}")
     namesakes = glob.glob(f"{glob.escape(stem)}*")
     return f"{stem}-{len(namesakes) + 1}.json" if namesakes else f"{stem}.json"
 
 
 def _save(api: Component, path: str, key: str, value: bytes) -> None:
-    os.makedirs(_directory(api), mode=0o700, exist_ok=True)
+    os.makedirs(directory(api), mode=0o700, exist_ok=True)
     files.sync(api["home"])
     document = {"key": key, "value": base64.b64encode(value).decode(), "generation": disk.links(api["home"])["live"]}
     files.write(path, json.dumps(document) + "\n")
 
 
 def _load(api: Component, path: str) -> tuple[str, bytes]:
-    document = files.load(os.path.join(_directory(api), str(path)))
+    document = files.load(os.path.join(directory(api), str(path)))
     try:
         if _is_object_key(api, document["key"]):
             return document["key"], base64.b64decode(document["value"], validate=True)
     except (KeyError, TypeError, ValueError) as exc:
         log_ignored(exc)
-    names = sorted(glob.glob("*.json", root_dir=_directory(api)), reverse=True)
-    saved = [f"{name} ({files.load(os.path.join(_directory(api), name)).get('key')})" for name in names]
+    names = sorted(glob.glob("*.json", root_dir=directory(api)), reverse=True)
+    saved = [f"{name} ({files.load(os.path.join(directory(api), name)).get('key')})" for name in names]
     raise FormulaError(
-        f"file: {path} is not an object of this cluster that k8s_etcd.quarantine has saved. {_directory(api)} on this controller "
+        f"file: {path} is not an object of this cluster that k8s_etcd.quarantine has saved. {directory(api)} on this controller "
         f"has {messages.some(saved, 20) or 'none'}. {UNTOUCHED}"
     )
 

@@ -16,7 +16,7 @@ from k8s_core.model.etcd import bootstrap, faults, transition
 from k8s_core.model.etcd.types import Answers, MemberSurvey
 from k8s_core.system import https, waiting
 
-PENDING = "`salt-run k8s_rollout.deploy` does that."
+PENDING = "`salt-run k8s_rollout.deploy{}` does that."
 
 
 def findings(components: Components, timeout_s: float = 0, scan: bool = True) -> list[Finding]:
@@ -50,7 +50,8 @@ def judge(etcd: Component, cluster: MemberSurvey) -> list[Finding]:
     for change in transition.changes(controllers, cluster, traces):
         if not (change.how == "add" and change.member):  # which ``unwell`` reports
             needs = (ETCD, causes.at(ETCD, change.minion))
-            results.append(Finding(Cause.MEMBERS, f"etcd: {change}. {PENDING}", change.how, needs=needs))
+            advice = PENDING.format("" if change.minion in controllers else f" remove={change.minion}")
+            results.append(Finding(Cause.MEMBERS, f"etcd: {change}. {advice}", change.how, needs=needs))
     if unhashed := faults.without_hash(cluster["asked"]):
         results.append(_unknown(f"no hash of the data from {', '.join(unhashed)}"))
     return sorted(results, key=lambda finding: not is_persistent(finding))

@@ -119,7 +119,7 @@ class Recorder:
                 continue
             for warning in state.get("warnings") or () if tag.module == "k8s_rehearsal" else ():
                 _add(self.record["warnings"], str(warning))
-            if state.get("edited"):
+            if state.get("edited") or state.get("stays"):
                 _add(self.record["warnings"], f"{machine}: {comment}")
             if "workloads" in state:
                 with suppress(KeyError, TypeError):

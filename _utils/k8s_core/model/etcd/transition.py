@@ -106,6 +106,17 @@ def hindrance(change: MembershipChange, survey: MemberSurvey) -> str | None:
     return None
 
 
+def dependence(member: str | None, survey: MemberSurvey) -> str:
+    """Return why etcd may still need the data of the member with this ID, as a clause; "" if it has left a healthy quorum."""
+    if survey["members"] is None:
+        return "no member of etcd responds"
+    if any(listed["id"] == member for listed in survey["members"]):
+        return "its member has not left etcd"
+    voters = [voter for voter in survey["members"] if not voter["learner"]]
+    healthy = [voter for voter in voters if not _unwell(voter, survey["asked"])]
+    return "" if len(healthy) >= quorum(len(voters)) else "the other members have no healthy quorum"
+
+
 def whose(member: Member, controllers: Mapping[str, str], known: Known) -> str | None:
     """Return the minion of a member: a declared controller, or one that the cluster had. None for a stranger."""
     hosts = addresses(member)
