@@ -103,11 +103,12 @@ def deploy(
     saltenv, pillarenv
         Salt environments of the formula and the pillar, for the master and the controllers (default: each machine's own).
     confirm
-        True: drain and remove all nodes that are no longer in the pillar. Refused if the pillar declares no worker at all. The
-        rollout itself needs no confirmation.
+        True: drain and remove all nodes that are no longer in the pillar. Refused if the pillar declares no worker at all. It
+        removes no controller, and the rollout itself needs no confirmation.
     remove
-        Nodes to drain and remove (list or comma-separated). Delete them from the pillar first. A node that is no longer in the
-        pillar, and that you do not name here, stays in the cluster with a warning.
+        Controllers and workers to remove (list or comma-separated). Delete them from the pillar first. They are drained and
+        uninstalled, which deletes their keys and their copies of etcd's data. If the pillar lacks a controller that you do not
+        name here, the rollout is refused. Such a worker stays in the cluster, with a warning.
     ignore
         Safety checks to override for this run (list or comma-separated; docs/overrides.md). ``CHECK:NODE`` overrides a check of
         nodes only for that node or glob. Every command that takes ``pillar`` also takes ``ignore``.
@@ -132,7 +133,7 @@ def deploy(
 
         salt-run k8s_rollout.deploy
         salt-run k8s_rollout.deploy test=True
-        salt-run k8s_rollout.deploy remove=worker-3
+        salt-run k8s_rollout.deploy remove=controller-3,worker-3
         salt-run k8s_rollout.deploy batch_size=10% skip=worker-7 ignore=drain:worker-5
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
@@ -180,6 +181,7 @@ def plan(
     cluster: KnownName = None,
     pillar: Overrides = None,
     *,
+    remove: OptionalNames = None,
     ignore: Checks = None,
     skip: OptionalNames = None,
     batch_size: BatchSize = None,
@@ -188,7 +190,7 @@ def plan(
     """
     Preview a rollout: what differs, why each component would reload or restart, and in what order. Changes nothing.
 
-    cluster, pillar, saltenv, pillarenv, ignore, skip, batch_size
+    cluster, pillar, saltenv, pillarenv, remove, ignore, skip, batch_size
         See ``deploy``.
 
     This is a dry run of ``deploy``, and saves a record like any rollout. The plan goes to stdout and progress to stderr. Exits
@@ -202,7 +204,7 @@ def plan(
         salt-run k8s_rollout.plan
         salt-run k8s_rollout.plan 2>/dev/null >plan.txt
     """
-    options = _given(ignore=ignore, skip=skip, batch_size=batch_size)
+    options = _given(remove=remove, ignore=ignore, skip=skip, batch_size=batch_size)
     wanted, declaration = _prepare(Workflow.DEPLOY, cluster, pillar, test=True, **options, **environments)
 
     def text(record: Record) -> str:

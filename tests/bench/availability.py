@@ -28,7 +28,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import yaml
-from kclab import haproxy, network, packages
+from kclab import haproxy, master, network, packages
 from kclab.binaries import default_cache
 from kclab.lab import Lab
 from kclab.shell import LabError, run, say
@@ -65,6 +65,11 @@ MODES = ("balanced", "retry", "pinned")
 def deploy(lab, _seconds=None, **pillar):
     """Roll by the orchestration; return (ok, what failed)."""
     return orchestrate(lab, "deploy", **pillar)
+
+
+def change_members(lab, _seconds):
+    """Roll by the orchestration, and name the controllers that leave; return (ok, what failed)."""
+    return deploy(lab, remove=",".join(master.omitted_controllers(lab.master)) or None)
 
 
 def apply(lab, _seconds):
@@ -215,7 +220,7 @@ KINDS = {
     "reboot": Kind(run=reboot),
     "flag": Kind(pillar=flag),
     "etcd": Kind(pillar=etcd_flag),
-    "members": Kind(pillar=members, pinned=0),
+    "members": Kind(pillar=members, run=change_members, pinned=0),
     "apply": Kind(pillar=flag, run=apply),
     "certificate": Kind(act=new_certificates("apiserver")),
     "client-certificate": Kind(act=new_certificates("apiserver-etcd-client")),

@@ -11,9 +11,11 @@ import re
 import pytest
 
 from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
+from tests.support.nodes import leaks
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
 QUOTA_BYTES = 40_000_000
+MARKER, PASSWORD = "only-etcd-has-this-value", "only-rclone-has-this-password"
 EVERYTHING = ["etcd", "members", "identity", "turn", "neighbours", "overlap", "plain-mirror"]
 
 
@@ -241,12 +243,39 @@ def test_a_greater_quota_reaches_a_full_etcd_by_a_rollout(bare_shared, recipe, s
     assert rolled_out(bare_shared)[0]  # so that etcd has no reason to restart in the next test
 
 
-def test_undeclared_controller_leaves_and_its_machine_is_cleaned(bare_shared, shell):
+def stored_on(cluster, node, shell):
+    """Give a controller copies of the data and a password, and return what must be gone from its disk after its removal."""
+    cluster.kubectl("create", "configmap", f"seen-by-{node.name}", f"--from-literal=value={MARKER}")
+    stamp, backups = "20261217T203000Z", "/var/backups/kubernetes_controller"
+    shell(
+        node,
+        f"mkdir -p {backups}/scheduled /var/lib/etcd.before-{stamp}",
+        f"etcdctl get --keys-only /registry/configmaps/default/seen-by-{node.name}",
+        f"cp -a /var/lib/etcd/member /var/lib/etcd.before-{stamp}/",
+        f"cp /var/lib/etcd/member/snap/db {backups}/etcd-{stamp}-before-3.7.3.db",
+        f"cp /var/lib/etcd/member/snap/db {backups}/scheduled/kubernetes-{stamp}.tar",
+        f"cp -a /var/lib/kube-controller-manager /var/lib/kube-controller-manager.removed-{stamp}",
+        f"echo 'secret_access_key = {PASSWORD}' >/var/lib/kubernetes/backup-rclone.conf; sync",
+    )
+    secrets = leaks.needles(cluster, {"etcd's data": MARKER, "password": PASSWORD})
+    names = {name for names in leaks.left_on(node, secrets).values() for name in names}
+    assert names >= {"etcd's data", "password", "shared/service-account.key", "shared/encryption-key1"}
+    return secrets
+
+
+def test_controller_leaves_only_by_name_and_keeps_no_secret(bare_shared, shell):
     first, _, last = bare_shared.nodes
     names = [node.name for node in bare_shared.nodes[:-1]]
+    secrets = stored_on(bare_shared, last, shell)
     declare(bare_shared, *names)
     before = started(first)
-    ok, said = rolled_out(bare_shared)
+    ok, said = rolled_out(bare_shared, "confirm=True")
+    assert not ok and f"salt-run k8s_rollout.deploy remove={last.name}" in said, said[-3000:]
+    assert last.name in member_ids(first, shell)
+    plan = bare_shared.lab.salt_run("k8s_rollout.plan", f"remove={last.name}", check=False, timeout=COMMAND_TIMEOUT_S)
+    assert plan.returncode == 2 and f"k8s_rollout.deploy remove={last.name}" in plan.stdout, plan.stdout[-3000:]
+    assert "data stay" not in plan.stdout
+    ok, said = rolled_out(bare_shared, f"remove={last.name}")
     assert ok, said[-3000:]
     assert f"of {last.name} has to leave (not declared any more)" in said
     assert started(first) == before
@@ -254,7 +283,7 @@ def test_undeclared_controller_leaves_and_its_machine_is_cleaned(bare_shared, sh
     assert bare_shared.health("controller-[12]")[0] == 0
     assert not [one for one in ("etcd", "kube-apiserver") if (last.root / f"etc/systemd/system/{one}.service").exists()]
     assert not last.exec(["pgrep", "-x", "etcd|kube-.*"], check=False).stdout
-    assert list((last.root / "var/lib").glob("etcd.removed-*/etcd-member/wal/*.wal")), "its data are kept aside"
+    assert leaks.left_on(last, secrets) == {}, said[-3000:]
     again = bare_shared.apply(sls="kubernetes_controller.clean", target=last.name)[last.name]
     assert again.ok and not again.changes, again.failures
     refused = bare_shared.apply(sls="kubernetes_controller.clean", target=first.name)[first.name]
@@ -267,16 +296,19 @@ def test_a_dead_controller_leaves_and_is_cleaned_when_it_is_back(bare_shared, sh
     declare(bare_shared, *(node.name for node in bare_shared.nodes))
     ok, said = rolled_out(bare_shared)
     assert ok, said[-3000:]
+    secrets = stored_on(bare_shared, second, shell)
     second.kill()
     declare(bare_shared, first.name, last.name)
-    ok, said = rolled_out(bare_shared)
+    ok, said = rolled_out(bare_shared, f"remove={second.name}")
     assert ok, said[-3000:]
     assert f"of {second.name} has to leave (not declared any more, and does not respond)" in said
-    assert f"`salt {second.name} state.apply kubernetes_controller.clean`" in " ".join(said.split())
+    assert f"salt {second.name} state.apply kubernetes_controller.clean" in said
+    assert "the service-account key; encryption-key1" in " ".join(said.split())
     assert sorted(member_ids(first, shell)) == [first.name, last.name]
     bare_shared.lab.boot()
     answer = bare_shared.apply(sls="kubernetes_controller.clean", target=second.name)[second.name]
     assert answer.ok, answer.failures
+    assert leaks.left_on(second, secrets) == {}, answer.comments
 
 
 def test_three_become_one_that_did_not_lead(bare_shared, shell):
@@ -287,8 +319,29 @@ def test_three_become_one_that_did_not_lead(bare_shared, shell):
     other = member_ids(first, shell)[bare_shared.nodes[1].name]
     shell(first, f"etcdctl member list >/dev/null; etcdctl move-leader {other} || true")
     declare(bare_shared, first.name)
-    ok, said = rolled_out(bare_shared)
+    ok, said = rolled_out(bare_shared, "remove=controller-2,controller-3")
     assert ok, said[-3000:]
     assert list(member_ids(first, shell)) == [first.name]
     assert "precious" in namespaces(bare_shared)
     assert bare_shared.health(first.name)[0] == 0
+
+
+def test_keys_of_a_machine_that_has_left_are_replaced(bare_shared):
+    """It is the command that a removal prints for a machine that it cannot reach."""
+    key = bare_shared.lab.master.root / "srv/kubernetes_controller/pki/shared/service-account.key"
+    before = key.read_text()
+    on_master(bare_shared, "salt-run k8s_rollout.evict controller-3 confirm=True")
+    assert key.read_text() != before and "precious" in namespaces(bare_shared)
+
+
+def test_last_member_keeps_its_data_until_the_printed_command(bare_shared, shell):
+    first = bare_shared.nodes[0]
+    secrets = stored_on(bare_shared, first, shell)
+    ending = {"kubernetes_controller": {"rollout": {"ignore": ["declared", "quorum"]}}}
+    answer = bare_shared.apply(f"pillar={json.dumps(ending)}", sls="kubernetes_controller.clean", target=first.name)[first.name]
+    assert answer.ok, answer.failures
+    left = leaks.left_on(first, secrets)
+    assert {name for names in left.values() for name in names} == {"etcd's data"}, left
+    assert list((first.root / "var/lib").glob("etcd.removed-*/etcd-member/wal/*.wal"))
+    on_master(bare_shared, re.search(r"delete them: (salt .*?}')", answer.comments)[1])
+    assert leaks.left_on(first, secrets) == {}

@@ -336,9 +336,9 @@ def test_an_address_that_cannot_be_shared_is_refused_before_anything_is_touched(
     endpoint.pillar({"endpoint": DECLARED})
 
 
-def roll_out(cluster, declared):
+def roll_out(cluster, declared, remove=None):
     cluster.pillar(merge(UNREHEARSED, declared))
-    done = cluster.orchestrate()
+    done = cluster.orchestrate(*([f"pillar={json.dumps({'remove': remove.name})}"] if remove else []))
     assert done.returncode == 0, done.stdout[-3000:]
 
 
@@ -346,7 +346,7 @@ def test_controller_removed_while_off_takes_no_address_and_can_rejoin(endpoint):
     (gone,) = holders(endpoint)
     gone.disconnect()
     gone.kill()
-    roll_out(endpoint, {"endpoint": DECLARED, "controllers": {gone.name: None}})
+    roll_out(endpoint, {"endpoint": DECLARED, "controllers": {gone.name: None}}, remove=gone)
     gone.connect()
     endpoint.lab.boot()  # in its first second it has the address still, as no dead machine has: the lab kept its network
     with watched(endpoint) as several:
@@ -367,7 +367,7 @@ def test_the_holder_leaves_and_then_the_address_is_given_up(endpoint):
     (gone,) = holders(endpoint)
     without = {"controllers": {gone.name: None}}
     with watched(endpoint) as several, asked(endpoint, timeout_s=10) as requests:
-        roll_out(endpoint, {"endpoint": DECLARED, **without})
+        roll_out(endpoint, {"endpoint": DECLARED, **without}, remove=gone)
     assert (several, len(holders(endpoint))) == ([], 1)
     # What is under way when the address moves ends with the connection; clients ask again.
     assert len(requests["failed"]) <= 1, requests

@@ -213,6 +213,16 @@ def found(cluster, watch=None, secrets=None):
     return hits, number
 
 
+def left_on(node, looked_for):
+    """Return the files of a removed machine that have any of these ``needles``, with the names of their secrets."""
+    with tempfile.NamedTemporaryFile("w") as patterns:
+        patterns.write("".join(f"{part}\n" for part in looked_for))
+        patterns.flush()
+        files, looked_at = _files(node, patterns.name)
+    assert looked_at > 100
+    return {f"/{path.relative_to(root)}": given_away(looked_for, path.read_bytes()) for root, path in files}
+
+
 def nowhere(cluster, watch=None, secrets=None):
     """
     Assert that no secret of the cluster lies, or went, where it does not belong.

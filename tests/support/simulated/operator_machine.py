@@ -80,7 +80,12 @@ def parse(command):
     _, function, *words = shlex.split(command)
     workflow, positional = function.removeprefix("k8s_rollout."), [word for word in words if "=" not in word]
     values = {key: {"True": True, "False": False}.get(value, value) for key, value in (w.split("=") for w in words if "=" in w)}
-    for name, parser in {"skip": parsers.names, "ignore": parsers.checks, "batch_size": parsers.batch_size}.items():
+    for name, parser in {
+        "remove": parsers.names,
+        "skip": parsers.names,
+        "ignore": parsers.checks,
+        "batch_size": parsers.batch_size,
+    }.items():
         if name in values:
             values[name] = parser(int(values[name]) if values[name].isdigit() else values[name])  # as Salt reads a number
     if workflow == "restore":
@@ -342,6 +347,25 @@ class Operator(RuleBasedStateMachine):
             self.rolled_out = self.rolled_out[0], others
         else:
             self.cluster.declare(nodes)
+
+    @precondition(lambda self: len(self.cluster.nodes) > 2 and not self.has_failed)
+    @rule(interruption=interruptions(ROLLOUT_STEPS))
+    def remove_controller(self, interruption):
+        cluster = self.cluster
+        if not self.follow_status(20) or self.run("deploy").errors:
+            return
+        *others, node = cluster.nodes
+        cluster.declare(others)
+        before = self._state()
+        for workflow, arguments in (("deploy", {}), ("deploy", {"confirm": True}), ("pki", {})):
+            assert self.run(workflow, **arguments).errors and self._state() == before, "an omission removed something"
+        self.run("deploy", interruption, remove=[node])
+        for name in (*others, node):
+            cluster.machines[name].responds = True
+        if self.run("deploy", remove=[node]).errors and node in cluster.members:  # workers may depend on it
+            cluster.declare([*others, node])
+        else:
+            assert node not in cluster.members and not cluster.machines[node].live, "a removed controller keeps its keys"
 
     @rule(if_required=st.booleans(), interruption=interruptions(["MarkDone", "Settle", "Reboot", "Finish"]))
     def patch_and_reboot(self, if_required, interruption):

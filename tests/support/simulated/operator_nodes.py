@@ -682,7 +682,7 @@ class NodeOperator(Operator):
         self.run("deploy")
         cluster.machines["w1"].kubelet.fails = False
         cluster.declare(cluster.nodes[1:], workers={"c1": None})
-        assert "w1, second, w3" in self.run("deploy").errors[0][0], "a removal trusts files that no worker runs"
+        assert "w1, second, w3" in self.run("deploy", remove=["c1"]).errors[0][0], "a removal trusts files that no worker runs"
         assert self.run("evict", evict="c1", confirm=True).errors == []
         cluster.kubelets.delete(None, "c1")
         cluster.kubelets.join_foreign(FOREIGN)

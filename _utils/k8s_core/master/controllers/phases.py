@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from k8s_core.master.controllers import departure, upgrade
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.controllers import upgrade
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.controllers.plan import RolloutPlan
 from k8s_core.master.controllers.steps import Apply, CheckHealth, RecordCluster, Survey, options
@@ -114,8 +114,8 @@ def rehearse(run: Run) -> Iterator[Step]:
 def begin_change(run: Run) -> Iterator[Step]:
     """Keep the new certificates from now on, and record a change of members. Another command records its own operation."""
     yield KeepCertificates()
-    if is_own_command(run) and is_automatic(run) and plan_of(run).membership.changes:
-        yield operations.begin(OperationKind.MEMBERS, "change of members", command(run.request, "deploy"))
+    if is_own_command(run) and is_automatic(run) and (plan_of(run).membership.changes or run.cluster.former):
+        yield departure.begin(run)
 
 
 @phase("Update the controllers")
@@ -168,7 +168,8 @@ def check_health(run: Run) -> Iterator[Step]:
 
 @phase("Record the cluster and write its kubeconfig")
 def record_cluster(run: Run) -> Iterator[Step]:
-    cluster, has_new_members = run.cluster, plan_of(run).membership.changes
+    # An interrupted run may have changed the members already.
+    cluster, has_new_members = run.cluster, plan_of(run).membership.changes or bool(operations.find(run, OperationKind.MEMBERS))
     # Keep the old record for now: the operator's next rollout needs it to know which machines join and leave.
     is_postponed = not is_automatic(run) and (cluster.former or _joining(cluster))
     if (has_new_members or not cluster_state.is_complete(run.config, cluster.state)) and not (is_postponed or cluster.unsynced):

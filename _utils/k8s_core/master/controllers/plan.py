@@ -198,7 +198,6 @@ def _membership(config: Config, cluster: ClusterStatus, members: dict[str, Membe
     places = [place for key in bootstrap.PLACES for place in (cluster.state.get(key) or {}).items()]
     notes = [
         *(change["said"] for change in changes),
-        *(f"{minion} does not respond, and stays as it is. If it comes back: {CLEAN.format(minion)}" for minion in silent),
         *(
             f"{controller} still serves, maybe as the original of this copy, and stays. To remove it: {CLEAN.format(controller)}"
             for controller in originals

@@ -1,13 +1,16 @@
 """This module removes the nodes that the pillar no longer declares."""
 
+import functools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from k8s_core.master.controllers import departure
 from k8s_core.master.engine.step import Report, Run, Step, warning
 from k8s_core.master.nodes import drain, handback, inventory, jobs
 from k8s_core.master.nodes.action import Action, Members, NodeTask
 from k8s_core.master.nodes.roll import Errors, Roll
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
+from k8s_core.master.pki import eviction
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.derive import workers
@@ -41,18 +44,23 @@ def confirmed(run: Run) -> list[Node]:
 def argument_errors(run: Run) -> Iterator[str]:
     """Yield why the operator's confirmation does not fit the pillar."""
     config, leaving, declared = run.config, [node.id for node in confirmed(run)], workers.declared(run.config)
-    if {*(matches := globs.expand(run.request.remove, _undeclared(run)))} != {*run.request.remove}:
+    undeclared = [*dict.fromkeys([*departure.missing(run), *_undeclared(run)])]
+    if {*(matches := globs.expand(run.request.remove, undeclared))} != {*run.request.remove}:
         yield f"remove: takes no globs, as the names confirm the removal.\n  To remove the matches: {_command(run, matches)}"
         return
+    was_removed = functools.partial(shares.was_removed, config["pki"])  # the command must be safe to repeat
     for name in run.request.remove:
-        if name in declared:
+        is_skipped = any(node.id == name and node.is_skipped for node in run.nodes)
+        if departure.is_removable(run, name) and not is_skipped:
+            continue
+        if name in declared or (name in config["controllers"] and name not in undeclared and not was_removed(name)):
             yield f"remove: {name} is still declared. Take it out of the pillar first."
-        elif any(node.id == name and node.is_skipped for node in run.nodes):
+        elif is_skipped:
             yield f"remove: {name} is also named in skip."
         elif name in run.nodes.nodes and run.nodes[name].id != name:
             yield f"remove: {name} is the name of a Node. Name its minion, {run.nodes[name].id}."
-        elif name not in leaving and not shares.was_removed(config["pki"], name):  # the command must be safe to repeat
-            yield f"remove: {name} is not a node that rollouts manage{messages.nearest(name, _undeclared(run))}."
+        elif name not in leaving and not was_removed(name):
+            yield f"remove: {name} is not a machine that rollouts manage{messages.nearest(name, undeclared)}."
     controllers = {*config["controllers"], *run.cluster.state.get("nodes", ())}
     loses_all_workers = declared.keys() <= controllers and not controllers.issuperset(leaving)
     if leaving and not run.request.remove and (loses_all_workers or not declared):
@@ -157,14 +165,12 @@ class RemoveNode(Step):
         shares.withdraw(run.config["pki"], node.id)
         pillar.forget(run.transport.opts, [node.id])
         del run.nodes.nodes[name]
-        advice = "Reboot it to clear the mounts and network of its pods."
+        warning = f"{name} is removed from the cluster. Reboot it to clear the mounts and network of its pods."
         if self.successor:
-            advice = f"Its machine is {self.successor} now."
+            warning = f"{name} is removed from the cluster. Its machine is {self.successor} now."
         elif node.error:
-            advice = "Its kubelet is still installed, and would register again. Do not start that machine as it is."
-        return Result(
-            f"{name} was removed.", changes={name: "removed"}, warnings=[f"{name} is removed from the cluster. {advice}"]
-        )
+            warning = eviction.unreached(run.config, run.request, node.id, is_controller=False)
+        return Result(f"{name} was removed.", changes={name: "removed"}, warnings=[warning])
 
 
 def steps(run: Run) -> Iterator[Step]:

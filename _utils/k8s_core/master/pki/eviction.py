@@ -2,12 +2,14 @@
 
 import glob
 import os
+import shlex
 from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.master.pki import rotation, workers
 from k8s_core.model.config.derive import certificates, runtime
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.runs.request import Request, command
 from k8s_core.model.util import messages
 from k8s_core.system import files
 from k8s_core.system.pki import tree
@@ -76,18 +78,42 @@ def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
     return bool(copies), names
 
 
-def by_hand(cfg: Config, minion: str) -> list[str]:
+def was_controller(pki: Pki, minion: str) -> bool:
+    """Tell whether the master ever gave a minion the files of a controller."""
+    return any(path.split("/")[-2] == pki["pillar"] for path in _handed(pki, minion))
+
+
+def unreached(cfg: Config, request: Request, minion: str, is_controller: bool) -> str:
+    """Say which keys are still on a machine that was removed without being reached, and how to delete or replace them."""
+    target, names = shlex.quote(minion), had(cfg["pki"], minion)[1]
+    if is_controller:
+        authorities = [name for name in names if name not in ("signer", rotation.SERVICE_ACCOUNT)]
+        shared = {"signer": "the key of the CA signer", rotation.SERVICE_ACCOUNT: "the service-account key"}
+        held = [f"certificates of the CAs {', '.join(authorities)} with their keys"] if authorities else []
+        held += [*(text for name, text in shared.items() if name in names), *_encryption_keys(cfg, minion)]
+        held.append("its copies of etcd's data")
+        uninstall = f"salt {target} state.apply kubernetes_controller.clean"
+    else:
+        held = ["the certificates and keys of its kubelet, which would register again"]
+        uninstall = f"salt {target} k8s_node.uninstall"
+    lines = [
+        f"{minion} cannot be reached, and is removed without being uninstalled. It still has {'; '.join(held)}.",
+        f"  If it comes back, delete them: {uninstall}",
+        "  Unless you can erase its disk, replace the keys. That interrupts the API; without confirm=True it is a preview:",
+        f"    {command(request, 'evict', minion, confirm=True)}",
+        "  Then replace these yourself:",
+        *(f"  - {item}" for item in by_hand(cfg, minion, has_node=False)),
+    ]
+    return "\n".join(lines)
+
+
+def by_hand(cfg: Config, minion: str, has_node: bool = True) -> list[str]:
     """Return instructions for each secret of a machine that an eviction does not replace."""
-    pki, directory = cfg["pki"], cfg["pki"]["directory"]
+    pki = cfg["pki"]
     brought = [name for name, row in pki["authorities"].items() if not row["managed"]]
     if not pki["service_account"]["managed"]:
         brought.append(rotation.SERVICE_ACCOUNT)
-    keys = [
-        name
-        for name in sorted(certificates.encryption_keys(cfg["encryption"]))
-        for text in [files.text(f"{directory}/shared/{name}")]
-        if text and text in map(files.text, _handed(pki, minion, name))
-    ]
+    keys = _encryption_keys(cfg, minion)
     items = []
     if brought:
         items.append(f"{', '.join(brought)}: not managed by this master. First replace it, and everything that it signed.")
@@ -96,12 +122,22 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
             f"{', '.join(keys)}: what etcd stores is encrypted with it. Declare another key in its place "
             "(kubernetes_controller:encryption) after this, then `salt-run k8s_rollout.rotate_encryption`."
         )
-    if any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
+    if has_node and any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
         name = next(iter(workers.former_names(pki, minion)), minion)
         items.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {name}` invalidates the tokens.")
     if any(runtime.references(settings) for settings in (cfg["worker"], *cfg["pools"].values())):
         items.append("the passwords of registries and of the proxy. Change them there and in the pillar, and roll out.")
     return [*items, LOGINS]
+
+
+def _encryption_keys(cfg: Config, minion: str) -> list[str]:
+    """Return the names of the declared encryption keys that a machine had."""
+    return [
+        name
+        for name in sorted(certificates.encryption_keys(cfg["encryption"]))
+        for text in [files.text(f"{cfg['pki']['directory']}/shared/{name}")]
+        if text and text in map(files.text, _handed(cfg["pki"], minion, name))
+    ]
 
 
 def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> list[str]:

@@ -7,6 +7,7 @@ half changed.
 
 from collections.abc import Iterator
 
+from k8s_core.master.controllers import departure
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers.upgrade import CheckUpgrade
 from k8s_core.master.engine import operations
@@ -31,6 +32,7 @@ def of_rollout(run: Run) -> Iterator[Step]:
     """Yield the refusals, and the checks that may refuse. The controllers must have been surveyed."""
     config, cluster, workflow = run.config, run.cluster, run.request.workflow
     is_restore = workflow is Workflow.RESTORE
+    yield from departure.refuse_omission(run)
     if workflow is not Workflow.ADOPT:
         yield from _of_other_installers(run, is_restore)
     # After a restore, former controllers that serve are left alone.

@@ -26,7 +26,7 @@ def command(request: Request) -> str:
     # The overrides may contain a private key, such as rclone's key_pem.
     pillar = masking.without_private_key(json.dumps(overrides)) if overrides else None
     waves = {"skip": ",".join(request.skip), "batch_size": request.batch_size or None}
-    return requests.command(request, "deploy", **waves, ignore=",".join(checks), pillar=pillar)
+    return requests.command(request, "deploy", remove=",".join(request.remove), **waves, ignore=",".join(checks), pillar=pillar)
 
 
 def text(record: Record, took: dict[str, float], deploy: str = DEPLOY) -> str:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.backup.steps import BackUpFirst, ListBackups, WriteBackup
-from k8s_core.master.controllers import maintenance
+from k8s_core.master.controllers import departure, maintenance
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.diagnosis.status import ShowStatus
@@ -33,7 +33,7 @@ WORKFLOWS = {
     Workflow.REHEARSE: CatalogEntry(REHEARSE, "rehearsal"),
     Workflow.RENEW: CatalogEntry(deploy.DEPLOY, "renewal"),
     Workflow.CONTROLLERS: CatalogEntry([Survey()], "survey"),
-    Workflow.PKI: CatalogEntry([Survey(), IssueCertificates(), AwaitCertificates()], "preparation"),
+    Workflow.PKI: CatalogEntry([Survey(), departure.check, IssueCertificates(), AwaitCertificates()], "preparation"),
     Workflow.ROTATE_CA: CatalogEntry(rotations.ROTATE, "rotation"),
     Workflow.ROTATE_SERVICE_ACCOUNT: CatalogEntry(rotations.ROTATE, "rotation"),
     Workflow.ROTATE_ISSUER: CatalogEntry(rotations.ROTATE_ISSUER, "rotation"),

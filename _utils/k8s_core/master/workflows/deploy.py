@@ -2,7 +2,7 @@
 
 from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
-from k8s_core.master.controllers import fallback
+from k8s_core.master.controllers import departure, fallback
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import dns, manifests, rescue
@@ -34,6 +34,7 @@ DEPLOY = (
         controllers.remove_former,
         controllers.check_health,
     ),
+    departure.report_unreached,
     controllers.record_cluster,
     backups.refresh_keys,
     controllers.end_change,

@@ -137,7 +137,7 @@ class Request:
     operation: str = ""  # the kind that is to be abandoned
     controllers: tuple[str, ...] = ()  # that the operator expects to be adopted
     finish: bool = False  # finish an adoption
-    remove: Sequence[str] = ()  # undeclared nodes whose removal the operator confirms
+    remove: Sequence[str] = ()  # undeclared controllers and nodes whose removal the operator confirms
     skip: Sequence[str] = ()  # the nodes that the run leaves out, as minion IDs, names of Nodes or globs
     batch_size: int | str = 0  # the most nodes in a wave, or a percentage such as "10%"; 0 if the command does not say
 

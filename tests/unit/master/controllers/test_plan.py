@@ -304,7 +304,6 @@ def test_undeclared_controller_leaves(planned):
 def test_silent_former_controller_stays(planned):
     membership = planned(state=STATE, controllers={"controller-3": None}, unreachable=["controller-3"]).membership
     assert membership.leaving == []
-    assert "`salt controller-3 state.apply kubernetes_controller.clean`" in membership.notes[0]
 
 
 def test_reinstalled_machine_is_not_cleaned(planned):

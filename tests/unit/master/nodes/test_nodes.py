@@ -335,7 +335,7 @@ def test_confirmation_names_the_nodes(cluster):
     assert "To remove them: salt-run k8s_rollout.deploy remove=w1,w2,w3,w4" in cluster.run("deploy", confirm=True).errors[0][0]
     assert "c1 is still declared" in cluster.run("deploy", remove=["w4", "c1"]).errors[0][0]
     assert cluster.run("deploy", remove=["w[34]"]).errors[0][0].endswith("k8s_rollout.deploy remove=w3,w4")
-    assert "w44 is not a node" in cluster.run("deploy", remove=["w44"]).errors[0][0]
+    assert "w44 is not a machine" in cluster.run("deploy", remove=["w44"]).errors[0][0]
     assert cluster.snapshot() == before
     for _ in range(2):
         assert cluster.run("deploy", remove=["w4"], confirm=True).errors == []

@@ -306,11 +306,11 @@ def test_controller_is_removed_by_what_nodes_have_confirmed(cluster):
     cluster.declare(worker={"server": f"https://{address('c2')}:6443"})
     cluster.run("deploy")
     cluster.declare(["c2"])
-    assert "(w1, w2, w3, w4)" in cluster.run("deploy").errors[0][0]
+    assert "(w1, w2, w3, w4)" in cluster.run("deploy", remove=["c1"]).errors[0][0]
     cluster.machines["w1"].kubelet.fails = False
-    for controllers in (["c1", "c2"], ["c2"]):
+    for controllers, removed in ((["c1", "c2"], []), (["c2"], ["c1"])):
         cluster.declare(controllers)
-        assert cluster.run("deploy").errors == []
+        assert cluster.run("deploy", remove=removed).errors == []
     kubelet = cluster.machines["c1"].kubelet
     assert (kubelet.has_pods, kubelet.server, kubelet.marks, working(cluster)) == (False, "", None, ["c2", *WORKERS])
 

@@ -134,7 +134,7 @@ def assert_no_later_step(trace):
 @example(Situation(3, {"c3": "gone"}, ["c3"], False, ETCD_CHANGE, "c1"))
 def test_deploy_keeps_quorum_and_converges(healthy, situation):
     cluster = arrange(healthy, situation)
-    assert cluster.run("deploy").errors == []
+    assert cluster.run("deploy", remove=situation.removed).errors == []
     assert_converged(cluster)
     assert [step for step in cluster.run("deploy").steps if isinstance(step, Apply)] == []
 
@@ -144,8 +144,8 @@ def test_deploy_keeps_quorum_and_converges(healthy, situation):
 @given(situations(), interruptions(21))
 def test_interrupted_deploy_resumes(healthy, situation, interruption):
     cluster = arrange(healthy, situation)
-    assert_no_later_step(cluster.run("deploy", interruption))
-    assert cluster.run("deploy").errors == []
+    assert_no_later_step(cluster.run("deploy", interruption, remove=situation.removed))
+    assert cluster.run("deploy", remove=situation.removed).errors == []
     assert_converged(cluster)
 
 
@@ -173,7 +173,7 @@ def rotate(names, until=None, overlap=True):
 
 
 EVICT = "evict", {"evict": "c2", "confirm": True}
-REMOVE = "deploy", {}
+REMOVE = "deploy", {"remove": ["c2"]}
 ROTATIONS = st.builds(rotate, AUTHORITIES, st.sampled_from([None, "trust", "sign"]), st.booleans())
 
 

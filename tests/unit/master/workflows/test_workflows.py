@@ -1,5 +1,6 @@
 """The order of the steps of each workflow, and what the nodes are told in each: the cases of workflows.yaml."""
 
+import functools
 import shutil
 from pathlib import Path
 
@@ -157,11 +158,12 @@ def cluster(tmp_path):
 
 def test_machine_that_cannot_be_cleaned_is_not_forgotten(cluster):
     cluster.declare(["c1"])
-    titles = [describe(step, cluster.config) for step in cluster.run("deploy", test=True).steps]
-    trace = cluster.run("deploy", Interruption("fail", titles.index("clean on c2 (vacated=10.8.0.2,10.8.0.3)")))
+    deploy = functools.partial(cluster.run, "deploy", remove=["c2", "c3"])
+    titles = [describe(step, cluster.config) for step in deploy(test=True).steps]
+    trace = deploy(Interruption("fail", titles.index("clean on c2 (vacated=10.8.0.2,10.8.0.3)")))
     assert [step.sls for step in trace.steps[-3:]] == [["clean"], ["clean"], ["members"]]
     assert [bool(machine.live) for machine in cluster.machines.values()] == [True, True, False]
-    assert cluster.run("deploy").errors == []
+    assert deploy().errors == []
     assert [bool(machine.live) for machine in cluster.machines.values()] == [True, False, False]
 
 

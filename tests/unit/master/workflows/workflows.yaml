@@ -142,6 +142,7 @@ deploy:
   leaving controller:
     before: *endpoint
     nodes: [c1, c2]
+    arguments: {remove: [c3]}
     steps:
       - [Survey, SurveyNodes, IssueCertificates, AwaitCertificates, Report]
       - [rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates, Begin]
@@ -149,18 +150,24 @@ deploy:
       - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
       - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
       - End
+  omitted controller:
+    nodes: [c1, c2]
+    outcome: failed
+    steps: [Survey, Report]
   dead controller leaves:
     nodes: [c1, c2]
+    arguments: {remove: [c3]}
     silent: [c3]
     stopped: {c3: [etcd, kube-apiserver]}
     steps:
-      - [*certificates, Report, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates, Begin]
+      - [*certificates, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates, Begin]
       - [members on c1, apiserver on c1, apiserver on c2]
-      - [members on c1 (remove_members), health on c1 c2 (repaired), RecordCluster, WriteKubeconfig]
+      - [members on c1 (remove_members), health on c1 c2 (repaired), Report, RecordCluster, WriteKubeconfig]
       - End
   workers depend on the leaving controller:
     workers: [w1]
     nodes: [c2, c3]
+    arguments: {remove: [c1]}
     outcome: failed
     steps: [Survey, SurveyNodes, Report]
   workers:
@@ -179,14 +186,6 @@ renew:
     before: {rollout: {mode: manual}}
     pillar: *flag
     steps: *idle-rollout
-  manual mode, scheduled, lets nobody go:
-    before: {<<: *external, rollout: {mode: manual}}
-    nodes: [c1, c2]
-    arguments: {scheduled: true}
-    steps:
-      - [*certificates, rehearsal on c1 c2 (mode=renewals), KeepCertificates]
-      - [apiserver on c1 (mode=renewals), apiserver on c2 (mode=renewals), health on c1 c2 (mode=renewals repaired)]
-      - WriteKubeconfig  # and no RecordCluster, so that the operator's deploy still knows c3
 
 controllers:
   survey:
@@ -310,7 +309,7 @@ evict:
       - [Begin, RejectMinion c3, Survey, BackUpFirst, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
       - [ReplaceKeys kubernetes signer etcd front-proxy service-account, IssueCertificates, AwaitCertificates]
       - [rehearsal on c1 c2 (ignore=confirmed together), switch on c1 c2 (ignore=confirmed together), StartAll]
-      - [everything on c1 c2 (ignore=confirmed together), *certificates, Report]
+      - [everything on c1 c2 (ignore=confirmed together), *certificates]
       - [rehearsal on c1 c2 (ignore=holders vacated=c3), KeepCertificates, apiserver on c1 (ignore=holders vacated=c3)]
       - [apiserver on c2 (ignore=holders vacated=c3), members on c1 (ignore=holders vacated=c3 remove_members)]
       - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, WriteKubeconfig]
