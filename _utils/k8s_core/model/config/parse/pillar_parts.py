@@ -14,7 +14,7 @@ def declared(pillar: Mapping[str, Any]) -> dict[str, Any]:
     """Return each section of the formula's key, and each value that a ``pillar:`` in it refers to, by its key."""
     own = pillar.get(PILLAR)
     sections = {f"{PILLAR}:{name}": value for name, value in own.items()} if isinstance(own, Mapping) else {PILLAR: own}
-    return sections | {":".join(path): value_at(pillar, *path) for path in _references(own)}
+    return sections | {":".join(path): value_at(pillar, *path) for path in references(own)}
 
 
 def fingerprints(pillar: Mapping[str, Any], share: str) -> dict[str, str]:
@@ -34,14 +34,14 @@ def differing(first: Mapping[str, Any], second: Mapping[str, Any]) -> list[str]:
     return [name for name in {**first, **second} if first.get(name) != second.get(name)]
 
 
-def _references(value: object) -> Iterator[list[str]]:
+def references(value: object) -> Iterator[list[str]]:
     """Yield the path of each reference, up to its first placeholder."""
     if isinstance(value, Mapping):
         if isinstance(key := value.get("pillar"), str):
             yield [*itertools.takewhile(lambda part: "{" not in part, key.strip().split(":"))] or [key]
         value = list(value.values())
     for entry in value if isinstance(value, (list, tuple)) else ():
-        yield from _references(entry)
+        yield from references(entry)
 
 
 def _encoded(value: object) -> bytes:
