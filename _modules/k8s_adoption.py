@@ -14,29 +14,29 @@ from k8s_core.model.adoption.inspection import Leftover
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import KeyType
 from k8s_core.system import pillar, salt_minion
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 
 
 def inspect(recipient: str) -> dict[str, str]:
     """Internal. Return another installer's components and their files, encrypted for the public key ``recipient``."""
-    return takeover.seal(takeover.with_surroundings(takeover.inspect(salt_minion.addresses(JOB))), recipient)
+    return takeover.seal(takeover.with_surroundings(takeover.inspect(salt_minion.addresses(CALL))), recipient)
 
 
 def record() -> list[str]:
     """Internal. Record the former installer's components, to restore them if a takeover fails or the adoption is abandoned."""
-    config = pillar.valid(JOB, fresh=True)
+    config = pillar.valid(CALL, fresh=True)
     releases = [path for download in config["downloads"] for path in binaries.directories(download)]
     return takeover.record(config["components"], [config["log_dir"], *releases])
 
 
 def stages() -> Mapping[str, str]:
     """Internal. Return the adoption stage of each component; empty if there is no adoption."""
-    return adoption.stages(pillar.components(JOB))
+    return adoption.stages(pillar.components(CALL))
 
 
 def obstacles() -> list[str]:
     """Internal. Return the reasons why the adoption cannot be abandoned on this controller."""
-    return takeover.obstacles(pillar.valid(JOB, fresh=True)["components"])
+    return takeover.obstacles(pillar.valid(CALL, fresh=True)["components"])
 
 
 def finish(authorities: list[str]) -> list[str]:
@@ -46,7 +46,7 @@ def finish(authorities: list[str]) -> list[str]:
 
 def purge() -> bool:
     """Internal. Delete what is left of the adoption."""
-    takeover.purge(pillar.valid(JOB, fresh=True)["components"])
+    takeover.purge(pillar.valid(CALL, fresh=True)["components"])
     return True
 
 
@@ -68,7 +68,7 @@ def install(renewals: dict[str, dict[str, str]]) -> bool:
 
 def proxy_server() -> dict[str, str]:
     """Internal. Return the API URL that kube-proxy's DaemonSet uses, as ``server``; empty if there is no such DaemonSet."""
-    return {"server": dependents.proxy_server(apiserver.Client(pillar.components(JOB)[API]).find)}
+    return {"server": dependents.proxy_server(apiserver.Client(pillar.components(CALL)[API]).find)}
 
 
 def connect(url: str) -> dict[str, str]:

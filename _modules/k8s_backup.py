@@ -7,9 +7,9 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.machine.operations import orders
 from k8s_core.model.runs.order import Order
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 
 
 def step(what: str, order: Order) -> dict[str, Any]:
     """Internal. Run one step of a backup or restore; see ``k8s_core.machine.operations.orders.step``."""
-    return orders.step(JOB, what, order)
+    return orders.step(CALL, what, order)

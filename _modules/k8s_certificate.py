@@ -6,7 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 from k8s_core.system.pki import expiry as certificates
 
 
@@ -28,4 +28,4 @@ def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[
         salt 'controller-*' k8s_certificate.expiry
         salt 'controller-*' k8s_certificate.expiry within_days=30
     """
-    return certificates.expiry(pillar.valid(JOB, fresh=True)["components"], within_days, short_lived)
+    return certificates.expiry(pillar.valid(CALL, fresh=True)["components"], within_days, short_lived)

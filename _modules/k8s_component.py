@@ -5,7 +5,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.machine.rollout import promotion, together
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 
 
 def retry(name: str) -> list[str]:
@@ -22,7 +22,7 @@ def retry(name: str) -> list[str]:
 
         salt 'controller-1' k8s_component.retry kube-apiserver
     """
-    return promotion.retry(JOB, name)
+    return promotion.retry(CALL, name)
 
 
 def start() -> list[str]:
@@ -38,4 +38,4 @@ def start() -> list[str]:
 
         salt 'controller-*' k8s_component.start
     """
-    return together.start(pillar.valid(JOB)["components"])
+    return together.start(pillar.valid(CALL)["components"])

@@ -8,7 +8,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.machine.probe import vip
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL, JOB
 
 
 def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:
@@ -33,6 +33,16 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
     if isinstance(defaults, bool):
         return pillar.load(JOB, fresh=defaults)
     return pillar.load(JOB, defaults, fresh)
+
+
+def in_force() -> dict[str, Any]:
+    """Internal. Return the configuration that other functions use here: the deployed one, unless the master names another."""
+    return pillar.load(CALL)
+
+
+def orchestration() -> dict[str, Any]:
+    """Internal. Return ``errors`` if the master has given an orchestration an outdated pillar, and otherwise ``is_current``."""
+    return {"errors": errors} if (errors := pillar.outdated_errors(JOB)) else {"is_current": True}
 
 
 def leaving() -> dict[str, Any]:

@@ -16,8 +16,9 @@ from k8s_core.machine.report import status as diagnosis
 from k8s_core.machine.rollout import decision
 from k8s_core.model.config import schema
 from k8s_core.model.controllers.status import ControllerStatus, Diagnosis, Health, TrustReport
-from k8s_core.system import pillar, salt_minion
-from k8s_core.system.loader import JOB, __salt__
+from k8s_core.model.runs.view import View
+from k8s_core.system import deployed, pillar, salt_minion
+from k8s_core.system.loader import CALL, __salt__
 
 # ``call`` allows only the functions that the master needs, because a site may restrict who can call which function.
 CALLABLE = (
@@ -35,7 +36,7 @@ def survey(
     pending: bool = False,
 ) -> ControllerStatus:
     """
-    Internal. Validate this controller's current pillar, and return what runs here and what a rollout would have to do.
+    Internal. Validate this controller's configuration, and return what runs here and what a rollout would have to do.
 
     known
         The addresses and member ids of each controller that the cluster has had (default: etcd's members are not reported).
@@ -51,50 +52,62 @@ def survey(
     pending
         True: also name what a rollout would change here (default False).
     """
-    if wait and not test:
-        inspection.wait_for_state_runs(JOB)
-    return inspection.survey(JOB, known, lost, compare, test, pending)
+    return inspection.survey(CALL, known, lost, compare, test, pending, wait)
+
+
+def keep() -> bool:
+    """Internal. Store the configuration of this run as the deployed one of all components."""
+    salt_minion.refresh(CALL)
+    pillar.keep(CALL)
+    return True
 
 
 def call(
-    function: str, args: Sequence[Any], kwargs: dict[str, Any], saltenv: str | None = None, pillarenv: str | None = None
+    function: str,
+    args: Sequence[Any],
+    kwargs: dict[str, Any],
+    saltenv: str | None = None,
+    pillarenv: str | None = None,
+    view: View | None = None,
 ) -> Any:
     """
     Internal. Call one of the formula's functions with the formula of ``saltenv`` and the pillar of ``pillarenv``.
 
     function, args, kwargs
         Its name, its arguments (list) and its keywords (dict).
+    view
+        Which configuration it uses (default: the deployed one).
     """
     if not function.startswith(CALLABLE):
         raise FormulaError(f"function: expected one of {', '.join(CALLABLE)}")
-    with salt_minion.environment(JOB, saltenv, pillarenv):
+    with salt_minion.environment(CALL, saltenv, pillarenv), deployed.viewing(CALL, view):
         return __salt__[function](*args, **kwargs)
 
 
 def report() -> dict[str, Any]:
     """Internal. Return the ids of etcd's members and cluster, and the UID of kube-system."""
-    return inspection.cluster(pillar.components(JOB, fresh=True))
+    return inspection.cluster(pillar.components(CALL, fresh=True))
 
 
 def health() -> Health:
     """Internal. Return whether the API server is ready, and when the certificates expire."""
-    return inspection.health(pillar.components(JOB, fresh=True))
+    return inspection.health(pillar.components(CALL, fresh=True))
 
 
 def diagnose(timeout_s: float | None = None) -> Diagnosis:
     """Internal. Return this controller's part of ``k8s_rollout.status``. Checks time out after ``timeout_s``."""
-    return diagnosis.diagnose(JOB, timeout_s)
+    return diagnosis.diagnose(CALL, timeout_s)
 
 
 def trust() -> TrustReport:
     """Internal. Return the CAs and keys that this controller accepts and signs with, as fingerprints."""
-    return trusted.report(pillar.valid(JOB, fresh=True)["components"])
+    return trusted.report(pillar.valid(CALL, fresh=True)["components"])
 
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
     """Internal. Return the pods that depend on an old CA or key. ``signed`` has the time at which each new one began to sign."""
-    salt_minion.refresh(JOB)
-    return workloads.key_users(pillar.api_server(JOB), signed)
+    salt_minion.refresh(CALL)
+    return workloads.key_users(pillar.api_server(CALL), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
@@ -109,6 +122,6 @@ def issuers(home: str) -> list[str]:
 
 def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[str]:
     """Internal. Return the preflight errors that this controller can predict alone, for the pillar with these ``overrides``."""
-    config = pillar.valid(JOB, pillar={**salt_minion.refresh(JOB), **overrides})
+    config = pillar.valid(CALL, pillar={**salt_minion.refresh(CALL), **overrides})
     changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
     return suite.early_refusals(config["components"], changing, has_final_files)

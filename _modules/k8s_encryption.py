@@ -8,7 +8,7 @@ k8s_core.renew(__file__)
 from k8s_core.machine.cluster import encrypted
 from k8s_core.model.config.types import Component
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 
 
 def live() -> dict[str, Any]:
@@ -25,7 +25,7 @@ def live() -> dict[str, Any]:
 
         salt 'controller-*' k8s_encryption.live
     """
-    return encrypted.live(JOB)
+    return encrypted.live(CALL)
 
 
 def left(row: Component | None = None) -> dict[str, int]:
@@ -44,4 +44,4 @@ def left(row: Component | None = None) -> dict[str, int]:
 
         salt 'controller-1' k8s_encryption.left
     """
-    return encrypted.left(JOB.bind(row) if isinstance(row, dict) else pillar.api_server(JOB))
+    return encrypted.left(CALL.bind(row) if isinstance(row, dict) else pillar.api_server(CALL))

@@ -8,7 +8,7 @@ k8s_core.renew(__file__)
 from k8s_core.machine.operations import quarantine as objects
 from k8s_core.machine.report import health
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB, __context__
+from k8s_core.system.loader import CALL, __context__
 
 
 def members(name: str = "etcd") -> dict[str, Any]:
@@ -26,7 +26,7 @@ def members(name: str = "etcd") -> dict[str, Any]:
 
         salt 'controller-1' k8s_etcd.members
     """
-    status = health.of_members(JOB, name)
+    status = health.of_members(CALL, name)
     if status["faults"]:
         __context__["retcode"] = 1
     return status
@@ -52,7 +52,7 @@ def quarantine(key: str, test: bool = False, force: bool = False) -> str:
 
         salt 'controller-1' k8s_etcd.quarantine /registry/secrets/default/damaged
     """
-    return objects.move_aside(pillar.components(JOB, fresh=True), key, test, force is True)
+    return objects.move_aside(pillar.components(CALL, fresh=True), key, test, force is True)
 
 
 def unquarantine(file: str, test: bool = False, replace: bool = False) -> str:
@@ -73,4 +73,4 @@ def unquarantine(file: str, test: bool = False, replace: bool = False) -> str:
 
         salt 'controller-1' k8s_etcd.unquarantine 20261217T201500Z-3f2a9c1b7d4e.json
     """
-    return objects.put_back(pillar.components(JOB, fresh=True), file, test, replace is True)
+    return objects.put_back(pillar.components(CALL, fresh=True), file, test, replace is True)

@@ -8,7 +8,7 @@ k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError
 from k8s_core.machine.report import controller_metrics, health
 from k8s_core.system import files, pillar
-from k8s_core.system.loader import JOB, __context__, __opts__
+from k8s_core.system.loader import CALL, __context__, __opts__
 
 
 def status() -> dict[str, Any]:
@@ -31,7 +31,7 @@ def status() -> dict[str, Any]:
         salt 'controller-*' k8s_health.status
     """
     try:
-        results = health.run(pillar.valid(JOB, fresh=True))
+        results = health.run(pillar.valid(CALL, fresh=True))
     except ConfigError as exc:
         __context__["retcode"] = 1
         return {"pillar": exc.errors}
@@ -58,7 +58,7 @@ def metrics(path: str | None = None) -> str:
         salt-call k8s_health.metrics
         salt-call k8s_health.metrics /var/lib/prometheus/node-exporter/kubernetes_controller.prom
     """
-    text = controller_metrics.text(JOB)
+    text = controller_metrics.text(CALL)
     __context__["retcode"] = 0  # collecting the metrics succeeded, even if they show a problem
     if path is None:
         return text

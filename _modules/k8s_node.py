@@ -33,7 +33,7 @@ from k8s_core.model.nodes.traffic import TrafficOrder
 from k8s_core.model.nodes.waves import WaveOrder
 from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.system import files, salt_minion, synced
-from k8s_core.system.loader import JOB, __salt__
+from k8s_core.system.loader import CALL, __salt__
 
 
 def metrics(path: str | None = None) -> str:
@@ -51,7 +51,7 @@ def metrics(path: str | None = None) -> str:
 
         salt-call k8s_node.metrics /var/lib/prometheus/node-exporter/kubernetes_node.prom
     """
-    text = as_metrics.formatted(as_metrics.of_kubelet(JOB))
+    text = as_metrics.formatted(as_metrics.of_kubelet(CALL))
     if path:
         files.write(path, text, mode="0644")
     return path or text
@@ -72,9 +72,9 @@ def uninstall(test: bool = False) -> str:
 
         salt worker-3 k8s_node.uninstall
     """
-    if salt_minion.present_pillar(JOB).get(SHARE):
-        raise FormulaError(f"{JOB.minion} is still a node. Remove it first: salt-run k8s_rollout.deploy remove={JOB.minion}")
-    if test or JOB.forbids_changes:
+    if salt_minion.present_pillar(CALL).get(SHARE):
+        raise FormulaError(f"{CALL.minion} is still a node. Remove it first: salt-run k8s_rollout.deploy remove={CALL.minion}")
+    if test or CALL.forbids_changes:
         return "The kubelet would be uninstalled."
     remove()
     return "The kubelet is uninstalled. Reboot the machine to clear the mounts and network of its pods."
@@ -93,14 +93,14 @@ def survey(
     ``servers`` has the API URL of each node that does not use the URL in ``question``. With ``wait``, the function first waits
     for a running change to end. Without, as for the status, it also sends packets from the running pods.
     """
-    if not code.items() <= synced.installed(JOB.opts["extension_modules"]).items():
+    if not code.items() <= synced.installed(CALL.opts["extension_modules"]).items():
         return "It has another version of the formula's modules."
-    question = {**question, "server": servers.get(JOB.minion, question["server"])}
+    question = {**question, "server": servers.get(CALL.minion, question["server"])}
     if wait:
         with layout.locked():
-            return machine.survey(JOB, question, downloads)
-    trips = traffic.of_running_pods(JOB)
-    return machine.survey(JOB, question, downloads) | {"traffic": trips()}
+            return machine.survey(CALL, question, downloads)
+    trips = traffic.of_running_pods(CALL)
+    return machine.survey(CALL, question, downloads) | {"traffic": trips()}
 
 
 def manages_runtime(socket: str) -> bool:
@@ -110,7 +110,7 @@ def manages_runtime(socket: str) -> bool:
 
 def needs(question: SurveyRequest) -> machine.Needs:
     """Internal. Return what the SLS ``runtime`` has to install or configure on this node."""
-    return machine.needs(JOB, question)
+    return machine.needs(CALL, question)
 
 
 def exposed() -> list[str]:
@@ -126,7 +126,7 @@ def untrusted_plugins() -> str:
 def fetch(downloads: dict[str, list[Download]]) -> bool:
     """Internal. Download and verify this node's programs. ``downloads`` is by architecture."""
     with layout.locked():
-        lifecycle.fetch(JOB.bind(downloads[salt_minion.architecture(JOB)]))
+        lifecycle.fetch(CALL.bind(downloads[salt_minion.architecture(CALL)]))
     return True
 
 
@@ -137,7 +137,7 @@ def check(expected: dict[str, dict[str, str]], previews: dict[str, dict[str, str
     ``expected`` has the fingerprints of the delivered files, by node. If ``previews`` has files for this node, which the master
     has not delivered, those are checked instead.
     """
-    return verification.complaints(previews.get(JOB.minion) or lifecycle.delivered(JOB, expected[JOB.minion]))
+    return verification.complaints(previews.get(CALL.minion) or lifecycle.delivered(CALL, expected[CALL.minion]))
 
 
 def update(
@@ -156,20 +156,20 @@ def update(
     """
     with layout.locked():
         return lifecycle.update(
-            JOB, expected[JOB.minion], JOB.minion in ready, timeout_s, keep, JOB.minion in (trials or ()), pulls
+            CALL, expected[CALL.minion], CALL.minion in ready, timeout_s, keep, CALL.minion in (trials or ()), pulls
         )
 
 
 def conclude(errors: dict[str, str], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:
     """Internal. Keep the change of ``update``, or roll it back if ``errors`` has an error for this node."""
     with layout.locked():
-        return lifecycle.conclude(JOB, errors[JOB.minion], JOB.minion in ready, timeout_s, keep)
+        return lifecycle.conclude(CALL, errors[CALL.minion], CALL.minion in ready, timeout_s, keep)
 
 
 def revert(errors: dict[str, str], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:
     """Internal. Roll back the change that ``conclude`` has kept last, because of this node's entry in ``errors``."""
     with layout.locked():
-        return lifecycle.revert(JOB, errors[JOB.minion], JOB.minion in ready, timeout_s, keep)
+        return lifecycle.revert(CALL, errors[CALL.minion], CALL.minion in ready, timeout_s, keep)
 
 
 def update_plugins() -> bool:
@@ -182,7 +182,7 @@ def update_plugins() -> bool:
 def conclude_plugins(failed: list[str]) -> bool:
     """Internal. Keep the change of ``update_plugins``, or roll it back if this node is among the ``failed``."""
     with layout.locked():
-        plugins.conclude(JOB.minion in failed)
+        plugins.conclude(CALL.minion in failed)
     return True
 
 
@@ -192,7 +192,7 @@ def renew(expected: dict[str, dict[str, str]], timeout_s: float, servers: dict[s
     given there.
     """
     with layout.locked():
-        lifecycle.renew(JOB, expected[JOB.minion], timeout_s, (servers or {}).get(JOB.minion, ""))
+        lifecycle.renew(CALL, expected[CALL.minion], timeout_s, (servers or {}).get(CALL.minion, ""))
     return True
 
 
@@ -201,13 +201,13 @@ def health(sends: bool = False) -> Vitals:
     Internal. Return the results of the checks that this node makes itself, and what the test pod needs. With ``sends``, it also
     sends packets from the running pods.
     """
-    trips = traffic.of_running_pods(JOB) if sends else lambda: None
-    return vitals.report(JOB) | {"traffic": trips()}
+    trips = traffic.of_running_pods(CALL) if sends else lambda: None
+    return vitals.report(CALL) | {"traffic": trips()}
 
 
 def send(orders: dict[str, TrafficOrder]) -> list[Trip]:
     """Internal. Send packets from this node's test pod, as its entry in ``orders`` says, and return what has become of them."""
-    return traffic.of_test_pod(JOB, orders[JOB.minion])
+    return traffic.of_test_pod(CALL, orders[CALL.minion])
 
 
 def resolve(servers: list[str], names: list[str]) -> dict[str, dict[str, str]]:
@@ -243,14 +243,14 @@ def journals() -> dict[str, Any]:
 def remove() -> bool:
     """Internal. Stop and remove kubelet and kube-proxy, and their credentials."""
     with layout.locked():
-        lifecycle.remove(JOB)
+        lifecycle.remove(CALL)
     return True
 
 
 def reboot(boot_id: str | dict[str, str]) -> bool:
     """Internal. Reboot this worker, unless its boot ID already differs from ``boot_id``, which may be by node."""
     with layout.locked():
-        boot.reboot_worker(boot_id if isinstance(boot_id, str) else boot_id[JOB.minion])
+        boot.reboot_worker(boot_id if isinstance(boot_id, str) else boot_id[CALL.minion])
     return True
 
 
@@ -389,10 +389,10 @@ def delete(name: str) -> dict[str, Any]:
     return {}
 
 
-def manifests(task: Task, ignore: list[str], wait_s: float = 0) -> dict[str, FileReport]:
+def manifests(task: Task, ignore: list[str], digests: dict[str, str], wait_s: float = 0) -> dict[str, FileReport]:
     """Internal. On a controller: ``read``, ``compare`` or ``apply`` the files of ``objects``, and return the report of each."""
-    api, config = _api(), __salt__["k8s_config.load"]()
-    return manifest_files.converge(JOB, api, config | {"rollout": config["rollout"] | {"ignore": ignore}}, task, wait_s)
+    api, config = _api(), __salt__["k8s_config.in_force"]()
+    return manifest_files.converge(CALL, api, config | {"rollout": config["rollout"] | {"ignore": ignore}}, task, wait_s, digests)
 
 
 def daemon_sets(names: list[str]) -> dict[str, DaemonProgress]:
@@ -422,9 +422,9 @@ def dns_test_pod(pod: dict[str, Any] | None, timeout_s: float) -> dict[str, DnsP
 
 
 def _api() -> Component:
-    salt_minion.refresh(JOB)
+    salt_minion.refresh(CALL)
     # Through Salt's loader, so that a worker's jobs need not import the code that resolves a pillar.
-    api: Component | None = __salt__["k8s_config.load"]().get("components", {}).get(API)
+    api: Component | None = __salt__["k8s_config.in_force"]().get("components", {}).get(API)
     if not api:
         raise FormulaError("no API server of the formula is declared here")
-    return JOB.bind(api)
+    return CALL.bind(api)

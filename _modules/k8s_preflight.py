@@ -6,7 +6,7 @@ k8s_core.renew(__file__)
 from k8s_core.machine.preflight import published
 from k8s_core.model.config.types import Components
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 
 
 def publish(components: Components | None = None) -> bool:
@@ -27,4 +27,4 @@ def publish(components: Components | None = None) -> bool:
 
         salt 'controller-1' k8s_preflight.publish
     """
-    return published.publish(JOB.bind(components) if components else pillar.valid(JOB)["components"], force=components is None)
+    return published.publish(CALL.bind(components) if components else pillar.valid(CALL)["components"], force=components is None)

@@ -6,7 +6,7 @@ k8s_core.renew(__file__)
 from k8s_core.machine.cluster import review
 from k8s_core.model.runs import arguments
 from k8s_core.system import pillar
-from k8s_core.system.loader import JOB
+from k8s_core.system.loader import CALL
 
 
 def listed(since: str = "") -> dict[str, list[str]]:
@@ -31,4 +31,4 @@ def listed(since: str = "") -> dict[str, list[str]]:
         salt controller-1 k8s_review.listed since=2026-12-17
     """
     since = arguments.parse({"since": arguments.past_time}, {"since": since})["since"] if since else ""
-    return review.listed(pillar.api_server(JOB), since)
+    return review.listed(pillar.api_server(CALL), since)

@@ -11,7 +11,7 @@ if BESIDE not in sys.path:  # Salt does not add it, and a master that was never 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.errors import ConfigError, FormulaError, log_ignored
+from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.backup import catalog
 from k8s_core.master.commands import execution
@@ -19,7 +19,7 @@ from k8s_core.master.commands import fleet as several
 from k8s_core.master.commands import history as past
 from k8s_core.master.commands import scheduled as unattended
 from k8s_core.master.commands.runner import Runner
-from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.pki import admin
 from k8s_core.master.report import page, rehearsal, store, summary
 from k8s_core.master.report import plan as planned
@@ -42,6 +42,7 @@ from k8s_core.model.runs.arguments import (
     OutputPath,
     Overrides,
     PastTime,
+    PlanId,
     Seconds,
     Switch,
     Test,
@@ -53,7 +54,7 @@ from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.record import Record
 from k8s_core.model.runs.request import Request, User, WorkerArguments, Workflow
 from k8s_core.model.util import messages
-from k8s_core.system import files, rendering
+from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki.kubeconfig import EMERGENCY
 
@@ -89,6 +90,7 @@ def deploy(
     ignore: Checks = None,
     skip: OptionalNames = None,
     batch_size: BatchSize = None,
+    plan: PlanId = None,
 ) -> Record:
     """
     Roll out the pillar to the controllers, then to the workers. Prints a line for each machine and step, then a summary table.
@@ -118,6 +120,11 @@ def deploy(
     batch_size
         The most nodes in a wave: a number, or a percentage such as ``10%``. It replaces ``worker:batch_size``, and a pool's own
         size can only lower it. Controllers always go alone.
+    plan
+        The ID that ``k8s_rollout.plan`` has printed. The deploy is refused, and says what differs, if the pillar, a file of
+        manifests, the formula, or one of the arguments ``remove``, ``confirm`` and ``pillar`` is not as in that plan.
+
+    This is the only command that puts an edit of the pillar into force. An edit that arrives while it runs is not part of it.
 
     A node that has trouble of its own is set aside. The rollout goes on with the other nodes, and exits with 1 at the end.
 
@@ -132,13 +139,14 @@ def deploy(
     .. code-block:: bash
 
         salt-run k8s_rollout.deploy
+        salt-run k8s_rollout.deploy plan=p3fa9c2d41b07
         salt-run k8s_rollout.deploy test=True
         salt-run k8s_rollout.deploy remove=controller-3,worker-3
         salt-run k8s_rollout.deploy batch_size=10% skip=worker-7 ignore=drain:worker-5
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
     # Options that are not given here may be set in ``pillar``.
-    options = _given(confirm=confirm, remove=remove, ignore=ignore, skip=skip, batch_size=batch_size)
+    options = _given(confirm=confirm, remove=remove, ignore=ignore, skip=skip, batch_size=batch_size, plan=plan)
     return _run(Workflow.DEPLOY, cluster=cluster, pillar=pillar, test=test, saltenv=saltenv, pillarenv=pillarenv, **options)
 
 
@@ -195,7 +203,7 @@ def plan(
 
     This is a dry run of ``deploy``, and saves a record like any rollout. The plan goes to stdout and progress to stderr. Exits
     with 0 if there is nothing to do, 2 if something would change or is not known yet, and 1 if the rollout would be refused or
-    the dry run fails.
+    the dry run fails. The plan has an ID, the field ``plan`` of its JSON, which ``deploy`` takes.
 
     CLI Example:
 
@@ -209,7 +217,7 @@ def plan(
 
     def text(record: Record) -> str:
         durations = store.durations(declaration.record_dir(wanted.cluster)) if record["rows"] else {}
-        return planned.text(record, durations, planned.command(wanted))
+        return planned.text(record, durations, planned.command(wanted, record.get("plan", "")))
 
     record = execution.run(wanted, declaration, "plan", text)
     record["retcode"] = planned.status(record)
@@ -244,8 +252,7 @@ def rehearse(cluster: KnownName = None, pillar: Overrides = None, *, ignore: Che
 @RUNNER.command(by_position=1)
 def renew(cluster: KnownName = None, force: Switch = False, **common: Any) -> Record:
     """
-    Renew the certificates that are due, and roll them out. This is a full ``deploy``: it also applies all pending pillar changes,
-    including those that drain nodes.
+    Renew the certificates that are due, and roll them out. It applies no edit of the pillar, and works even if that is invalid.
 
     force
         True: renew all leaf certificates, even those that are not due (default False).
@@ -707,7 +714,7 @@ def status(cluster: KnownName = None, timeout_s: Seconds = request.STATUS_S, **e
         salt-run k8s_rollout.status
     """
     wanted, declaration = _prepare(Workflow.STATUS, cluster, test=True, timeout_s=timeout_s, **environments)
-    if not cluster and len(clusters.names(declaration.stored)) > 1:
+    if not cluster and len(declaration.names()) > 1:
         return RUNNER.answer(several.status(wanted, declaration))
     return RUNNER.answer(execution.query(wanted, declaration))
 
@@ -719,7 +726,7 @@ def repair(confirm: Switch = False, **common: Any) -> Record:
     bindings.
 
     confirm
-        True: make the repairs, then roll out the pillar as ``deploy`` does. Otherwise the command shows what it would do, changes
+        True: make the repairs, then roll out the deployed configuration. Otherwise the command shows what it would do, changes
         nothing, and exits with 1 (0 if it finds no problem, or if a dry run with ``test=True`` passes).
     cluster, pillar, test, saltenv, pillarenv, ignore
         See ``deploy``. The output and the record are the same, too.
@@ -968,7 +975,7 @@ def emergency_kubeconfig(path: OutputFile = None, days: Days = 1, cluster: Known
 
         salt-run k8s_rollout.emergency_kubeconfig
     """
-    declaration = RUNNER.declaration(**environments)
+    declaration = RUNNER.declaration(**environments).in_force(cluster)
     config = declaration.resolve(declaration.declared(cluster))
     path = os.path.abspath(path or f"{config['pki']['directory']}/admin/emergency")
     try:
@@ -1073,9 +1080,8 @@ def scheduled(
     test, saltenv, pillarenv
         See ``deploy``.
 
-    Unlike ``renew``, a scheduled renewal honours ``rollout:mode: manual``, and waits for minions to reconnect. It never
-    bootstraps a cluster, drains a node, or finishes a rollout that was stopped. If a task fails, the command exits with 1, and
-    status and metrics report the failure until a later run succeeds.
+    A scheduled renewal does what ``renew`` does, but first waits for minions to reconnect. If a task fails, the command exits
+    with 1, and status and metrics report the failure until a later run succeeds.
 
     CLI Example:
 
@@ -1128,8 +1134,4 @@ def _prepare(
 
 
 def _record_dir(cluster: str | None, **environments: Any) -> str:
-    try:
-        return RUNNER.declaration(**environments).record_dir(cluster)
-    except rendering.Unrendered as exc:  # records stay readable if the pillar does not render
-        log_ignored(exc)
-        return RECORD_DIR
+    return RUNNER.declaration(**environments).record_dir(cluster)

@@ -6,7 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import describe
-from k8s_core.machine.generation import difference
+from k8s_core.machine.generation import difference, edits
 from k8s_core.machine.operations import departure, remains, takeover
 from k8s_core.machine.rollout import promotion, together
 from k8s_core.model.config.schema import ORDER
@@ -50,7 +50,8 @@ def renewed(name: str, components: Components) -> Outcome:
         The configuration's ``components``.
 
     This state runs after a rollout was refused or rolled back. It keeps the live release, flags and other files. The change is
-    rehearsed, gated and rolled back like any other. With ``rollout:mode: manual`` nothing is changed.
+    rehearsed, gated and rolled back like any other. With ``rollout:mode: manual`` nothing is changed. In a run of
+    ``k8s_rollout.renew``, it replaces every certificate that has a successor.
 
     .. code-block:: yaml
 
@@ -61,7 +62,7 @@ def renewed(name: str, components: Components) -> Outcome:
     changes, errors = {}, []
     for key in filter(components.__contains__, ORDER):
         try:
-            if files := promotion.renew(components[key], JOB.test):
+            if files := promotion.renew(components[key], JOB.test, is_refused=not edits.are_kept(JOB)):
                 changes[key] = {"renewed": files}
         except (CommandExecutionError, OSError) as exc:
             errors.append(f"{key}: {describe(exc)}")

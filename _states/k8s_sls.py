@@ -9,13 +9,14 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.runs import request, result
 from k8s_core.model.runs.result import Tag
+from k8s_core.model.runs.view import VIEW
 from k8s_core.system import files, mounts
 from k8s_core.system.loader import JOB, Outcome, __opts__, __pillar__, __salt__, state
 
 # The keys of the pillar that may have values for this run only. Other keys, with secrets, are not copied.
 HANDED_ON = (
     "kubernetes_controller", "kubernetes_controller_cluster", "kubernetes_controller_restore", "kubernetes_controller_worker",
-    "kubernetes_controller_left", request.OVERRIDES,
+    "kubernetes_controller_left", request.OVERRIDES, request.KEEP_EDITS, VIEW,
 )  # fmt: skip
 
 

@@ -4,6 +4,10 @@
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
+{% elif cfg.holds_edits %}
+
+Changes of scheduled backups wait for a deploy:
+  test.succeed_without_changes: []
 {% else %}
 {% set timer = "kubernetes-backup.timer" %}
 {% set missing_packages = [] %}

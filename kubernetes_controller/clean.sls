@@ -2,7 +2,7 @@
 {# Uninstalls a controller that was removed from the pillar: its member leaves etcd, and its components are stopped and removed.
     Keys and passwords are deleted, and so are the copies of etcd's data that cannot be the last one. Logs and accounts stay. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
-{% from "kubernetes_controller/macros.jinja" import remove_backup_timer, remove_shared_address %}
+{% from "kubernetes_controller/macros.jinja" import remove_backup_timer, remove_deployed_configuration, remove_shared_address %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -69,6 +69,7 @@ The downloaded releases are removed:
     - rows: {{ quoted(cfg.downloads) }}
     - require:
       - k8s_component: No key or password is left
+{{ remove_deployed_configuration(opts.root_dir, after="k8s_binary: The downloaded releases are removed") }}
 {% if salt["file.directory_exists"]("/etc/needrestart") %}
 
 needrestart has no exemption for the control plane:

@@ -10,7 +10,7 @@ include:
   - kubernetes_controller.flush
   - kubernetes_controller.apiserver
 
-{% for name, document in cfg.objects.items() %}
+{% for name, document in cfg.objects.items() if not cfg.holds_edits %}
 
 {% set where = document.metadata.namespace ~ "/" if document.metadata.namespace is defined else "" %}
 
@@ -26,7 +26,7 @@ include:
 {% endfor %}
 {# In the master's runs, a phase of the deploy applies the files. There, a failure cannot hold up the control plane. #}
 {% if cfg.manifests and cfg.rollout.mode == "automatic" and "manifests" not in cfg.rollout.ignore
-    and "kubernetes_controller_overrides" not in pillar %}
+    and "kubernetes_controller_view" not in pillar %}
 
 The files of manifests are applied:
   k8s_object.files_applied:

@@ -3,7 +3,7 @@
     `k8s_rollout.abandon adoption`. Downloaded releases and accounts stay.
     etcd goes first, because kubeadm's API server uses only the member on its own machine. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
-{% from "kubernetes_controller/macros.jinja" import remove_backup_timer %}
+{% from "kubernetes_controller/macros.jinja" import remove_backup_timer, remove_deployed_configuration %}
 {% if not cfg %}
 {{ unready }}
 {% elif salt["k8s_adoption.stages"]().values() | reject("eq", "finishing") | list %}
@@ -28,6 +28,7 @@ The former installer's programs are back in place:
       - {{ last.requisite }}
 {% set last.requisite = "k8s_component: " ~ name ~ " runs as before the adoption" %}
 {% endfor %}
+{{ remove_deployed_configuration(opts.root_dir, after=last.requisite) }}
 {% else %}
 
 This controller has no adoption to abandon:

@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# Brings the cluster to the state that the pillar declares. With pillar='{"scheduled": true}', rollout:mode decides which
-    changes wait for an operator. The pillar also takes `remove`, `skip` and `batch_size`, as k8s_rollout.deploy does. #}
+{# Brings the cluster to the state that the pillar declares.
+    The orchestration's pillar takes `plan`, `remove`, `skip` and `batch_size`, as k8s_rollout.deploy does. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% if not cfg %}
 {{ unready }}

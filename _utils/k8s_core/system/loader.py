@@ -1,5 +1,6 @@
 """
-What Salt's loader passes to an entry point. Only those import this module: the rest of the core gets ``JOB`` from them.
+What Salt's loader passes to an entry point. Only those import this module: the rest of the core gets ``JOB`` from a state,
+and ``CALL`` from an execution function.
 
 The names are Salt's usual ones. They mean the loader that has called the entry point, and nothing outside of a call by Salt.
 """
@@ -21,9 +22,10 @@ __grains__ = loader_context.named_context("__grains__")
 __opts__ = loader_context.named_context("__opts__")
 __pillar__ = loader_context.named_context("__pillar__")
 __salt__ = loader_context.named_context("__salt__")
-__all__ = ["JOB", "Outcome", "__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "state"]
+__all__ = ["CALL", "JOB", "Outcome", "__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "state"]
 
 JOB = Job(__opts__, __pillar__, __grains__, __context__, __salt__)
+CALL = Job(__opts__, __pillar__, __grains__, __context__, __salt__, is_function=True)
 BOUND = ("component", "components", "api", "row", "rows")  # arguments of states that hold components or downloads
 Outcome = Mapping[str, Any]  # a state's ``comment``, and what else differs from a success without changes
 

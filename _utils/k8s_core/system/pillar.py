@@ -1,5 +1,5 @@
 """
-Load the configuration from the pillar of this minion or master.
+Load the configuration of this minion or master: from its pillar, or from the copies that ``deployed`` keeps.
 
 With ``pillar_cache: True``, Salt may hand out an outdated pillar. ``forget`` prevents that for minions, and ``used`` lets the
 master verify it. ``outdated`` finds it on a machine that compiles its own pillar.
@@ -12,22 +12,27 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
 
 import salt.cache
+import salt.utils.data
 import salt.utils.yaml
 import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
-from k8s_core.model.config import resolve
+from k8s_core.model.config import assumed, pillar_copy, resolve
 from k8s_core.model.config.derive import certificates, downloads, releases
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import with_overrides
-from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, VERSION
+from k8s_core.model.config.pillar_copy import CONTROLLERS, ETCD_RELEASE, RELEASE, PillarCopy
+from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER, PILLAR, VERSION
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
+from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, rendering, salt_minion
+from k8s_core.system import deployed, files, rendering, salt_minion
+from k8s_core.system.deployed import Copies
 from k8s_core.system.salt_minion import ERRORS
 
 NOT_SERVED = salt_minion.DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
@@ -37,6 +42,7 @@ OUTDATED = (
     "this {machine} caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
     "now: run this again."
 )
+LOADED, DEFAULTS = "k8s_config", "k8s_defaults"  # in the context
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
 
 
@@ -60,21 +66,59 @@ def load(
     if pillar is None and job.opts.get("__role") == "master":
         pillar = of_orchestration(job)
     elif pillar is None:
-        pillar = salt_minion.present_pillar(job) if fresh and job.has_master else job.pillar
+        pillar = salt_minion.refresh(job) if fresh else job.pillar
     try:
-        limits.check(pillar.get(PILLAR), PILLAR)
+        copies = _copies(job, pillar)
+        if len(copies) < len(ORDER) and not deployed.view(job).get("is_renewal"):
+            limits.check(pillar.get(PILLAR), PILLAR)
     except ConfigError as exc:
         return {"errors": exc.errors}
+    keys = (OVERRIDES,) if len(copies) == len(ORDER) else (*KEYS, ERRORS, OVERRIDES)
     # Not repr: some releases of Salt mask the strings of a pillar in it.
-    declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], skipkeys=True, default=str)
-    known = job.context.get("k8s_config", {})
+    declared = [json.dumps([pillar.get(key) for key in keys], skipkeys=True, default=str), deployed.view(job), copies]
+    known = job.context.get(LOADED, {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
-        is_outdated, machine = outdated(job), "salt-master" if job.opts.get("__role") == "master" else "minion"
-        cfg = {"errors": [OUTDATED.format(machine=machine, id=job.minion)]} if is_outdated else _load(job, defaults, pillar)
+        stale = [] if len(copies) == len(ORDER) else outdated_errors(job)
+        cfg = {"errors": stale} if stale else _load(job, defaults, pillar, copies)
         known = {"declared": declared, "cfg": cfg}
-        if is_outdated or "errors" not in cfg:  # the copy is deleted now, but this run still has it
-            job.context["k8s_config"] = known
+        if stale or "errors" not in cfg:  # the copy is deleted now, but this run still has it
+            job.context[LOADED] = known
     return cast(dict[str, Any], known["cfg"])
+
+
+def outdated_errors(job: Job) -> list[str]:
+    machine = "salt-master" if job.opts.get("__role") == "master" else "minion"
+    return [OUTDATED.format(machine=machine, id=job.minion)] if outdated(job) else []
+
+
+def referenced(job: Job, key: str, component: str = API) -> Any:
+    """Return the value of a pillar key that a component refers to; None if there is none."""
+    copies = _copies(job, job.pillar)
+    stored = salt.utils.data.traverse_dict_and_list(copies[component].pillar, key) if component in copies else None
+    # A copy lacks a key whose name begins with a placeholder.
+    return salt.utils.data.traverse_dict_and_list(dict(job.pillar), key) if stored is None else stored
+
+
+def is_assumed(job: Job, component: str) -> bool:
+    """Tell whether this job is to use a component's deployed configuration, and has none."""
+    return deployed.view(job)["source"] == "deployed" and component not in _copies(job, job.pillar)
+
+
+def pin(job: Job, present: Mapping[str, Any], facts: UsedPillar) -> None:
+    """Keep the present pillar for the rest of this deploy. Raises FormulaError."""
+    deployed.pin(job, pillar_copy.of(present, _defaults(job)), facts)
+
+
+def is_kept(job: Job) -> bool:
+    """Tell whether ``keep`` has nothing to store."""
+    return _used_copies(job).items() <= deployed.own(job).items()
+
+
+def keep(job: Job, components: Collection[str] = ORDER) -> None:
+    """Store this job's configuration as the deployed one of these components. Raises OSError."""
+    for name, copy in _used_copies(job).items():
+        if name in components:
+            deployed.store(job, name, copy)
 
 
 def of_orchestration(job: Job) -> dict[str, Any]:
@@ -101,7 +145,9 @@ def components(job: Job, fresh: bool = False) -> Components:
 
 def remotes(job: Job) -> dict[str, Any]:
     """Return ``backups:remotes`` with their credentials, which the configuration leaves out."""
-    return {name: options for name, options in _declared(job.pillar).get("backups", {}).get("remotes", {}).items() if options}
+    copies = _copies(job, job.pillar)
+    declared = _declared({**job.pillar, PILLAR: copies[API].declared} if API in copies else job.pillar)
+    return {name: options for name, options in declared.get("backups", {}).get("remotes", {}).items() if options}
 
 
 def api_server(job: Job) -> Component:
@@ -122,7 +168,7 @@ def masterless(job: Job) -> dict[str, Any]:
         reason = f"{job.minion} has a salt-master, which makes the certificates"
         return {"errors": [f"{reason}: on the master, run `salt-run k8s_rollout.deploy`. Nothing was changed."]}
     cfg = load(job)
-    return cfg if "errors" in cfg else _load(job, None, job.pillar, of_cluster=True)
+    return cfg if "errors" in cfg else _load(job, None, job.pillar, {}, of_cluster=True)
 
 
 def leaving(job: Job) -> dict[str, Any]:
@@ -132,19 +178,36 @@ def leaving(job: Job) -> dict[str, Any]:
 
     One that is declared is an error, unless the operator says ``rollout:ignore: [declared]``.
     """
-    declared = _declared(job.pillar)
+    try:
+        declared = _declared({**job.pillar, **_last_pillar(job)})
+        defaults = _defaults(job)
+    except ConfigError as exc:
+        return {"errors": exc.errors}
     controllers = declared.get("controllers") if isinstance(declared, dict) else None
     if not isinstance(controllers, dict) or not controllers:
-        return load(job)
+        return _load(job, defaults, {PILLAR: declared})
     address = controllers.get(job.minion) or _some_address(job, declared.get("interface", TABLE.defaults["interface"]))
     declared = {**declared, **_without_lease(declared), "controllers": {**controllers, job.minion: address}}
-    cfg = load(job, pillar={PILLAR: {**declared, **_switched_on(declared)}})
+    cfg = _load(job, defaults, {PILLAR: {**declared, **_switched_on(declared)}})
     if "errors" in cfg:  # maybe since what is off is not whole
-        cfg = load(job, pillar={PILLAR: declared})
+        cfg = _load(job, defaults, {PILLAR: declared})
     if "errors" in cfg or not controllers.get(job.minion) or "declared" in cfg["rollout"]["ignore"]:
         return cfg
     reason = f"{PILLAR}:controllers: {job.minion} is still declared, so nothing was removed. Remove it there, and roll out."
     return {"errors": [f"{reason} {messages.override('declared')}"]}
+
+
+def _last_pillar(job: Job) -> dict[str, Any]:
+    """Return what a leaving controller was installed with, and the machines and overrides that are declared now; or else {}."""
+    if not (copies := deployed.own(job)):
+        return {}
+    copy, present = deployed.common(copies), pillar_copy.of(job.pillar, {})
+    paths: list[pillar_copy.Path] = [(PILLAR, "rollout")]
+    if "edits" in (view := deployed.view(job)):
+        return copy.edited(view["edits"]).taking(present, paths).pillar
+    if isinstance(value_at(present.pillar, *CONTROLLERS), dict):
+        paths += pillar_copy.MACHINES
+    return copy.taking(present, paths).pillar
 
 
 def _switched_on(declared: Mapping[str, Any]) -> dict[str, Any]:
@@ -159,8 +222,9 @@ def _without_lease(declared: Mapping[str, Any]) -> dict[str, Any]:
     return {key: {**section, "probe": {**(section.get("probe") or {}), "lease": ""}} for key, section in sections.items()}
 
 
-def used(job: Job, present: Mapping[str, Any], share: str) -> UsedPillar:
-    """Describe the pillar that ``refresh`` has returned, without its secrets. ``share`` is the key that has the certificates."""
+def used(job: Job, present: Mapping[str, Any]) -> UsedPillar:
+    """Describe the pillar that ``refresh`` has returned, without its secrets."""
+    share = pillar_copy.share(present.get(PILLAR))
     return {
         "saltenv": salt_minion.saltenv(job),
         "pillarenv": salt_minion.options(job).get("pillarenv"),
@@ -218,27 +282,113 @@ def understood() -> Iterator[None]:
         raise ConfigError([f"the pillar of {PILLAR} is not understood ({origin(exc)}); {OURS}"]) from exc
 
 
-def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
-    """Return what ``pillar`` means here, or ``errors``."""
-    if defaults is None:
-        text = job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=salt_minion.saltenv(job))
-        if not text:
-            return {"errors": [NOT_SERVED.format(saltenv=salt_minion.saltenv(job))]}
-        defaults = salt.utils.yaml.safe_load(text)
+def _copies(job: Job, pillar: Mapping[str, Any]) -> Copies:
+    """Return the stored copies that this job is to use in place of the pillar, by component. Raises ConfigError."""
+    view = deployed.view(job)
+    if view["source"] == "deployed":
+        return {name: copy.edited(view.get("edits", ())) for name, copy in deployed.copies(job, pillar).items()}
+    if "run" not in view:
+        return {}
+    if not (pinned := deployed.pinned(job)):
+        raise ConfigError([deployed.NOT_PINNED])
+    return dict.fromkeys(ORDER, pillar_copy.stored(pinned))
+
+
+def _used_copies(job: Job) -> Copies:
+    """Return the configuration of each component in this job, without the overrides that apply to one run. None is assumed."""
+    if deployed.view(job) == {"source": "pillar"}:
+        copies: Copies = dict.fromkeys(ORDER, pillar_copy.of(job.pillar, _defaults(job)))
+    else:
+        copies = _copies(job, job.pillar)
+    # These are the stages of a rotation.
+    stage = {key: value for key, value in normalise.form(job.pillar.get(OVERRIDES) or {}).items() if key != "rollout"}
+    lasting = {PILLAR: stage} if stage else {}
+    return {name: PillarCopy(with_overrides(copy.pillar, lasting), copy.defaults) for name, copy in copies.items()}
+
+
+def _defaults(job: Job) -> dict[str, Any]:
+    """Return the defaults of the formula on the file server. Raises ConfigError."""
+    saltenv, known = salt_minion.saltenv(job), job.context.get(DEFAULTS, {})
+    if not (text := job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=saltenv)):
+        raise ConfigError([NOT_SERVED.format(saltenv=saltenv)])
+    if text not in known:
+        known = job.context[DEFAULTS] = {text: _checked(salt.utils.yaml.safe_load(text))}
+    return cast(dict[str, Any], known[text])
+
+
+def _checked(defaults: dict[str, Any]) -> dict[str, Any]:
     if defaults.get("version") != VERSION:
-        return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
-    facts = None if of_cluster or job.opts.get("__role") == "master" else _facts(job)
+        raise ConfigError([f"this minion has version {VERSION} of the formula's modules; sync them."])
+    with understood():
+        return TABLE.completed(defaults)
+
+
+def _load(
+    job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], copies: Copies | None = None, of_cluster: bool = False
+) -> dict[str, Any]:
+    """Return what ``pillar`` means here, or ``errors``. With ``copies``, even none, the job's view decides."""
     try:
         with understood():
-            defaults = TABLE.completed(defaults)
-            if facts is None:
+            if copies is not None and (copies or deployed.view(job)["source"] == "deployed") and not of_cluster:
+                return _of_copies(job, pillar, copies)
+            defaults = _defaults(job) if defaults is None else _checked(defaults)
+            if of_cluster or job.opts.get("__role") == "master":
                 return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=job.minion))
-            declared = _declared(pillar)
-            cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, facts)
-            remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + cfg["notes"]
-            return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists)}
+            return dict(_resolve(job, defaults, _declared(pillar), _facts(job)))
     except ConfigError as exc:
         return {"errors": exc.errors}
+
+
+def _resolve(job: Job, defaults: dict[str, Any], declared: Any, facts: dict[str, Any], is_sure: bool = True) -> ControllerConfig:
+    cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, facts)
+    remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + cfg["notes"]
+    holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")
+    return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists), "holds_edits": holds_edits}
+
+
+def _of_copies(job: Job, pillar: Mapping[str, Any], copies: Copies) -> dict[str, Any]:
+    """Return the configuration in which each component has its own copy of the pillar, or else an assumed one."""
+    facts, resolved = _facts(job), list[tuple[PillarCopy, ControllerConfig]]()
+
+    def of(name: str) -> ControllerConfig:
+        copy = copies.get(name) or _assumed(job, pillar, name, facts)
+        if not (cfg := next((cfg for other, cfg in resolved if other == copy), None)):
+            declared = _declared({PILLAR: copy.declared, OVERRIDES: pillar.get(OVERRIDES)})
+            resolved.append((copy, cfg := _resolve(job, copy.present_defaults, declared, facts, name in copies)))
+        return cfg
+
+    common = of(API)
+    components, rows = dict(common["components"]), {row["name"]: row for row in common["downloads"]}
+    for name in components:
+        if (own := of(name)) is not common and name in own["components"]:
+            components[name] = own["components"][name]
+            rows |= {row["name"]: row for row in own["downloads"] if row["name"] == name}
+    return {**common, "components": components, "downloads": [*rows.values()]}
+
+
+def _assumed(job: Job, pillar: Mapping[str, Any], name: str, facts: dict[str, Any]) -> PillarCopy:
+    """Return the configuration of a component that has no deployed one. See ``model.config.assumed``."""
+    view, defaults = deployed.view(job), _defaults(job)
+    mark = bootstrap.parsed(value_at(pillar, pillar_copy.share(pillar.get(PILLAR)), bootstrap.FILE))
+    try:
+        if ERRORS in pillar:
+            raise ConfigError(rendering.faults(pillar, []))
+        copy = assumed.with_controllers(pillar_copy.of(pillar, defaults), bootstrap.controllers(mark) if job.has_master else {})
+        if isinstance(copy.declared, dict):
+            for key, section in ((RELEASE, "apiserver" if name == "etcd" else _section(name)), (ETCD_RELEASE, "etcd")):
+                copy = assumed.with_release(copy, key, releases.running(defaults, copy.declared, [section], files.text))
+        copy = copy.edited(view.get("edits", ()))
+        if view.get("is_renewal"):
+            resolve.resolve(defaults, copy.declared, facts)
+        return copy
+    except ConfigError:
+        if not (view.get("is_renewal") and bootstrap.controllers(mark)):
+            raise
+        return assumed.least(bootstrap.controllers(mark), bool(mark.get("members")), defaults)
+
+
+def _section(component: str) -> str:
+    return next(key for key, name in CONTROL_PLANE.items() if name == component)
 
 
 def _declared(pillar: Mapping[str, Any]) -> Any:

@@ -36,6 +36,7 @@ def refresh(job: Job) -> Mapping[str, Any]:
     if not job.has_master:
         return job.pillar
     present = present_pillar(job)
+    job.pillar.pop(ERRORS, None)
     job.pillar.update(present)
     return present
 
@@ -47,11 +48,13 @@ def environment(job: Job, saltenv: str | None, pillarenv: str | None) -> Iterato
         raise FormulaError(f"Salt's setting lock_saltenv does not allow saltenv={saltenv} here. Remove one of them.")
     job.context[ENVIRONMENT] = {key: value for key, value in (("saltenv", saltenv), ("pillarenv", pillarenv)) if value}
     try:
-        refresh(job)
+        if saltenv or pillarenv:
+            refresh(job)
         yield
     finally:
         del job.context[ENVIRONMENT]
-        if not job.opts.get("multiprocessing", True):  # then the minion itself has the pillar of this call
+        # Without multiprocessing, the minion itself has the pillar of this call.
+        if (saltenv or pillarenv) and not job.opts.get("multiprocessing", True):
             refresh(job)
 
 

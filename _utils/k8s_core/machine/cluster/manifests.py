@@ -5,13 +5,12 @@ Each file has a record in the cluster, with the digest of each object as it was 
 done and which Jobs have run. It also reveals a field that the file has dropped, which no look at the object would.
 """
 
+import hashlib
 import pathlib
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-
-import salt.utils.data
 
 from k8s_core.machine.clients.apiserver import NO_ANSWER, TOO_MANY, ApiError, Client, Object
 from k8s_core.machine.cluster import objects
@@ -24,7 +23,7 @@ from k8s_core.model.objects.documents import Manifest, Stage
 from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.model.util import clock, messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import salt_minion, waiting
+from k8s_core.system import pillar, salt_minion, waiting
 
 RECORDS = "/api/v1/namespaces/kube-system/configmaps"
 ESTABLISHED_S, RETRY_S = 30, 2
@@ -56,11 +55,14 @@ class _File:
         return manifest.is_secret or "pillar" in self.entry
 
 
-def converge(job: Job, api: Instance, config: Shared, task: Task, wait_s: float | None = 0) -> dict[str, FileReport]:
+def converge(
+    job: Job, api: Instance, config: Shared, task: Task, wait_s: float | None = 0, digests: Mapping[str, str] | None = None
+) -> dict[str, FileReport]:
     """
     Do a task with all files, and return the report of each. Raises FormulaError if the API server does not respond.
 
     Objects that may be accepted later are tried again for ``wait_s``; with None, for the timeouts of their files.
+    ``digests`` has the SHA-256 that each file had when the deploy began. No other content is applied.
     """
     with Client(api, tries=3) as client:
         files = {
@@ -68,8 +70,12 @@ def converge(job: Job, api: Instance, config: Shared, task: Task, wait_s: float 
         }
         # The file of a finished ``once`` is not even read, so it may be gone, or have moved on with Argo CD's repository.
         entries = {name: file.entry for name, file in files.items() if not (file.is_once and file.stored.get("finished"))}
-        contents = {name: _content(job, entry) for name, entry in entries.items()}
+        expected = digests or {}
+        contents = {name: _content(job, entry, expected.get(name)) for name, entry in entries.items()}
         manifests, faults = documents.read_all(entries, contents, documents.reserved(config))
+        for name in entries.keys() & expected.keys():
+            if isinstance(content := contents[name], bytes) and _digest(content) != expected[name]:
+                faults[name] = f"{documents.subject(name, entries[name])} has changed since this deploy began. Deploy again."
         if config["flannel"]["managed"] and "pod-network" not in (ignore := config["rollout"]["ignore"]):
             for own in (own for own in manifests if own.installs_network and own.identity not in files[own.entry].recorded):
                 faults[own.entry] = (
@@ -94,12 +100,21 @@ def progress(api: Instance, names: Sequence[str]) -> dict[str, DaemonProgress]:
     return {name: outcome.progress(daemon_set) for name, daemon_set in found.items() if daemon_set}
 
 
-def _content(job: Job, entry: ManifestFile) -> object:
+def _content(job: Job, entry: ManifestFile, digest: str | None) -> object:
     """Return a file as it is, because its ``{{ }}`` are not for Salt; None if it does not exist."""
     if "pillar" in entry:
-        return salt.utils.data.traverse_dict_and_list(dict(job.pillar), entry["pillar"])
-    path = job.functions["cp.cache_file"](entry["source"], saltenv=salt_minion.saltenv(job))
+        return pillar.referenced(job, entry["pillar"])
+    saltenv = salt_minion.saltenv(job)
+    # The file server may have a newer file than the one that an earlier step of this deploy has fetched.
+    path = digest and job.functions["cp.is_cached"](entry["source"], saltenv=saltenv)
+    if path and _digest(content := pathlib.Path(path).read_bytes()) == digest:
+        return content
+    path = job.functions["cp.cache_file"](entry["source"], saltenv=saltenv)
     return pathlib.Path(path).read_bytes() if path else None
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
 
 
 def _record(client: Client, name: str) -> dict[str, str]:

@@ -12,7 +12,6 @@ import re
 import shutil
 import tempfile
 from collections.abc import Iterator
-from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
@@ -20,13 +19,14 @@ from k8s_core.errors import FormulaError, NotYetAvailable, suppress
 from k8s_core.machine.generation import adoption, disk, forecast, script
 from k8s_core.machine.generation.disk import Files, GenerationFile
 from k8s_core.model.config import sections
+from k8s_core.model.config.parse import fields
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.keys import configuration
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part, repaired
 from k8s_core.model.util import encoding, messages
-from k8s_core.system import checksums, files, run
+from k8s_core.system import checksums, files, pillar, run
 from k8s_core.system.pki import kubeconfig
 
 DRAFT = "/run/kubernetes-controller-draft"
@@ -209,9 +209,11 @@ def _material(component: Component, reference: str) -> str:
 
 def _pillar(component: Component, reference: str) -> str | None:
     """Return the text under a key of the pillar; None if there is nothing."""
-    value: Any = component["job"].pillar
-    for part in reference.split(":"):
-        value = value.get(part) if hasattr(value, "get") else None
+    share, _, name = reference.partition(":")
+    if share == component["pki"]["pillar"]:
+        value = fields.value_at(component["job"].pillar, share, name)
+    else:
+        value = pillar.referenced(component["job"], reference, component["name"])
     if isinstance(value, (bytes, str)):
         try:
             return repaired(encoding.decode(value))

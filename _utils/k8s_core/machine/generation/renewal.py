@@ -17,16 +17,17 @@ def due(component: Component, is_refused: bool = True) -> dict[str, str]:
     """
     Return the new texts of the live generation's certificates and of their keys, by file.
 
-    If the declared generation ``is_refused``, only expiring certificates count. Otherwise it has passed the preflight.
+    If the declared generation ``is_refused``, only expiring certificates count. A certificate with other names is a change for a
+    deploy, so it takes the place of the live one only when that expires.
     """
     links, texts = disk.links(component["home"]), dict[str, str]()
     expiring = expiry.ends(os.path.join(component["home"], "live"), expiry.URGENT_DAYS if is_refused else None)
     if not expiring or not links["good"]:
         return {}
     live, declared = build.as_prepared(component, links["live"]), build.available(component)
-    is_wanted = not is_refused and component["mode"] == "automatic"
-    renews = functools.partial(_renews, may_lose_names=is_wanted or is_last_chance(component))
+    urgent = expiry.ends(os.path.join(component["home"], "live"), expiry.URGENT_DAYS)
     for name in sorted(expiring.keys() & declared.keys()):
+        renews = functools.partial(_renews, may_gain_names=name in urgent, may_lose_names=is_last_chance(component))
         old, new = live[name].text, declared[name].text
         with suppress(FormulaError):  # the preflight reports a file that cannot be read
             if EMBEDDED in old and renews(kubeconfig.certificate(old), *kubeconfig.pair(new)):
@@ -43,12 +44,14 @@ def is_last_chance(component: Component) -> bool:
     return bool(expiry.ends(os.path.join(component["home"], "live"), LAST_DAYS))
 
 
-def _renews(old: str, new: str, key: str, may_lose_names: bool) -> bool:
+def _renews(old: str, new: str, key: str, may_gain_names: bool, may_lose_names: bool) -> bool:
     """Tell whether a certificate and its key can take the place of another one without any other change."""
     previous, present = pem.certificates(old)[0], pem.certificates(new)[0]
+    before, after = ({*pem.purpose(text).splitlines()} for text in (old, new))
     return (
-        bool(pem.purpose(old))
-        and (may_lose_names or {*pem.purpose(old).splitlines()} <= {*pem.purpose(new).splitlines()})
+        bool(before)
+        and (may_lose_names or before <= after)
+        and (may_gain_names or after <= before)
         and (present.issuer, present.subject) == (previous.issuer, previous.subject)
         and present.not_valid_after_utc > previous.not_valid_after_utc
         and not pem.problems(new, key)

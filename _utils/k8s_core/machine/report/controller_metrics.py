@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -25,8 +26,9 @@ from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.pki import pem
 from k8s_core.model.util.job import Job
 from k8s_core.model.util.units import MIB
-from k8s_core.system import files, observations, pillar, salt_minion
+from k8s_core.system import deployed, files, observations, pillar, salt_minion
 from k8s_core.system.pki import expiry
+from k8s_core.system.salt_minion import ERRORS
 
 DAY_S = 24 * 3600
 
@@ -38,13 +40,17 @@ def text(job: Job) -> str:
 
 
 def _collected(job: Job) -> Iterable[Metric]:
-    salt_minion.refresh(job)  # generations are compared with what it has
+    present = salt_minion.refresh(job)  # generations are compared with what it has
     try:
         cfg = pillar.valid(job)
     except ConfigError:
         yield Metric("healthy", {"check": "pillar"}, False)
         return
-    yield Metric("healthy", {"check": "pillar"}, True)
+    # This check and the metrics of generations are about the next deploy, so they follow the pillar.
+    edits, wanted = deployed.edits(job, present), cfg["components"]
+    if edits["pending"] or not edits["has_own"]:
+        wanted = pillar.components(replace(job, is_function=False))
+    yield Metric("healthy", {"check": "pillar"}, ERRORS not in present and (bool(wanted) or not cfg["components"]))
     for name, check in health.run(cfg).items():
         yield Metric("healthy", {"check": name}, check.ok)
     if cfg["endpoint"]["managed"]:
@@ -57,7 +63,7 @@ def _collected(job: Job) -> Iterable[Metric]:
     if API in cfg["components"]:
         with suppress(CommandExecutionError, OSError):  # the check of the API server reports it
             yield from _of_nodes(cfg)
-    yield from _of_generations(cfg["components"])
+    yield from _of_generations(wanted or cfg["components"])
     for component, endings in expiry.expiry(cfg["components"]).items():
         for file, facts in endings.items():
             if (days := expiry.days_left(facts)) is not None:

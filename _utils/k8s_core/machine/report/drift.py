@@ -6,6 +6,7 @@ configuration as the SLS of its name. tests/render/test_drift.py fails unless it
 """
 
 import grp
+import json
 import os
 import pwd
 import stat
@@ -44,6 +45,14 @@ def differs(job: Job, config: ControllerConfig, sls: str) -> bool:
     with suppress(CommandExecutionError, OSError):
         return SLS[sls](job, config)
     return False
+
+
+def has_other_backup_settings(config: ControllerConfig) -> bool:
+    """Tell whether the key ``backups`` differs from the one with which scheduled backups were set up."""
+    path = f"{config['conf_dir']}/{schedule.SETTINGS}"
+    if not (stored := files.load(path).get("backups")) or not config["backups"]["schedule"]:
+        return bool(stored) != bool(config["backups"]["schedule"])
+    return any(stored.get(key, value) != value for key, value in json.loads(config["scheduled"][path])["backups"].items())
 
 
 def _binaries(job: Job, config: ControllerConfig) -> bool:
@@ -86,7 +95,7 @@ def _objects(job: Job, config: ControllerConfig) -> bool:
     documents = config["objects"].values()
     is_declared = any(document["metadata"]["name"] == "cluster-info" for document in documents)
     with suppress(CommandExecutionError):  # as for a kind that the cluster does not have yet
-        is_changed = any(objects.differences(api, document) for document in documents)
+        is_changed = not config["holds_edits"] and any(objects.differences(api, document) for document in documents)
         return is_changed or (not is_declared and cluster_info.updated_kubeconfig(api) is not None)
     return True
 
@@ -108,6 +117,8 @@ def _endpoint(job: Job, config: ControllerConfig) -> bool:
 
 def _backups(job: Job, config: ControllerConfig) -> bool:
     backups, unit = config["backups"], os.path.basename(schedule.UNIT)
+    if config["holds_edits"]:
+        return False
     if not backups["schedule"]:
         return os.path.isfile(f"{schedule.UNIT}.timer")
     texts, credentials = dict(config["scheduled"]), f"{config['conf_dir']}/{schedule.RCLONE}"

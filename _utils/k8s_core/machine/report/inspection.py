@@ -14,7 +14,7 @@ from k8s_core.machine.clients import readiness
 from k8s_core.machine.cluster import identity
 from k8s_core.machine.etcd import datadir, hold, leader, members, quota
 from k8s_core.machine.etcd import survey as etcd_survey
-from k8s_core.machine.generation import adoption, binaries, cluster_mark, disk, keys
+from k8s_core.machine.generation import adoption, binaries, build, cluster_mark, difference, disk, keys
 from k8s_core.machine.operations import housekeeping
 from k8s_core.machine.preflight import directories
 from k8s_core.machine.probe import foreign, triage
@@ -22,14 +22,20 @@ from k8s_core.machine.report import drift
 from k8s_core.machine.report.health import risks
 from k8s_core.machine.rollout import decision
 from k8s_core.model.config.schema import API, file_fingerprint
-from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Components, ControllerConfig
 from k8s_core.model.controllers.causes import OF_THE_CLUSTER, UNKNOWN
-from k8s_core.model.controllers.status import ControllerStatus, Health, MemberStatus, certificate_identity
+from k8s_core.model.controllers.status import (
+    SCHEDULED_BACKUPS,
+    SHARED_ADDRESS,
+    ControllerStatus,
+    Health,
+    MemberStatus,
+    certificate_identity,
+)
 from k8s_core.model.etcd import transition
 from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util.job import Job
-from k8s_core.system import https, observations, outages, pillar, processes, rendering, salt_minion, synced, waiting
+from k8s_core.system import deployed, https, observations, outages, pillar, processes, rendering, salt_minion, synced, waiting
 from k8s_core.system.pki import expiry
 from k8s_core.system.salt_minion import ERRORS
 
@@ -44,6 +50,7 @@ def survey(
     compare: Mapping[str, Any] | None,
     test: bool,
     pending: bool = False,
+    wait: bool = False,
 ) -> ControllerStatus:
     """Return this controller's status. ``k8s_controller.survey`` documents the arguments."""
     code = synced.installed(job.opts["extension_modules"])
@@ -55,13 +62,26 @@ def survey(
         "errors": job.functions["k8s_salt.errors"](),
     }
     present = salt_minion.refresh(job)
-    if ERRORS in present:  # only the master knows file and line
+    if deployed.view(job)["source"] == "deployed":
+        status["edits"] = deployed.edits(job, present)
+    elif pinned := deployed.pinned(job):
+        status["pillar"] = pinned["facts"]
+    elif ERRORS in present:  # only the master knows file and line
         return {**status, "errors": rendering.faults(present, []), "unrendered": True}
+    else:
+        status["pillar"] = pillar.used(job, present)
+    try:
+        if "run" in deployed.view(job) and not deployed.pinned(job):
+            pillar.pin(job, present, status["pillar"])
+    except FormulaError as exc:
+        return {**status, "errors": [*status["errors"], str(exc)]}
+    if wait and not test:  # after the pillar is pinned, because this may take long
+        wait_for_state_runs(job)
     loaded = pillar.load(job, pillar=present)
-    status["errors"] += loaded.get("errors", [])
-    status["pillar"] = pillar.used(job, present, (TABLE.completed({}) if "errors" in loaded else loaded)["pki"]["pillar"])
     if "errors" in loaded:
-        return status
+        is_unrendered = ERRORS in present and "pillar" not in status
+        return {**status, "errors": status["errors"] + loaded["errors"], "unrendered": is_unrendered}
+    status["is_kept"] = test or pillar.is_kept(job)
     config = pillar.valid(job, pillar=present)
     share = present.get(config["pki"]["pillar"])
     files = share.items() if isinstance(share, dict) else ()
@@ -96,6 +116,9 @@ def _observe(
     if pending and status["live"] and not base["errors"]:
         status["untrusted"] += filter(None, map(binaries.untrusted, config["downloads"]))
         status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
+        status["undeployed"] = {name: reason for name, reason in status["pending"].items() if _may_be_edit(job, config, name)}
+        if pillar.is_assumed(job, API) and drift.has_other_backup_settings(config):
+            status["undeployed"][SCHEDULED_BACKUPS] = "settings"
     return status
 
 
@@ -105,13 +128,26 @@ def _is_member_down(components: Components) -> bool:
 
 
 def _pending(job: Job, config: ControllerConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
-    """Return what differs from the pillar. A component that is only down does not."""
+    """Return what differs from the configuration. A component that is only down does not."""
     changes = {name: decision.drift(component) for name, component in config["components"].items() if name in due}
-    sections = {"endpoint": "the shared address", "backups": "scheduled backups"}
+    sections = {"endpoint": SHARED_ADDRESS, "backups": SCHEDULED_BACKUPS}
     if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
         sections |= {"links": "links", "objects": "objects"}
     changes |= {title: "settings" for sls, title in sections.items() if drift.differs(job, config, sls)}
     return {name: reason for name, reason in changes.items() if reason}
+
+
+def _may_be_edit(job: Job, config: ControllerConfig, name: str) -> bool:
+    """Tell whether a difference may come from an edit of the pillar. New keys do not, and neither does damage."""
+    if not (component := config["components"].get(name)):
+        return name == SHARED_ADDRESS and pillar.is_assumed(job, API)
+    if not pillar.is_assumed(job, name):
+        return False
+    live = disk.target(component["home"], "live")
+    with suppress(CommandExecutionError, OSError):
+        is_damaged = live and not disk.is_intact(build.as_prepared(component, live), live)
+        return not (is_damaged or difference.only_reconnects(component))
+    return True
 
 
 def _risks(config: ControllerConfig, is_serving: bool) -> list[str]:

@@ -29,9 +29,8 @@ from k8s_core.model.controllers.status import NOT_ADOPTED, Diagnosis, EtcdStatus
 from k8s_core.model.etcd import space
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util.job import Job
-from k8s_core.system import backups, observations, outages, pillar, processes, rendering, salt_minion
+from k8s_core.system import backups, deployed, observations, outages, pillar, processes, salt_minion
 from k8s_core.system.pki import expiry
-from k8s_core.system.salt_minion import ERRORS
 from k8s_core.system.waiting import Deadline
 
 LEAST_S = 3  # for the checks, however long the pillar took
@@ -41,8 +40,7 @@ T = TypeVar("T")
 @observations.once()
 def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     started, present = time.monotonic(), salt_minion.refresh(job)
-    errors = rendering.faults(present, []) if ERRORS in present else pillar.load(job, pillar=present).get("errors")
-    if errors:
+    if errors := pillar.load(job, pillar=present).get("errors"):
         return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors], "version": VERSION}
     cfg = pillar.valid(job, pillar=present)
     dead = triage.find_outages(cfg["components"])
@@ -50,7 +48,7 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     if remaining_s and any(outage.kind is outages.OutageKind.HANGING for outage in dead.values()):
         remaining_s /= 2  # requests to the API hang on that member until the API server drops it, and the cause is known
     with outages.known(dead):
-        return _report(cfg, timeout_s and max(remaining_s or 0, LEAST_S))
+        return {**_report(cfg, timeout_s and max(remaining_s or 0, LEAST_S)), "edits": deployed.edits(job, present)}
 
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:

@@ -12,7 +12,7 @@ from k8s_core.model.config.parse import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.util.job import Job
-from k8s_core.system import run, salt_minion, versions
+from k8s_core.system import deployed, run, salt_minion, versions
 from k8s_core.system.salt_minion import ERRORS
 
 UNITS = (*ORDER, "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", "salt-minion")
@@ -29,8 +29,12 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
     if ERRORS in present or not present.get(PILLAR):
         return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
     text = job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=salt_minion.saltenv(job))
-    defaults = salt.utils.yaml.safe_load(text or "{}")
-    return _with_journals(report, UNITS, masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present))
+    defaults = TABLE.completed(salt.utils.yaml.safe_load(text or "{}"))
+    pillars = [present, *(copy.pillar for copy in deployed.own(job).values())]  # a secret may be deployed, and edited since
+    secrets = [
+        secret for own in pillars for secret in masking.secrets(normalise.form(own[PILLAR]), TABLE.completed(defaults), own)
+    ]
+    return _with_journals(report, UNITS, sorted({*secrets}, key=len, reverse=True))
 
 
 def of_kubelet() -> dict[str, Any]:

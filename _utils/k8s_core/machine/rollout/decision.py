@@ -7,17 +7,17 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import NotYetAvailable, describe, suppress
 from k8s_core.machine.cluster import identity, revision
 from k8s_core.machine.etcd import quota
-from k8s_core.machine.generation import adoption, difference, disk, edits, owners, renewal, service, store
+from k8s_core.machine.generation import adoption, build, difference, disk, edits, owners, renewal, service, store
 from k8s_core.machine.probe import foreign, gate
 from k8s_core.machine.rollout import connections
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers import change
-from k8s_core.system import processes
+from k8s_core.system import pillar, processes
 from k8s_core.system.pki import expiry
 from k8s_core.system.processes import Process
 
 REPLACED = "binary was replaced"
-LAST_DAYS = 7  # of a certificate: from then on its renewal waits for nobody
+LAST_DAYS = 7  # of a certificate: from then on a file that was edited on the machine does not hold up its renewal
 
 
 def compare(component: Component) -> tuple[change.ProcessChange | None, change.Changes]:
@@ -46,32 +46,39 @@ def due(components: Components) -> list[str]:
 
 def needs_manual_promotion(component: Component, plan: change.ProcessChange, changes: change.Changes) -> bool:
     """
-    Tell whether only the operator promotes this (``rollout:mode: manual``, or ``renewals``).
+    Tell whether only a deploy promotes this, because the run is a renewal, or a highstate that ``rollout:mode`` restricts.
 
-    No operator is needed to start the live generation, or to complete an interrupted run if that leads to the live
-    generation or to the good one; nor, in the mode ``renewals``, for renewed certificates. If other changes wait beside
-    them, both are left to the operator until a week before the present certificates expire.
+    No deploy is needed to start the live generation, or to complete an interrupted run if that leads to the live generation or
+    to the good one; nor, in the mode ``renewals``, for renewed certificates, or to end an edit that a renewal cannot keep.
     """
     links = disk.links(component["home"])
     if component["mode"] == "automatic" or not links["live"] or "generation" not in changes:
         return False
-    if component["mode"] == "renewals" and (difference.only_renews(component) or _replaced_expiring(component, changes)):
+    if component["mode"] == "renewals" and (difference.only_renews(component) or _must_restore(component, changes)):
         return False
     released = {name.partition(".")[0] for name in links.values() if name}
     return not plan.interrupted or changes["generation"]["new"].partition(".")[0] not in released
 
 
 def kept_edits(component: Component, changes: change.Changes) -> list[str]:
-    """
-    Return the paths of the edited files that this run has to leave alone.
+    """Return the paths of the edited files that this run has to leave alone."""
+    paths = edits.of_component(component) if edits.are_kept(component["job"]) else []
+    return [] if not paths or _must_restore(component, changes) else paths
 
-    A renewal replaces them only if the component is down, or if nothing else keeps one of its certificates from expiring.
+
+def _must_restore(component: Component, changes: change.Changes) -> bool:
     """
-    if not edits.are_kept(component["job"]) or not (paths := edits.of_component(component)):
-        return []
+    Tell whether a renewal brings a component back to its deployed generation.
+
+    It does if the component is down or damaged, or if nothing else keeps one of its certificates from expiring.
+    """
+    job, live = component["job"], disk.target(component["home"], "live") or ""
+    if not edits.are_kept(job) or pillar.is_assumed(job, component["name"]):
+        return False
+    is_damaged = not edits.of_component(component) and not disk.is_intact(build.as_prepared(component, live), live)
     expiring = _replaced_expiring(component, changes)
     would_expire = expiring and expiring - renewal.due(component, is_refused=False).keys()
-    return paths if processes.of_unit(component["name"]).pid and not would_expire else []
+    return not processes.of_unit(component["name"]).pid or is_damaged or bool(would_expire)
 
 
 def _replaced_expiring(component: Component, changes: change.Changes) -> set[str]:

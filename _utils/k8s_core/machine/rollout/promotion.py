@@ -13,7 +13,7 @@ from typing import Any, Literal, NamedTuple, TypedDict
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, NotYetAvailable, describe, log_ignored, suppress
+from k8s_core.errors import ConfigError, FormulaError, NotYetAvailable, describe, log_ignored, suppress
 from k8s_core.machine.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.machine.cluster import admission, identity, revision
 from k8s_core.machine.etcd import datadir, hold, leader, members, quota, restart_lock, snapshot
@@ -200,11 +200,14 @@ def _run(component: Component, ownership: Changes, test: bool) -> StateReturn:
 def _renew_edited(component: Component, paths: list[str], test: bool) -> StateReturn:
     """Give a component with edited files its renewed certificates, and leave its other changes to a deploy."""
     message = f"{component['name']} gets only its certificates: {messages.edited(paths)}"
-    outcome: StateReturn = {"comment": message, "warnings": [message], "edited": paths}
+    return {"comment": message, "warnings": [message], "edited": paths, **_renew_alone(component, test)}
+
+
+def _renew_alone(component: Component, test: bool) -> StateReturn:
     if not (renewed := dict.fromkeys(renew(component, test, is_refused=False), "renewed")):
-        return outcome
+        return {}
     changes = {"files": renewed, "process": str(change.for_changes(component, {"files": renewed}))}
-    return {**outcome, "result": None if test else True, "changes": changes}
+    return {"result": None if test else True, "changes": changes}
 
 
 def _change(component: Component, plan: ProcessChange, changes: Changes) -> StateReturn:
@@ -238,9 +241,18 @@ def _switch(component: Component, plan: ProcessChange, generation: str, before: 
         if not check.ok:
             raise FormulaError(_rollback(component, generation, plan, check, before, lock))
         _mark_good(component, generation)
+        if not plan.only_renews:
+            _keep_configuration(component)
         _settle(component, plan, lock)
     _report(component, plan, check, before, "new serving", check.message)
     return check
+
+
+def _keep_configuration(component: Component) -> None:
+    """Store what a component runs as its deployed configuration, unless the run leaves changes to a deploy."""
+    if component["mode"] == "automatic":
+        with suppress(ConfigError):  # the state was given a component that the pillar does not declare
+            pillar.keep(component["job"], [component["name"]])
 
 
 def _checkpoint(component: Component, plan: ProcessChange, generation: str) -> None:
@@ -309,6 +321,7 @@ def _still_serves(component: Component, test: bool) -> StateReturn:
     if check.ok:
         if not test:
             identity.learn(component)
+            _keep_configuration(component)
             if revision.is_overridden(component):
                 revision.forget(component)
             if component["name"] == "kube-apiserver":
@@ -365,16 +378,17 @@ def _rehearse(component: Component, generation: str) -> None:
 
 
 def _await_manual_promotion(component: Component, plan: ProcessChange, changes: Changes, test: bool) -> StateReturn:
+    """Leave a change to a deploy. In the mode ``renewals``, the component gets its renewed certificates all the same."""
     generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
     message = (
-        f"{component['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is "
-        f"manual ({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this controller alone with "
+        f"{component['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as only a deploy does "
+        f"that ({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this controller alone with "
         f"{messages.once({'mode': 'automatic'})}."
     )
     if not test and (revived := _revive(component)):
         message = f"{message} {revived.message}"
         return {"comment": message, "warnings": [message], "changes": {"process": "start"}, "result": revived.ok}
-    return {"comment": message, "warnings": [message]}
+    return {"comment": message, "warnings": [message], **_renew_alone(component, test)}
 
 
 def _snapshot(component: Component, changes: Changes) -> None:

@@ -9,7 +9,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import predecessors
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.master.pki import archive
+from k8s_core.master.pki import archive, handout
 from k8s_core.master.pki.adopted import ARCHIVE, MARK, is_archived, was_adopted
 from k8s_core.master.state import cluster
 from k8s_core.model.etcd import bootstrap
@@ -135,6 +135,7 @@ class WithdrawShares(Step):
         removed = [path for path in paths if os.path.exists(path)]
         for path in removed:
             os.unlink(path)
+        handout.withdraw(pki)
         pillar.forget(run.transport.opts, run.config["controllers"])
         return Result(f"{len(removed)} files were removed.", changes=dict.fromkeys(removed, "removed"))
 

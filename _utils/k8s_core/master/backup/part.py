@@ -17,13 +17,13 @@ import yaml
 
 from k8s_core.master.backup import signing
 from k8s_core.master.engine.step import Run
-from k8s_core.master.minions.declaration import is_deployed
 from k8s_core.master.nodes import references
+from k8s_core.master.pki import handout
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.parse import clusters, fields
-from k8s_core.model.config.parse.merge import nested, with_overrides
+from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR, VERSION
 from k8s_core.model.config.types import Config
 from k8s_core.model.util import clock, encoding
@@ -56,27 +56,28 @@ class Part:
 
 def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
     """
-    Collect the files of the PKI directory and the cluster's pillar.
+    Collect the files of the PKI directory and the cluster's deployed pillar.
 
     ``releases`` has the release of each component that wrote the data. These replace the declared releases in the saved pillar.
     """
     config, stored = run.config, run.declaration.stored
-    declared = clusters.declared(stored, run.request.cluster, is_deployed)  # without the overrides of this run
+    deployed = run.basis.deployed or run.basis.copy or run.declaration.copy(run.request.cluster)
     release, etcd_release = releases.get(API) or config["release"], releases.get("etcd") or config["etcd"]["release"]
-    values: dict[str, Any] = {PILLAR: with_overrides(declared or {}, {"release": release, "etcd": {"release": etcd_release}})}
-    if release != config["release"] and "binaries" in values[PILLAR]:  # the pins are those of the next release
+    values = with_overrides(deployed.pillar, {PILLAR: {"release": release, "etcd": {"release": etcd_release}}})
+    if deployed.declared.get("release", release) != release and "binaries" in values[PILLAR]:  # the pins of another release
         values[PILLAR]["binaries"] = {**values[PILLAR]["binaries"], "checksums": {}}
-    warnings = []
     cluster_pillar = clusters.pillar_of(stored, run.request.cluster)
     component_values = {":".join(path): fields.value_at(cluster_pillar, *path) for path in _references(config)}
-    for key, value in (component_values | references.values(run)).items():
-        if value is None:
-            warnings.append(f"Backups lack the pillar key {key}, because the master's own id does not have it.")
-        else:
-            values = with_overrides(values, nested({tuple(key.split(":")): value}))
+    warnings = [
+        f"Backups lack the pillar key {key}, because the master's own id does not have it."
+        for key, value in (component_values | references.values(run)).items()
+        if value is None
+    ]
     foreign = clusters.foreign_paths(stored, run.request.cluster) if run.request.cluster else ()
     text = "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps(values, default=_plain)), sort_keys=False)
-    return Part(archives.read_directory(config["pki"]["directory"], foreign), text, warnings)
+    pki = archives.read_directory(config["pki"]["directory"], foreign)
+    # The pillar has the same, in the form in which the operator of a new master can adapt it.
+    return Part({path: file for path, file in pki.items() if not handout.is_stored(path)}, text, warnings)
 
 
 def facts(config: Config, live: list[Any]) -> dict[str, Any]:

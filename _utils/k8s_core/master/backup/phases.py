@@ -7,6 +7,7 @@ from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackup
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Run, Step, phase
+from k8s_core.master.nodes import phases as nodes
 from k8s_core.master.pki import eviction
 
 KEYS = "Update the keys of scheduled backups"
@@ -41,12 +42,12 @@ def add_new_keys(run: Run) -> Iterator[Step]:
 
 @phase(KEYS, when=have_keys_on_controllers)
 def refresh_keys(run: Run) -> Iterator[Step]:
-    yield RefreshBackupKeys(keys_only=not controllers.is_automatic(run))
+    yield RefreshBackupKeys(keys_only=not run.basis.deployed)
 
 
-@phase(KEYS, when=lambda run: have_keys_on_controllers(run) and not run.test)
+@phase(KEYS, when=lambda run: have_keys_on_controllers(run) and not run.test and (nodes.exist(run) or run.basis.recorded))
 def refresh_keys_of_nodes(run: Run) -> Iterator[Step]:
-    """Update the keys once more, because they include the nodes' host directories."""
+    """Update the keys and the pillar once more, because they include the nodes' host directories and settings."""
     yield RefreshBackupKeys()
 
 

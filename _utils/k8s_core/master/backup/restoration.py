@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from k8s_core.master.backup import restore as steps
 from k8s_core.master.backup.restore_preview import InstallBinaries, OpenBackup, TrySnapshot
+from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
@@ -72,7 +73,7 @@ def restore_data(run: Run) -> Iterator[Step]:
     request, token = run.request, run.request.token or ""
     begin = operations.begin(OperationKind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
     keys = steps.AdoptKeys("Import the backup's keys if the master has none", token)
-    yield from exchange(run, token, [begin, keys, IssueCertificates(), AwaitCertificates()])
+    yield from exchange(run, token, [begin, keys, *recording.steps(run), IssueCertificates(), AwaitCertificates()])
 
 
 def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[Step]:

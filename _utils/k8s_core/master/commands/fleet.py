@@ -10,7 +10,7 @@ from dataclasses import replace
 from k8s_core.errors import FormulaError
 from k8s_core.master.commands import execution
 from k8s_core.master.commands.parallel import Processes
-from k8s_core.master.engine import hold, loop
+from k8s_core.master.engine import loop
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import status as overview
 from k8s_core.master.report import summary, terminal
@@ -43,8 +43,6 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
         raise FormulaError(f"names: takes no globs, as no confirmation is asked for. Write names={','.join(matches)}")
     for name in chosen:
         declaration.declared(name)
-    for name in () if request.test else chosen:  # a timer must not reach the clusters that a failure or a stop has spared
-        hold.announce(declaration.record_dir(name), "fleet")
     show = terminal.printer(declaration.opts)
     ended = roll(dict.fromkeys(chosen), at_once, deploy_cluster, show)
     if left := [name for name in chosen if name not in ended]:
@@ -57,12 +55,12 @@ def status(request: Request, declaration: Declaration) -> Record:
     """Ask all clusters at once, and print a line for each. Returns ``retcode``, and these lines as ``clusters``."""
 
     def ask(name: str) -> Outcome:
-        record = execution.query(replace(request, cluster=name), declaration.reload())
+        record = execution.query(replace(request, cluster=name or None), declaration.reload())
         if "status" not in record:
             return False, f"unknown: {' '.join(summary.failures(record).split())}"
         return not record["retcode"], overview.line(record["status"], record["problems"])
 
-    names = clusters.names(declaration.stored)
+    names = declaration.names()
     outcomes = roll(names, len(names), ask, lambda _: None)
     lines = {name: outcomes.get(name, (False, "not asked"))[1] for name in names}
     unhealthy = [name for name in names if not outcomes.get(name, (False, ""))[0]]

@@ -1,7 +1,7 @@
 """This module lists the runs that have changed something, from the records on the master."""
 
-from k8s_core.errors import log_ignored
-from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
+from k8s_core.errors import ConfigError, log_ignored
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import history, history_text, store, summary, terminal
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.runs.record import HistoryEntry, Record
@@ -39,11 +39,14 @@ def show(cluster: str | None, limit: int, declaration: Declaration) -> Record:
 
 def _directory(cluster: str | None, declaration: Declaration) -> tuple[str, list[str]]:
     """Return the directory of a cluster's records, and a warning if it is only assumed."""
+    directory = declaration.record_dir(cluster)
     try:
-        return declaration.record_dir(cluster), []
+        declaration.deployed(cluster) or declaration.declared(cluster)
     except rendering.Unrendered as exc:
         if cluster and not clusters.NAME.fullmatch(cluster):
             raise
         log_ignored(exc)
-        directory = clusters.places(cluster)["rollout"]["record_dir"] if cluster else RECORD_DIR
         return directory, [f"The pillar does not render, so the records were read from the default directory, {directory}."]
+    except ConfigError as exc:  # an invalid pillar still names the directory
+        log_ignored(exc)
+    return directory, []

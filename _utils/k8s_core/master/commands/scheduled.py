@@ -18,7 +18,7 @@ from k8s_core.master.report import summary, terminal
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.master.state import task_log, timers
 from k8s_core.master.state.task_log import TaskLog
-from k8s_core.model.config.parse import clusters
+from k8s_core.model.config.types import Config
 from k8s_core.model.controllers import tasks
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs.record import Record
@@ -40,7 +40,7 @@ def run(task: str | None, request: Request, declaration: Declaration) -> Record:
     settings, show = task_log.settings(declaration.opts), terminal.printer(declaration.opts)
     if task == tasks.DRILL and not settings.get("identity"):
         raise FormulaError("No drill is scheduled on this master. Run `salt-run k8s_rollout.drill identity=FILE`.")
-    names = [request.cluster] if request.cluster else clusters.names(declaration.stored) or [""]
+    names = [request.cluster] if request.cluster else declaration.names()
     timeout_s = settings.get("timeout_s", math.inf)
 
     def run_cluster(name: str) -> Runs:
@@ -103,13 +103,9 @@ def _failure(task: str, cluster: str | None, reason: str, declaration: Declarati
 
 
 def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Declaration) -> str:
-    """
-    Return why a task must not run for a cluster; "" if it may.
-
-    A renewal is a rollout. On a new master that awaits a restore, it would bootstrap an empty cluster.
-    """
-    with suppress(CommandExecutionError):  # the run reports an invalid pillar, and changes nothing
-        config = declaration.resolve(declaration.declared(request.cluster))
+    """Return why a task has nothing to do for a cluster; "" if it may have."""
+    with suppress(CommandExecutionError):  # the run deals with an invalid pillar
+        config = _config(request, declaration)
         if name == tasks.DRILL and not log.schedule(name):
             return "kubernetes_controller:backups:recipients is not set, so its scheduled backups have no keys."
         if cluster_state.read(config["pki"]["directory"]).get("state") != bootstrap.FOUNDED:
@@ -117,11 +113,16 @@ def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Decl
     return ""
 
 
+def _config(request: Request, declaration: Declaration) -> Config:
+    in_force = declaration.in_force(request.cluster)
+    return in_force.resolve(in_force.declared(request.cluster))
+
+
 def _wait_for_minions(request: Request, declaration: Declaration, stop: threading.Event) -> None:
     """Wait up to ``RECONNECT_S`` until all controllers respond. The run that follows reports those that still do not."""
     deadline = Deadline(RECONNECT_S, stop.is_set)
     with suppress(CommandExecutionError):
-        controllers = {*declaration.resolve(declaration.declared(request.cluster))["controllers"]}
+        controllers = {*_config(request, declaration)["controllers"]}
         while controllers and not deadline.is_over():
             transport = Transport(declaration.opts)
             with suppress(FormulaError):  # the master is not up yet

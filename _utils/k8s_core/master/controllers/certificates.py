@@ -229,8 +229,10 @@ class WriteKubeconfig(Step):
             raise
         if not (changes := kubeconfig.differences(path, text)):
             return Result(f"{path} is as declared.")
-        if self.keep_server and "server" in changes:
-            return Result(f"{path} waits for the rollout of its new server.")
+        if self.keep_server and (server := changes.get("server", {}).get("old")):
+            text = kubeconfig.from_references(server, run.config["cluster"]["name"], admin["user"], *credentials)
+            if not (changes := kubeconfig.differences(path, text)):
+                return Result(f"{path} waits for the rollout of its new server.")
         if not run.test:
             kubeconfig.write(path, text, keep=run.config["pki"]["directory"])
         warnings = kubeconfig.unknown_server(path, admin["server"]).get("warnings", [])

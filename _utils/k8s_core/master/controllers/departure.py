@@ -45,7 +45,7 @@ def missing(run: Run) -> list[str]:
 def named(run: Run) -> list[str]:
     """Return the machines that the operator has told to leave: in this command, or in an unfinished one that it runs beside."""
     request = run.request
-    if request.workflow is Workflow.DEPLOY and not request.scheduled:
+    if request.workflow is Workflow.DEPLOY:
         return [*request.remove]
     evicted = [operation.subject for operation in operations.unfinished(run) if operation.kind is OperationKind.EVICTION]
     return [*filter(None, [request.evict]), *evicted, *_begun(run)]
@@ -78,7 +78,7 @@ def is_removable(run: Run, name: str) -> bool:
 
 def refuse_omission(run: Run) -> Iterator[Step]:
     """Refuse a pillar that lacks a controller, unless the operator has named it. A restore names them in its preview."""
-    names = [] if run.request.workflow in (Workflow.RESTORE, Workflow.REHEARSE) else missing(run)
+    names = [] if run.request.workflow in (Workflow.RESTORE, Workflow.REHEARSE, Workflow.RENEW) else missing(run)
     if unnamed := [name for name in names if name not in named(run)]:
         yield refusal(CHECK, _refusal(run.request, unnamed))
 
@@ -95,7 +95,7 @@ def _refusal(request: Request, names: list[str]) -> str:
 check = Phase(CHECK, refuse_omission)
 
 
-@phase(REPORT, when=lambda run: run.request.workflow is not Workflow.EVICT)
+@phase(REPORT, when=lambda run: run.request.workflow not in (Workflow.EVICT, Workflow.RENEW))
 def report_unreached(run: Run) -> Iterator[Step]:
     """Name what is still on each controller that leaves without being uninstalled."""
     former, known = run.cluster.former, bootstrap.traces(run.cluster.state)

@@ -1,11 +1,13 @@
 """This module renews certificates after a rollout has failed, so that no refused change or broken controller lets one expire."""
 
+from collections.abc import Sequence
+
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, WriteKubeconfig
 from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, warning
-from k8s_core.master.pki import links
+from k8s_core.master.pki import issued, links
 from k8s_core.model.config.derive import workers
 from k8s_core.model.controllers.status import ControllerStatus
 from k8s_core.model.etcd.bootstrap import FOUNDED
@@ -36,11 +38,30 @@ def renew_controllers(run: Run) -> list[Step]:
         steps.append(warning(TITLE, text))
     if absent := [controller for controller in run.config["controllers"] if controller not in run.cluster.controllers]:
         steps.append(warning(TITLE, f"The certificates that are due are renewed all the same, except on {', '.join(absent)}."))
-    steps += [IssueCertificates(provisional=True), AwaitCertificates(excluded=absent)]
+    return [*steps, *_replace_certificates(run, expiring, absent)]
+
+
+def may_have_edits(run: Run) -> bool:
+    """Tell whether the controllers differ from a configuration that is only assumed."""
+    return run.basis.is_guessed or any(status.get("undeployed") for status in run.cluster.controllers.values())
+
+
+@phase(TITLE)
+def renew_beside_edits(run: Run) -> list[Step]:
+    """Renew the certificates within the live generations, which needs no deployed configuration."""
+    text = "The pillar differs from what runs, and no deployed configuration is recorded yet. So only certificates are replaced."
+    installed = [controller for controller, status in run.cluster.controllers.items() if status["live"]]
+    return [warning(TITLE, text), *_replace_certificates(run, installed, force=run.request.force)]
+
+
+def _replace_certificates(run: Run, controllers: list[str], absent: Sequence[str] = (), force: bool = False) -> list[Step]:
+    if not run.basis.deployed or not run.request.is_renewal:
+        run.config["pki"] = issued.only_issued(run.config["pki"])
+    steps: list[Step] = [IssueCertificates(force=force, provisional=True), AwaitCertificates(excluded=absent)]
     if run.config["admin"]["kubeconfig"]:
         steps.append(WriteKubeconfig(keep_server=True))
     renewals = options(run.config, mode="renewals")
-    return [*steps, *(Apply(f"{TITLE} on {controller}", [controller], ["renewal"], renewals) for controller in expiring)]
+    return [*steps, *(Apply(f"{TITLE} on {controller}", [controller], ["renewal"], renewals) for controller in controllers)]
 
 
 def _may_renew(run: Run) -> bool:

@@ -33,6 +33,8 @@ def verify(run: Run, statuses: Mapping[str, ControllerStatus]) -> dict[str, list
     This takes a job only if a pillar differs at first sight, because the master may lack the grains that it depends on.
     """
     used = {minion: status["pillar"] for minion, status in statuses.items() if "pillar" in status}
+    if "run" in run.transport.view:  # a pinned pillar is verified once, and may be outdated from then on
+        used = {minion: facts for minion, facts in used.items() if minion not in run.basis.pillars}
     suspects = [minion for minion in used if not _matches(run, minion, used[minion])]
     grains, errors = run.transport.call(suspects, "grains.items") if suspects else {}, dict[str, list[str]]()
     for minion in suspects:
@@ -77,4 +79,5 @@ def _outdated(run: Run, minion: str, used: UsedPillar, grains: Mapping[str, Any]
 
 
 def _fingerprints(run: Run, minion: str, used: UsedPillar, grains: Mapping[str, Any] | None) -> dict[str, str]:
-    return pillar_parts.fingerprints(run.declaration.of_minion(minion, used["saltenv"], used["pillarenv"], grains), used["share"])
+    present = run.basis.pillars[minion] = run.declaration.of_minion(minion, used["saltenv"], used["pillarenv"], grains)
+    return pillar_parts.fingerprints(present, used["share"])

@@ -9,11 +9,14 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.plan import RolloutPlan
 from k8s_core.master.controllers.steps import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Report, Run, Step, answer, phase
+from k8s_core.master.engine.step import Report, Run, Step, answer, phase, refusal
+from k8s_core.master.pki import eviction
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.model.config.derive.releases import minor
+from k8s_core.model.config.pillar_copy import RELEASE
 from k8s_core.model.config.schema import API
 from k8s_core.model.controllers.status import ClusterStatus
+from k8s_core.model.runs import needs
 from k8s_core.model.runs.operation import ROLLOUTS, OperationKind
 from k8s_core.model.runs.request import RESTART_LOCK, Options, Workflow, command
 from k8s_core.model.runs.result import Result
@@ -32,17 +35,8 @@ def is_own_command(run: Run) -> bool:
     return run.request.workflow in ROLLOUTS
 
 
-def is_scheduled(run: Run) -> bool:
-    return is_own_command(run) and run.request.scheduled
-
-
-def is_automatic(run: Run) -> bool:
-    """Tell whether the rollout promotes all changes, and not only renewed certificates."""
-    return planning.mode(run.config, is_scheduled(run)) == "automatic"
-
-
 def plan_of(run: Run) -> RolloutPlan:
-    return planning.rollout(run.config, run.cluster, is_scheduled(run))
+    return planning.rollout(run.config, run.cluster, run.request.is_renewal)
 
 
 def are_outdated(run: Run) -> bool:
@@ -53,7 +47,13 @@ def are_outdated(run: Run) -> bool:
 def changes_minor(run: Run) -> bool:
     """Tell whether this rollout brings an API server to another minor release, also if others have it already."""
     target = minor(planning.target_releases(run.config, run.cluster)[API])
-    return is_automatic(run) and any(minor(release) != target for release in upgrade.api_releases(run.cluster).values())
+    may_change = needs.uses_pillar(run.request) or RELEASE in run.basis.taken
+    return may_change and any(minor(release) != target for release in upgrade.api_releases(run.cluster).values())
+
+
+def change_members(run: Run) -> bool:
+    """Tell whether the declared controllers are not those of the last rollout."""
+    return bool(eviction.changed_controllers(run.cluster.state, run.config["controllers"]))
 
 
 def _is_forced(run: Run) -> bool:
@@ -67,15 +67,14 @@ def _options(run: Run) -> Options:
     return replace(common, vacated=tuple(plan.membership.vacated))
 
 
-def _joining(cluster: ClusterStatus) -> list[str]:
-    """Return the new controllers of an existing cluster that have no API server yet."""
-    known = cluster.state.get("nodes")
-    return [name for name, status in cluster.controllers.items() if known and name not in known and API not in status["live"]]
+def _empty(cluster: ClusterStatus) -> list[str]:
+    """Return the controllers that are new or were reinstalled, and have no API server yet."""
+    return [name for name, status in cluster.controllers.items() if API not in status["live"]]
 
 
 def _taking_part(run: Run) -> list[str]:
-    """Return the controllers that this rollout changes. New ones wait for a run that may change etcd's members."""
-    waiting = [] if is_automatic(run) else _joining(run.cluster)
+    """Return the controllers that this rollout changes. A renewal installs none."""
+    waiting = _empty(run.cluster) if run.request.is_renewal else []
     return [controller for controller in run.config["controllers"] if controller not in waiting]
 
 
@@ -83,7 +82,10 @@ def _taking_part(run: Run) -> list[str]:
 def survey(run: Run) -> Iterator[Step]:
     """Survey the controllers. Unless they are sure to get new files, they also check whether they have anything to do."""
     may_be_done = is_own_command(run) and not _is_forced(run)
-    yield Survey(compare=options(run.config, mode=planning.mode(run.config, is_scheduled(run))) if may_be_done else None)
+    compare = options(run.config, mode="renewals" if run.request.is_renewal else "automatic") if may_be_done else None
+    yield Survey(compare=compare, pending=run.request.is_renewal and run.basis.is_assumed)
+    if run.request.is_renewal and len(_empty(run.cluster)) == len(run.config["controllers"]):
+        yield refusal("Check the controllers", f"There is no cluster to renew yet.\n  Next: {command(run.request, 'deploy')}")
 
 
 @phase("Issue the certificates")
@@ -114,7 +116,7 @@ def rehearse(run: Run) -> Iterator[Step]:
 def begin_change(run: Run) -> Iterator[Step]:
     """Keep the new certificates from now on, and record a change of members. Another command records its own operation."""
     yield KeepCertificates()
-    if is_own_command(run) and is_automatic(run) and (plan_of(run).membership.changes or run.cluster.former):
+    if run.request.workflow is Workflow.DEPLOY and (plan_of(run).membership.changes or run.cluster.former):
         yield departure.begin(run)
 
 
@@ -171,14 +173,14 @@ def record_cluster(run: Run) -> Iterator[Step]:
     # An interrupted run may have changed the members already.
     cluster, has_new_members = run.cluster, plan_of(run).membership.changes or bool(operations.find(run, OperationKind.MEMBERS))
     # Keep the old record for now: the operator's next rollout needs it to know which machines join and leave.
-    is_postponed = not is_automatic(run) and (cluster.former or _joining(cluster))
+    is_postponed = run.request.is_renewal and (cluster.former or _empty(cluster))
     if (has_new_members or not cluster_state.is_complete(run.config, cluster.state)) and not (is_postponed or cluster.unsynced):
         yield RecordCluster(members_changed=has_new_members)
     if run.config["admin"]["kubeconfig"]:
         yield WriteKubeconfig()
 
 
-@phase("", when=lambda run: is_automatic(run) and not run.test)
+@phase("", when=lambda run: not run.test)
 def end_change(run: Run) -> Iterator[Step]:
     """End a change of members before the nodes are updated. After a node's failure, it would block other commands."""
     if operation := operations.find(run, OperationKind.MEMBERS):

@@ -47,23 +47,14 @@ class RolloutPlan:
     installed: bool  # a component of the formula is live, so all controllers rehearse before any of them changes
     serving: bool  # an API server may serve, so one controller changes after another
     phases: list[SlsGroup]
-    mode: Mode
+    mode: Mode  # a renewal promotes only renewed certificates
     etcd_full: bool  # etcd has no room for the restart lock, which is not needed while one controller changes after another
     newcomers: list[str]  # controllers that do not take the shared address until all others know them
     membership: Membership
     converged: list[str]  # controllers on which no SLS has anything to do
 
 
-def mode(config: Config, scheduled: bool) -> Mode:
-    """
-    Return whether a run promotes all changes ("automatic"), or only renewed certificates ("renewals").
-
-    With ``rollout:mode: manual``, changes wait for an operator, so a scheduled run promotes only renewed certificates.
-    """
-    return "renewals" if scheduled and config["rollout"]["mode"] != "automatic" else "automatic"
-
-
-def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> RolloutPlan:
+def rollout(config: Config, cluster: ClusterStatus, is_renewal: bool = False) -> RolloutPlan:
     """Return the plan that brings the surveyed controllers to the declared configuration."""
     controllers, statuses = config["controllers"], cluster.controllers
     # A controller that did not report may still serve.
@@ -91,7 +82,7 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
         phases.sort(key=lambda phase: (phase.sls != ["etcd"], "apiserver" in phase.sls))
 
     membership = _membership(config, cluster, members_serving)
-    if mode(config, scheduled) != "automatic":  # only a run that the operator has started removes a machine
+    if is_renewal:  # which changes no member and no machine
         membership = replace(membership, remove_first=False, remove_last=False, leaving=[], vacated=[], refusal="")
     newcomers = [controller for controller, address in controllers.items() if bootstrap.is_new_place(cluster.state, address)]
     # The survey's test run knew nothing of machines that come or go.
@@ -100,7 +91,7 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
         installed=installed,
         serving=serving,
         phases=phases,
-        mode=mode(config, scheduled),
+        mode="renewals" if is_renewal else "automatic",
         etcd_full=any(member.get("full") for member in members.values()),
         newcomers=newcomers if config["endpoint"]["managed"] else [],
         membership=membership,

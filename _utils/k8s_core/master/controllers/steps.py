@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import plan, survey
-from k8s_core.master.engine import operations
+from k8s_core.master.engine import basis, operations
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import links, rotation, workers
 from k8s_core.master.report.record import part_of
@@ -54,6 +54,8 @@ class Survey(Step):
         run.cluster = survey.gather(
             run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
         )
+        if basis.catch_up(run):
+            return self.execute(run)
         operations.refuse_surveyed(run)
         if not self.required:
             return Result(f"{', '.join(run.cluster.controllers) or 'Nobody'} responded.")

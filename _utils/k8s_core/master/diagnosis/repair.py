@@ -113,7 +113,7 @@ def repairs(
         actions += [f"- restart the API server of {controller}, which restores the RBAC defaults" for controller in servers]
         findings = [f"{', '.join(problem['nodes'])}: {problem['message']}" for problem in problems]
         yield from checks
-        yield question(SAFE, "\n".join([*findings, "The repair would:", *actions, "- roll out the pillar, as `deploy` does."]))
+        yield question(SAFE, "\n".join([*findings, "The repair would:", *actions, "- roll out the deployed configuration."]))
     else:
         yield from checks
         if members:

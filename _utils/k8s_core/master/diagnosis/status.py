@@ -15,7 +15,7 @@ from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.adoption import leftovers
 from k8s_core.master.adoption.steps import is_finished
 from k8s_core.master.backup import catalog, offsite
-from k8s_core.master.engine import hold, operations, reporter
+from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.nodes import endpoint, inventory, pod_network, traffic
@@ -27,6 +27,8 @@ from k8s_core.master.state import task_log
 from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.backups import backup, restore
 from k8s_core.model.backups.backup import Copy
+from k8s_core.model.config import pillar_copy
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes, tasks
 from k8s_core.model.controllers.causes import Cause, Finding, Problem
@@ -183,8 +185,7 @@ class ShowStatus(Step):
         overview["kubelets"] = kubelets
         remarks = [] if log.schedule(tasks.RENEWAL) else [f"{NO_RENEWAL} {renewal_advice(run.transport.opts)}"]
         overview |= {"tasks": states, "destination": uploaded, "notes": remarks}
-        if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
-            overview["notes"].append(note)
+        overview["pending"] = _pending(run, reports)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
@@ -197,6 +198,20 @@ class ShowStatus(Step):
         overview["notes"] = [note for note in overview["notes"] if not _advises_refused_command(note, unfinished)]
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
+
+
+def _pending(run: Run, reports: Mapping[str, Diagnosis]) -> list[str]:
+    """Return the keys of the pillar that wait for a deploy. Without a deployed configuration, the components tell the rest."""
+    paths = basis.pending(run, [report["edits"] for report in reports.values() if "edits" in report])
+    names = [*map(pillar_copy.name, paths)]
+    if run.basis.is_assumed:
+        for key, component in ((pillar_copy.RELEASE, API), (pillar_copy.ETCD_RELEASE, "etcd")):
+            declared = value_at(run.basis.copy.pillar, *key) if run.basis.copy else None
+            if declared and any(report.get("releases", {}).get(component, declared) != declared for report in reports.values()):
+                names.append(pillar_copy.name(key))
+        unrecorded = [report for report in reports.values() if "edits" in report and not report["edits"]["has_own"]]
+        names += [name for report in unrecorded for name in report.get("drift", ())]
+    return [*dict.fromkeys(names)]
 
 
 def _unchecked(run: Run, reports: Mapping[str, Diagnosis]) -> Iterator[Finding]:

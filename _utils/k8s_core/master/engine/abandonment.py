@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from k8s_core.master.engine import hold, operations
+from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Condition, Run, Step, answer, phase, question, refusal
 from k8s_core.model.runs.operation import Operation, OperationKind
-from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Result
 
 TITLE = "Check the unfinished operation"
@@ -76,9 +76,3 @@ def ask(run: Run) -> Iterator[Step]:
 @phase("Abandon the operation")
 def forget(run: Run) -> Iterator[Step]:
     yield Forget(f"Abandon the {run.kept(Operation).title}", run.kept(Operation))
-
-
-@phase("Release the hold on scheduled rollouts")
-def release_hold(run: Run) -> Iterator[Step]:
-    hold.release(run, Workflow.ROTATE_CA)
-    yield from ()

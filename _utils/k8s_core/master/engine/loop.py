@@ -13,15 +13,16 @@ import salt.utils.msgpack
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.master.engine import health, hold, operations
+from k8s_core.master.engine import basis, health, operations
 from k8s_core.master.engine.reporter import Observer, Reporter
 from k8s_core.master.engine.step import Phase, Phases, Run, Step, When, refusal, warning
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.state import restoring
 from k8s_core.master.state.lock import run_lock
-from k8s_core.model.runs.operation import ROLLOUTS
-from k8s_core.model.runs.request import READ_ONLY, Request
+from k8s_core.model.config import pillar_copy
+from k8s_core.model.runs import needs
+from k8s_core.model.runs.request import READ_ONLY, Request, Workflow
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import files
 
@@ -32,7 +33,8 @@ Queue = collections.deque[Phase | When | Step]
 def run(workflow: Phases, request: Request, declaration: Declaration, reporter: Reporter) -> None:
     """Run a workflow, and leave its result in ``reporter``."""
     try:
-        declaration.declared(request.cluster)
+        if needs.uses_pillar(request) or not (request.workflow is Workflow.RENEW or declaration.deployed(request.cluster)):
+            declaration.declared(request.cluster)
         directory = declaration.record_dir(request.cluster)
     except FormulaError as exc:  # the cluster is unknown, so there is no directory for the record
         reporter.refused(refusal(VALID_PILLAR, str(exc)))
@@ -55,14 +57,14 @@ def run(workflow: Phases, request: Request, declaration: Declaration, reporter: 
             return
         if reporter.has_lock():  # True if the run had to wait, so the pillar may have changed
             declaration = declaration.reload()
+        transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
+        stack.callback(transport.close)
         try:
-            config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
+            declaration, config, chosen = basis.choose(request, declaration, transport)
         except FormulaError as exc:
             reporter.refused(refusal(VALID_PILLAR, str(exc)))
             return
-        transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
-        stack.callback(transport.close)
-        context = Run(request, config, declaration, transport, stop_requested, reporter.note, lambda: flush(config))
+        context = Run(request, config, declaration, transport, stop_requested, reporter.note, lambda: flush(config), chosen)
         transport.on_wait = lambda minions, activity: reporter.waiting(minions, activity, stop_requested(), bool(context.outage))
         stack.enter_context(context.cleanup)
         outcome = perform(workflow, context, reporter)
@@ -81,8 +83,8 @@ def flush(config: Mapping[str, Any]) -> None:
 
 
 def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
-    """Execute a workflow unless an unfinished operation blocks it, and update the hold and the record of operations."""
-    is_refused, holds = False, hold.read(run)
+    """Execute a workflow unless an unfinished operation blocks it, and update the record of operations."""
+    is_refused = False
 
     def admit(_: Run) -> Iterator[Step]:
         nonlocal is_refused
@@ -93,16 +95,13 @@ def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
         if not run.test:
             with suppress(OSError):  # delete the files that an expired restore preview has staged
                 restoring.clear(run.config["backups"]["sets"])
-        hold.begin(run)
-        if holds and run.request.scheduled and run.request.workflow in ROLLOUTS:
-            hold.restrict(run.config)
-            yield warning("Check for a stopped rollout", hold.describe(run))
-        elif text := operations.introduction(run, unfinished):
+        if text := operations.introduction(run, unfinished):
             yield warning("Resume the unfinished operation", text)
+        if keys := ", ".join(map(pillar_copy.name, run.basis.taken)):
+            yield warning("Take keys from the pillar", f"This command takes these edits from the pillar, and no others: {keys}.")
+        basis.introduce(run)
 
     outcome = execute([Phase("Check for unfinished operations", admit), *workflow], run, observer)
-    if not is_refused:
-        hold.conclude(run, outcome, holds)
     try:
         warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
     except (CommandExecutionError, OSError) as exc:

@@ -137,9 +137,7 @@ def conclude(run: Run, succeeded: bool) -> list[str]:
         return []
     if succeeded and not request.is_preview:
         ended = [run.operation] if run.operation else []
-        # With rollout:mode: manual, a scheduled rollout only renews certificates.
-        if not request.scheduled or run.config["rollout"]["mode"] == "automatic":
-            ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
+        ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
         for operation in ended:
             if operation.kind is not OperationKind.ADOPTION:  # its last step ends it
                 end(run, operation)

@@ -5,7 +5,7 @@ import contextlib
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
 from k8s_core.errors import suppress
 from k8s_core.master.engine.step import Report, Run, Step
@@ -125,6 +125,7 @@ class Reporter(Observer):
     def ended(self, step: Step, result: Result) -> None:
         self.record.pop("changing", None)
         if not step.listed and result.passed:
+            self.record.update(cast(Record, result.fields))
             return
         now, part = time.time(), step.subject
         self._recorder.step(step.title, part, result, self._began, now)

@@ -15,6 +15,7 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.deployment import Basis
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import links
 from k8s_core.model.backups.backup import Contents
@@ -52,6 +53,7 @@ class Run:
     interrupted: Callable[[], bool] = lambda: False  # the operator has asked this run to stop
     say: Callable[[str], None] = lambda text: None  # prints the progress of a long step
     flush: Callable[[], None] = lambda: None  # writes the master's changes to disk
+    basis: Basis = field(default_factory=Basis)  # where ``config`` comes from
     warnings: list[str] = field(default_factory=list)  # for the result of the present step, however it ends
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
     backup: Contents | None = None  # the backup that is being restored

@@ -1,21 +1,26 @@
-"""Reads and resolves the master's pillar for one command."""
+"""Reads and resolves the master's pillar, or the deployed configuration in its place, for one command."""
 
 import functools
+import hashlib
 import os
+import pathlib
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
+import salt.fileserver
 import salt.loader
 import salt.utils.minions
 
 from k8s_core.errors import ConfigError, suppress
+from k8s_core.master.minions import deployment
 from k8s_core.master.minions.formula import Formula
-from k8s_core.model.config import resolve
+from k8s_core.model.config import pillar_copy, resolve
 from k8s_core.model.config.parse import clusters, normalise
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import with_overrides
-from k8s_core.model.config.schema import VERSION
+from k8s_core.model.config.pillar_copy import PillarCopy
+from k8s_core.model.config.schema import PILLAR, VERSION
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency
 from k8s_core.model.etcd import bootstrap
@@ -36,6 +41,12 @@ class Declaration:
     opts: Mapping[str, Any]
     saltenv: str | None = None
     pillarenv: str | None = None
+    _deployed: dict[str | None, PillarCopy | None] = field(default_factory=dict, repr=False)
+
+    @property
+    def present(self) -> "Declaration":
+        """Return the declaration that has the pillar as it is now."""
+        return self
 
     @property
     def environment(self) -> str:
@@ -65,14 +76,60 @@ class Declaration:
         """Return as much of a cluster's pillar as is known, even if it does not render or conflicts with another cluster's."""
         with suppress(ConfigError):
             return self.declared(cluster)
-        return clusters.unchecked(normalise.of_whole(self.stored), cluster)
+        try:
+            return clusters.unchecked(normalise.of_whole(self.stored), cluster)
+        except rendering.Unrendered:
+            return clusters.places(cluster) if cluster and clusters.NAME.fullmatch(cluster) else {}
+
+    def copy(self, cluster: str | None, defaults: Mapping[str, Any] | None = None) -> PillarCopy:
+        """Return a copy of one cluster's pillar, without a run's overrides. Raises ConfigError as ``declared`` does."""
+        declared, own = self.declared(cluster), clusters.pillar_of(self.stored, cluster)
+        return pillar_copy.of({**with_overrides(self.stored, own), PILLAR: declared}, defaults or {})
+
+    def names(self) -> list[str]:
+        """Return the names of all clusters, also of a deployed one that the pillar has lost; "" for a cluster without one."""
+        known = deployment.indexed(self.opts)
+        try:
+            declared = clusters.names(self.stored)
+        except ConfigError:
+            return [*known] or [""]
+        lost = [name for name in known if name not in declared]
+        places = {self.directory(name) for name in declared} if lost else ()
+        return [*declared, *(name for name in lost if known[name] not in places)] or [""]
+
+    def name(self, cluster: str | None) -> str:
+        """Return the name of the cluster that a command means, if it can be told."""
+        return cluster or (names[0] if len(names := self.names()) == 1 else "")
+
+    def directory(self, cluster: str | None) -> str:
+        """Return the ``pki:directory`` that the pillar names, even if it is invalid."""
+        directory = value_at(self.unchecked(cluster), "pki", "directory")
+        return directory if isinstance(directory, str) and directory.startswith("/") else clusters.ROOT_DIR
+
+    def deployed(self, cluster: str | None) -> PillarCopy | None:
+        """Return a cluster's deployed configuration as this command first found it; None if there is none."""
+        if cluster not in self._deployed:
+            directory = deployment.indexed(self.opts).get(self.name(cluster)) or self.directory(cluster)
+            self._deployed[cluster] = deployment.read(directory)
+        return self._deployed[cluster]
+
+    def fixed(self, cluster: str | None, copy: PillarCopy) -> "Declaration":
+        """Return the declaration that has this copy in place of a cluster's pillar."""
+        return _Fixed(self.present, cluster, copy)
+
+    def in_force(self, cluster: str | None) -> "Declaration":
+        """Return the declaration with a cluster's deployed configuration, or with the pillar if there is none."""
+        return self.fixed(cluster, deployed) if (deployed := self.deployed(cluster)) else self
 
     def resolve(self, declared: Any) -> Config:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""
         if self.formula.defaults.get("version") != VERSION:
             raise ConfigError([f"This master has version {VERSION} of the modules. Next: `salt-run saltutil.sync_all`"])
+        return self._resolve(self.formula.defaults, declared)
+
+    def _resolve(self, defaults: dict[str, Any], declared: Any) -> Config:
         with pillar.understood():
-            config = resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
+            config = resolve.resolve(defaults, declared, master_id=self.opts["id"])
         roots = [root for roots in (self.opts.get("file_roots") or {}).values() for root in roots]
         if errors := schedules.errors(config) + consistency.served(config, roots, os.path.realpath):
             raise ConfigError(errors)
@@ -83,8 +140,12 @@ class Declaration:
         Return ``rollout:record_dir``, even if the pillar is invalid, so that the record can report the errors.
 
         Overrides on the command line are ignored. The directory holds the run lock, so a run with another directory would not
-        wait for other runs.
+        wait for other runs. For the same reason, an edit of that key waits for a deploy, unless the directory was moved.
         """
+        if deployed := self.deployed(cluster):
+            directory = value_at(deployed.declared, "rollout", "record_dir") or RECORD_DIR
+            if os.path.isdir(directory):
+                return str(directory)
         directory = value_at(self.unchecked(cluster), "rollout", "record_dir")
         return directory if isinstance(directory, str) and directory.startswith("/") else RECORD_DIR
 
@@ -105,8 +166,71 @@ class Declaration:
         grains = {**(self._grains(minion) if grains is None else grains), "id": minion}
         return rendering.compile_pillar(self.opts, grains, minion, saltenv, pillarenv, warn=False)
 
+    def of_controller(self, minion: str) -> Mapping[str, Any]:
+        """Return a minion's present pillar in this command's environments; {} if it does not render."""
+        with suppress(rendering.Unrendered):
+            return self.of_minion(minion, self.environment, self.pillarenv or self.opts.get("pillarenv"), None)
+        return {}
+
+    def file_digest(self, source: str, saltenv: str) -> str:
+        """Return the SHA-256 of a file on Salt's file server; "" if it is not there."""
+        path, _, named = source.removeprefix("salt://").partition("?saltenv=")
+        location = self._file_server.find_file(path, named or saltenv)["path"]
+        return hashlib.sha256(pathlib.Path(location).read_bytes()).hexdigest() if location else ""
+
+    @functools.cached_property
+    def _file_server(self) -> Any:
+        return salt.fileserver.Fileserver(self.opts)
+
     def _grains(self, minion: str) -> Mapping[str, Any]:
         return salt.utils.minions.get_minion_data(minion, self.opts)[1] or {}
 
     def _compile(self, minion: str, grains: Mapping[str, Any]) -> Mapping[str, Any]:
         return rendering.compile_pillar(self.opts, grains, minion, self.environment, self.pillarenv or self.opts.get("pillarenv"))
+
+
+class _Fixed(Declaration):
+    """Has a stored copy in place of one cluster's pillar and of the formula's defaults."""
+
+    def __init__(self, present: Declaration, cluster: str | None, copy: PillarCopy) -> None:
+        super().__init__(present.opts, present.saltenv, present.pillarenv)
+        self._present, self._cluster, self._copy = present, cluster, copy
+
+    @property
+    def present(self) -> Declaration:
+        return self._present
+
+    @functools.cached_property
+    def formula(self) -> Formula:
+        return self._present.formula
+
+    @functools.cached_property
+    def stored(self) -> Mapping[str, Any]:
+        if not self._cluster:
+            return self._copy.pillar
+        others: Mapping[str, Any] = {}
+        with suppress(ConfigError):
+            others = {name: clusters.pillar_of(self._present.stored, name) for name in clusters.names(self._present.stored)}
+        return {clusters.CLUSTERS: {**others, self._cluster: self._copy.pillar}}
+
+    def reload(self) -> Declaration:
+        return self._present.reload()
+
+    def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
+        once = normalise.of_whole(overrides or {})
+        return with_overrides({PILLAR: self._copy.declared}, {PILLAR: once[PILLAR]} if once.get(PILLAR) else {})[PILLAR]
+
+    def resolve(self, declared: Any) -> Config:
+        return self._resolve(self._copy.present_defaults, declared)
+
+    def name(self, cluster: str | None) -> str:
+        return self._present.name(cluster)
+
+    def deployed(self, cluster: str | None) -> PillarCopy | None:
+        return self._present.deployed(cluster)
+
+    def record_dir(self, cluster: str | None) -> str:
+        return self._present.record_dir(cluster)
+
+    def of_controller(self, minion: str) -> Mapping[str, Any]:
+        return self._present.of_controller(minion)

@@ -15,7 +15,9 @@ import salt.utils.event
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.minions import minion_keys
+from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.controllers.status import PROGRESS
+from k8s_core.model.runs.view import DEPLOYED, VIEW, View
 
 log = logging.getLogger(__name__)
 
@@ -53,6 +55,7 @@ class Transport:
     pillarenv: str | None = None
     on_progress: Callable[[str, Mapping[str, Any]], None] = lambda minion, event: None
     on_wait: Callable[[Sequence[str], str], None] = lambda minions, activity: None
+    view: View = field(default_factory=DEPLOYED.copy)  # which configuration the controllers use
     limit_s: float = math.inf  # for each job; a minion that exceeds it counts as silent
     silent: set[str] = field(default_factory=set)  # minions that did not respond; later jobs skip them
     alive: set[str] = field(default_factory=set)
@@ -83,14 +86,20 @@ class Transport:
         The call waits as long as the job runs, or until ``give_up`` returns True. ``timeout_s`` overrides the timeout for a
         minion's first event. ``meanwhile`` is called once the job is published, and may run other jobs concurrently.
         """
-        if function.startswith("k8s_") and self.environment:
-            arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **self.environment}
+        # The other functions of k8s_node run on workers, or only ask the API server that runs.
+        has_view = self.view != DEPLOYED and (not function.startswith("k8s_node.") or function == "k8s_node.manifests")
+        if function.startswith("k8s_") and (self.environment or has_view):
+            options = {**self.environment, **({"view": self.view} if has_view else {})}
+            arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **options}
             function = "k8s_controller.call"
         return self._job(minions, function, arguments, keywords, activity, timeout_s, give_up, True, meanwhile)
 
     def apply(self, minions: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
         """Apply SLS, and return the response of each minion; None for one that does not respond."""
-        keywords = {"pillar": dict(pillar), "test": test, "queue": QUEUE, **self.environment}
+        keywords = {"pillar": {**pillar, VIEW: self.view}, "test": test, "queue": QUEUE, **self.environment}
+        # Salt refuses any state run while the pillar does not render. The formula's own SLS then use a stored copy.
+        if all(name.partition(".")[0] == PILLAR for name in sls) and self.view != {"source": "pillar"}:
+            keywords["force"] = True
         responses = self._job(minions, "state.sls", [",".join(sls)], keywords)
         return {minion: responses.get(minion) for minion in minions}
 

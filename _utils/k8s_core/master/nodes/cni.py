@@ -59,15 +59,13 @@ def steps(run: Run) -> Iterator[Step]:
     """
     Yield the steps that update the CNI plugins.
 
-    Only working nodes are updated, because only there can the gate notice a failure. A scheduled run begins no update, and only
-    finishes an interrupted one.
+    Only working nodes are updated, because only there can the gate notice a failure.
     """
-    is_watched = not run.request.scheduled
     tasks = [
         NodeTask(node)
         for node in run.nodes
         if node.api and node.machine and node.machine["has_plugin_update"]
-        if PluginUpdate.name in node.unverified or (is_watched and node.target and node.works)
+        if PluginUpdate.name in node.unverified or (node.target and node.works)
     ]
     if tasks or any(PluginUpdate.name in node.unverified for node in run.nodes):
-        yield from Roll(PluginUpdate(), tasks, is_required=is_watched).steps(run)
+        yield from Roll(PluginUpdate(), tasks).steps(run)

@@ -111,12 +111,11 @@ def due(run: Run, is_deploy: bool) -> Due:
     """
     request, is_listed = run.request, not run.nodes.listing_error
     is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
-    is_by_hand = is_deploy and not request.scheduled
     reconnections, restarts, servers = [], [], {}
     for node in installed(run):
         assert node.machine
         is_missing, names = is_listed and not node.api, outdated(run, node)
-        registers = is_missing and (is_by_hand or request.workflow is Workflow.RESTORE) and not node.is_broken
+        registers = is_missing and (is_deploy or request.workflow is Workflow.RESTORE) and not node.is_broken
         if is_missing and (node.kind is NodeKind.LEAVING or (is_deploy and node.target)):
             continue
         moves = endpoint.must_move(run, node) if is_rescue else is_deploy and _has_lost_server(run, node, node.machine)
@@ -135,7 +134,7 @@ def due(run: Run, is_deploy: bool) -> Due:
             _restart(run, [] if is_stolen else restarts),
             restarts,
             must_finish=not is_deploy,
-            is_required=not is_stolen and (is_by_hand or request.workflow in (*ROTATIONS, Workflow.ABANDON)),
+            is_required=not is_stolen and (is_deploy or request.workflow in (*ROTATIONS, Workflow.ABANDON)),
         ),
     )
 

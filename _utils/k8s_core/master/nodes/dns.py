@@ -65,7 +65,7 @@ class DnsWork:
 
 def is_deployed(run: Run) -> bool:
     """Tell whether this run changes CoreDNS. The rule is that for kubelets."""
-    return run.config["coredns"]["managed"] and controllers.is_own_command(run) and controllers.is_automatic(run)
+    return run.config["coredns"]["managed"]
 
 
 @phase("Check the cluster's DNS", when=is_deployed)
@@ -121,7 +121,7 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         return
     # In a dry run, the nodes have not got the changes that may let them run it.
     obstacle = "" if run.test and any(result.rows for result in run.results) else _obstacle(run, survey)
-    is_undone = (run.request.scheduled or work.is_tried) and survey["notes"].get("undone") == dns_change.digest(server)
+    is_undone = work.is_tried and survey["notes"].get("undone") == dns_change.digest(server)
     is_due = bool(lines) and not (obstacle or is_undone)
     if is_due or not work.is_tried:
         work.set_failure(run, "")

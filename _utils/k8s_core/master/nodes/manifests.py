@@ -20,7 +20,7 @@ from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.objects import outcome
 from k8s_core.model.objects.outcome import FileReport
-from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import waiting
 
@@ -44,25 +44,24 @@ class FileReports:
 
 def are_applied(run: Run) -> bool:
     """Tell whether this run applies files. A dry run cannot ask controllers that lack the formula's code."""
-    is_wanted = run.request.workflow is Workflow.DEPLOY and "manifests" not in run.config["rollout"]["ignore"]
-    return bool(run.config["manifests"]) and is_wanted and controllers.is_automatic(run) and not run.cluster.unsynced
+    return bool(run.config["manifests"]) and "manifests" not in run.config["rollout"]["ignore"] and not run.cluster.unsynced
 
 
 @phase(CHECK, when=are_applied)
 def check(run: Run) -> Iterator[Step]:
-    """Refuse a broken file before anything is touched, unless the deploy is also a repair, or has nobody to correct it."""
+    """Refuse a broken file before anything is touched, unless the deploy is also a repair."""
     plan, reports = controllers.plan_of(run), run.keep(FileReports())
     if plan.installed and not (plan.serving and planning.is_healthy(run.cluster)):
         return
     try:
-        reports.by_name = jobs.ask(run, "manifests", "compare" if plan.installed else "read", run.config["rollout"]["ignore"])
+        reports.by_name = _ask(run, "compare" if plan.installed else "read")
         reports.is_compared = plan.installed
     except FormulaError as exc:
         if not plan.installed:  # otherwise the rollout may be what mends the API
             raise
         yield warning(CHECK, f"The files of `objects` could not be checked beforehand: {exc}")
     faults = [report["fault"] for report in reports.by_name.values() if report["fault"]]
-    if faults and not run.request.scheduled:
+    if faults:
         yield refusal(CHECK, "\n".join([*faults, f"Nothing was changed. {override(run, 'manifests')}"]))
 
 
@@ -108,6 +107,10 @@ def verdict(run: Run) -> Iterator[Step]:
     run.fallback = ()
     if run.kept(FileReports).errors:
         yield _failure(run, is_final=True)
+
+
+def _ask(run: Run, task: outcome.Task, wait_s: float = 0) -> dict[str, FileReport]:
+    return jobs.ask(run, "manifests", task, run.config["rollout"]["ignore"], run.basis.manifests, wait_s)
 
 
 def _failure(run: Run, is_final: bool) -> Step:
@@ -165,7 +168,7 @@ class ApplyFiles(Step):
         reports.by_name, wait_s, is_due = {name: outcome.blank() for name in entries}, 0.0, waiting.every(SAY_S)
         for attempt in waiting.repeatedly(1):
             try:
-                for name, report in jobs.ask(run, "manifests", "apply", run.config["rollout"]["ignore"], wait_s).items():
+                for name, report in _ask(run, "apply", wait_s).items():
                     reports.by_name[name] = outcome.continued(reports.by_name.get(name, outcome.blank()), report)
             except FormulaError as exc:
                 reports.failures.append(str(exc))

@@ -67,8 +67,6 @@ class Marking(Action):
             advice = "let the rollout drain the nodes first" if task.drains else "accept that"
             how = override(run, "displaced-pods", self.displaced)
             yield f"{self.displaced[task.name]}. Correct the pillar, or {advice}. {how}"
-        if run.request.scheduled and self.has_rolled_back(node):
-            yield f"this change was rolled back before, and only a run by hand tries it again: {node.notes['rollback']['error']}"
         is_tainted = task.drains and _limits(run, node)["taints"] and not ignores(run, "last-worker", node)
         if is_tainted and not any(drain.spares(run, node, self.displaced)):
             yield f"with the declared taints, no node would be left for its pods. {override(run, 'last-worker', self.displaced)}"

@@ -29,7 +29,7 @@ from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.nodes.recheck import Bookkeeping
 from k8s_core.master.nodes.roll import Roll
-from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.master.nodes.wording import by_reason, override
 from k8s_core.master.nodes.work import NodeWork
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
@@ -40,18 +40,13 @@ from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.nodes import handover
 from k8s_core.model.nodes.inventory import NodeKind
-from k8s_core.model.runs.request import command
+from k8s_core.model.runs.request import Workflow, command
 
 FORMER = "Check the nodes of former controllers"
 
 
 def exist(run: Run) -> bool:
     return inventory.has_nodes(run.config) or node_notes.exist(run.declaration.record_dir(run.request.cluster))
-
-
-def are_deployed(run: Run) -> bool:
-    """Tell whether this run changes the release and configuration of kubelets. Other runs only keep the nodes connected."""
-    return exist(run) and controllers.is_own_command(run) and controllers.is_automatic(run)
 
 
 @phase("Check the nodes' declaration")
@@ -70,7 +65,7 @@ def check_declaration(run: Run) -> Iterator[Step]:
 def _declaration_error(run: Run) -> str:
     """Return what is wrong with the declared nodes before anything is touched, or ""."""
     config, cluster = run.config, run.cluster
-    if not workers.declared(config) or planning.mode(config, run.request.scheduled) != "automatic":
+    if not workers.declared(config) or run.request.is_renewal:
         return ""
     if not config["pki"]["authorities"]["kubernetes"]["managed"]:
         return (
@@ -89,14 +84,14 @@ def preflight(run: Run) -> Iterator[Step]:
     """
     Run the nodes' preflight before the control plane changes. The preflight runs again before the nodes change.
 
-    A repair of the control plane and a renewal skip this early check, because no node may block them.
+    A repair of the control plane skips this early check, because no node may block it.
     """
     config, cluster = run.config, run.cluster
     plan = planning.rollout(config, cluster)
     is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
     is_repair = is_repair or any(status.get("stopped") for status in cluster.controllers.values())
     is_converged = len(plan.converged) == len(config["controllers"])
-    if is_repair or run.request.is_renewal or "nodes" in config["rollout"]["ignore"] or is_converged:
+    if is_repair or "nodes" in config["rollout"]["ignore"] or is_converged:
         return
     yield SurveyNodes()
     if run.nodes.listing_error:  # the rollout may be what lets the API list them again
@@ -110,8 +105,8 @@ def preflight(run: Run) -> Iterator[Step]:
 
 def _have_leaving_controllers(run: Run) -> bool:
     plan = controllers.plan_of(run)
-    is_by_hand = controllers.is_own_command(run) and not run.request.scheduled
-    return is_by_hand and plan.serving and bool(plan.membership.leaving) and inventory.has_nodes(run.config)
+    is_deploy = run.request.workflow is Workflow.DEPLOY
+    return is_deploy and plan.serving and bool(plan.membership.leaving) and inventory.has_nodes(run.config)
 
 
 @phase("Remove the kubelets of former controllers", when=_have_leaving_controllers)
@@ -134,7 +129,7 @@ def renew_certificates(run: Run) -> Iterator[Step]:
         yield RenewWorkers()
 
 
-@phase("Keep the nodes connected", when=lambda run: exist(run) and not are_deployed(run))
+@phase("Keep the nodes connected", when=exist)
 def keep_connected(run: Run) -> Iterator[Step]:
     """Update only the nodes' credentials."""
     due = credentials.due(run, is_deploy=False)
@@ -154,19 +149,14 @@ def plan(run: Run) -> Iterator[Step]:
     if not run.test:
         # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
         managed = {*shares.managed(run.config["pki"])} if work.errors else ()
-        # A postponed node has passed no preflight, so its certificate must not get an address that may be mistyped.
-        members = [node for node in work.machines if node.name not in work.postponed]
-        yield update.IssueNodeFiles(members=[node for node in members if not work.errors or node.id in managed])
+        yield update.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
 
 
 @phase("Reconnect the nodes")
 def recover(run: Run) -> Iterator[Step]:
     """Reconnect the nodes that are cut off, even if the preflight has failed. Then clear away what would block an update."""
     work, reconnections = run.kept(NodeWork), credentials.due(run, is_deploy=True).reconnections
-    renamed, rollbacks = (
-        [run.nodes[name] for name in removal.renamed(run)],
-        rollback.roll(work.updates.tasks, run.request.scheduled),
-    )
+    renamed, rollbacks = [run.nodes[name] for name in removal.renamed(run)], rollback.roll(work.updates.tasks)
     yield from credentials.reconnect(run, reconnections)
     if work.errors:
         yield roll.refuse(run, work.errors)
@@ -229,10 +219,10 @@ def put_into_service(run: Run) -> Iterator[Step]:
     """Uncordon and admit the nodes that need no change for that, since the pods of the next drain need the room."""
     work = run.kept(NodeWork)
     draining = {task.name for task in (*work.updates.tasks, *work.marking.tasks) if task.drains}
-    yield from drain.uncordon_leftovers(run, but={*work.postponed, *draining} - run.set_aside.keys())
+    yield from drain.uncordon_leftovers(run, but=draining - run.set_aside.keys())
     if not run.test:
         marking = {task.name for task in work.marking.tasks}
-        registration.note_marks(run, [node for node in work.machines if node.name not in {*work.postponed, *marking}])
+        registration.note_marks(run, [node for node in work.machines if node.name not in marking])
     yield from registration.admit(work.to_admit(is_changing=False))
 
 
@@ -260,16 +250,12 @@ def update_credentials(run: Run) -> Iterator[Step]:
 
 @phase("Check the nodes that earlier runs have left")
 def recheck(run: Run) -> Iterator[Step]:
-    """Admit the nodes that an update has mended, close the trials of those that work again, and name the postponed ones."""
+    """Admit the nodes that an update has mended, and close the trials of those that work again."""
     work = run.kept(NodeWork)
     yield from registration.admit(work.to_admit(is_changing=True))
     if any(node.trial and not node.minion for node in run.nodes):
         inventory.find_controllers(run)
     yield from rechecks.briefly(run, run.nodes, but=cni.PluginUpdate.name)
-    if work.postponed:
-        advice = f"Next: `{command(run.request, 'deploy')}`"
-        lines = by_reason({name: f"not updated, as {reason}. {advice}" for name, reason in work.postponed.items()})
-        yield warning("Leave nodes to a deploy", *lines, pending=f"has not updated {some(work.postponed)}")
 
 
 remove = Phase(removal.TITLE, removal.steps)
@@ -286,7 +272,7 @@ def report_gaps(run: Run) -> Iterator[Step]:
 
 
 def _have_lost_controllers(run: Run) -> bool:
-    return bool(endpoint.vacated(run) or planning.replaced(run.config, run.cluster)) and not (run.test or run.request.scheduled)
+    return bool(endpoint.vacated(run) or planning.replaced(run.config, run.cluster)) and not run.test
 
 
 @phase(FORMER, when=_have_lost_controllers)

@@ -36,7 +36,7 @@ def _undeclared(run: Run) -> list[str]:
 def confirmed(run: Run) -> list[Node]:
     """Return the nodes whose removal the operator has confirmed."""
     request = run.request
-    if request.scheduled or not (request.remove or request.confirm):
+    if not (request.remove or request.confirm):
         return []
     return [node for node in _leaving(run) if (not request.remove or node.id in request.remove) and not node.is_skipped]
 

@@ -32,12 +32,12 @@ class Rollback(Action):
         return Result("Rolled back.", changes={name: "rolled back" for name, result in outcomes.items() if not result["error"]})
 
 
-def roll(updates: Iterable[NodeTask], is_scheduled: bool) -> Roll:
+def roll(updates: Iterable[NodeTask]) -> Roll:
     """Return the roll for those of the nodes that are in the middle of a change of which this master has no baseline."""
     tasks = [
         NodeTask(task.node, changes.rollback_drains(task.node.machine))
         for task in updates
-        if task.node.machine and _is_unverified(task.node) and not (task.was_down and is_scheduled)
+        if task.node.machine and _is_unverified(task.node)
     ]
     return Roll(Rollback(), tasks, is_required=False)
 

@@ -76,7 +76,7 @@ class KubeletUpdate(Action):
 
     def draining(self, run: Run, members: Members) -> Batch:
         """Return the nodes to drain. The pods of earlier waves may have filled a node since the preflight."""
-        allowed = [task for task in members.tasks if ignores(run, "displaced-pods", task.node) and not run.request.scheduled]
+        allowed = [task for task in members.tasks if ignores(run, "displaced-pods", task.node)]
         filled = displaced(run, [self.changes[task.name] for task in allowed])
         return [task for task in members.tasks if task.drains or task.name in filled]
 

@@ -54,7 +54,7 @@ def override(run: Run, checks: Override | Sequence[Override], names: Collection[
 def leave_out(run: Run, names: Collection[str]) -> str:
     """Return the advice on how to leave nodes out of one run; "" if the command cannot do that."""
     names = [name for name in names if name not in run.nodes.nodes or run.nodes[name].id not in run.request.remove]
-    if run.request.workflow not in (Workflow.DEPLOY, Workflow.REBOOT) or run.request.scheduled or not names:
+    if run.request.workflow not in (Workflow.DEPLOY, Workflow.REBOOT) or not names:
         return ""
     argument = shlex.quote(",".join(dict.fromkeys([*run.request.skip, *names])))
     return f"To leave {'them' if len(names) > 1 else 'it'} out: skip={argument}."

@@ -23,7 +23,6 @@ class NodeWork:
     installation: Roll
     updates: Roll
     marking: Roll
-    postponed: dict[str, str]  # why nodes have to wait for a deploy by hand
     machines: list[Node]  # the nodes that have passed the preflight, and may be prepared
     uninitialized: list[Node]  # those of them that still have the taint with which a kubelet registers
     errors: Errors
@@ -52,19 +51,9 @@ class NodeWork:
 
 def plan(run: Run, is_early: bool = False) -> NodeWork:
     """Decide what is due on the nodes, and run the preflight. ``is_early`` means that the control plane has yet to change."""
-    postponed = _edited(run)
     members = [node for node in run.nodes.of(NodeKind.DECLARED) if node.machine and node.name not in run.unprepared]
-    due, fatal = _changes(run, {*postponed, *run.unprepared})
-    marks = marking.roll(run, [node for node in members if node.name not in postponed and marking.is_due(run, node)])
-    if run.request.scheduled:
-        draining = [task.name for task in marks.tasks if task.drains and ignores(run, "displaced-pods", task.node)]
-        postponed |= dict.fromkeys(
-            [*draining, *(change.name for change in due if change.drains)], "a scheduled run drains no node"
-        )
-    due, marks.tasks = (
-        [own for own in due if own.name not in postponed],
-        [own for own in marks.tasks if own.name not in postponed],
-    )
+    due, fatal = _changes(run, run.unprepared)
+    marks = marking.roll(run, [node for node in members if marking.is_due(run, node)])
     # Until the control plane is as declared, an endpoint may not exist yet, unless some node already reaches it.
     is_final = not (run.test or is_early) or all(
         run.cluster.controllers.get(name, {}).get("converged") for name in run.config["controllers"]
@@ -85,14 +74,11 @@ def plan(run: Run, is_early: bool = False) -> NodeWork:
     rolls = (installation, updates, marks, others, removal.roll(run, removal.confirmed(run), must_finish=False))
     errors = [error for own in rolls for error in own.screen(run).errors]
     troubles = [trouble for own in rolls for trouble in own.screen(run).troubles]
-    if run.request.scheduled:  # a machine that only lacks a download must not keep the timer from the others
-        troubles += others.screen(run).errors
-        errors = [error for error in errors if error not in others.screen(run).errors]
     refused = {name for name, _ in (*errors, *troubles)}
     machines = [node for node in members if node.name not in refused]
     uninitialized = [node for node in machines if node.is_uninitialized]
     errors = [*dict.fromkeys([*fatal, *errors])]
-    return NodeWork(installation, updates, marks, postponed, machines, uninitialized, errors, troubles, run.nodes)
+    return NodeWork(installation, updates, marks, machines, uninitialized, errors, troubles, run.nodes)
 
 
 def unreached(run: Run, work: NodeWork) -> dict[str, str]:
@@ -108,15 +94,6 @@ def unreached(run: Run, work: NodeWork) -> dict[str, str]:
     return result
 
 
-def _edited(run: Run) -> dict[str, str]:
-    """Return why a renewal leaves the nodes alone on which somebody has edited a file."""
-    return {
-        node.name: f"a renewal does not replace {', '.join(node.machine['edited'])}, which was edited on the machine"
-        for node in run.nodes.of(NodeKind.DECLARED)
-        if run.request.is_renewal and node.machine and node.machine["edited"]
-    }
-
-
 def _changes(run: Run, excluded: Collection[str]) -> tuple[list[KubeletChange], Errors]:
     """Return the changes that are due, and the errors in the declaration itself."""
     due = [change for change in changes.due(run.nodes) if change.name not in excluded]
@@ -130,9 +107,6 @@ def _changes(run: Run, excluded: Collection[str]) -> tuple[list[KubeletChange], 
     dropped = update.dropped_runtimes(run, [change for change in due if not ignores(run, "used-runtimes", change.node)])
     advice = f"Declare that runtime in worker:containerd, or remove these pods. {override(run, 'used-runtimes', dropped)}"
     errors += [(name, f"{reason}. {advice}") for name, reason in dropped.items()]
-    if run.request.scheduled and due:
-        advice = "this change was rolled back before, and only a run by hand tries it again"
-        errors += [(name, f"{advice}: {rollback['error']}") for name, rollback in rollbacks.items()]
     # The killed pods have moved to other nodes, so a second attempt on the same node would wrongly pass.
     kills = {
         name: f"this change was rolled back: {note['error'].rstrip('.')}"

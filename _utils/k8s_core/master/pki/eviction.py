@@ -152,8 +152,8 @@ def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Colle
     if not (differing := changed_controllers(mark, controllers, leaving)):
         return ""
     return (
-        f"kubernetes_controller:controllers is not as in the last rollout ({', '.join(differing)}). Keys cannot be "
-        "replaced in the same run. Revert that change until they are, or roll it out first. Next: `salt-run k8s_rollout.deploy`"
+        f"kubernetes_controller:controllers has an unfinished change ({', '.join(differing)}). Keys cannot be "
+        "replaced in the same run. Finish or revert that change first. Next: `salt-run k8s_rollout.deploy`"
     )
 
 

@@ -376,7 +376,8 @@ def _undeclared(pki: Pki, dropped: bool) -> Iterator[FileFix]:
     for path in tree.host_files(pki["directory"], f"{pki['pillar']}/*"):
         if path in declared or os.path.basename(path) in pki["by_hand"] or not os.path.isfile(path):
             continue
-        if dropped or os.path.dirname(path) not in host_directories or "-----BEGIN " in files.text(path):
+        is_former, is_pem = os.path.dirname(path) not in host_directories, "-----BEGIN " in files.text(path)
+        if not pki.get("keeps_certificates") if is_former or is_pem else dropped:
             yield FileFix(path, REMOVED, functools.partial(_put_in_place, pki, path, None), "removed")
 
 

@@ -1,60 +1,87 @@
-"""
-This module checks the pillar changes that are not rolled out yet.
-
-Repairs, restores and rotations end with a rollout, which applies these changes too. So they first announce or refuse them.
-"""
+"""This module checks the rollout with which a repair, a restore or a rotation ends, before that command changes anything."""
 
 from collections.abc import Collection, Iterator
 
 from k8s_core.errors import suppress
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.controllers.steps import options
+from k8s_core.master.controllers.steps import Survey, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Phase, Run, Step, error_of, refusal, warning
+from k8s_core.master.engine.step import Phase, Run, Step, error_of, phase, refusal, warning
 from k8s_core.master.pki import eviction, material, shared
 from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
-from k8s_core.model.config.types import Config
-from k8s_core.model.controllers.status import ClusterStatus
-from k8s_core.model.runs import operation
+from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.config.pillar_copy import ETCD_RELEASE, RELEASE
+from k8s_core.model.config.schema import API
+from k8s_core.model.controllers.status import SCHEDULED_BACKUPS, SHARED_ADDRESS
 from k8s_core.model.runs.request import command
 from k8s_core.model.util import messages
 
-TITLE = "Check for pending pillar changes"
+TITLE = "Check the closing rollout"
 MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
+NOT_RECORDED = "This cluster has no deployed configuration yet, which its next deploy records."
 
 
 def steps(run: Run, is_rotation: bool = False, own: Collection[str] = (), leaving: Collection[str] = ()) -> Iterator[Step]:
     """
-    Yield the steps that announce and check the closing rollout. They follow a ``Survey(pending=True)``.
+    Yield the steps that check the closing rollout. They follow a ``Survey(pending=True)``.
 
     is_rotation
-        Refuse a change of the release or the members, which must not happen together with a change of keys. Without
-        ``is_rotation``, such a change gets the checks of a deploy.
+        Refuse an unfinished change of members, which must not happen together with a change of keys.
     own
         The changes that are the purpose of the command, as controllers report them: ``flag service-account-issuer``.
     leaving
         Machines that the command removes itself.
     """
-    releases = list(_releases(run.config, run.cluster))
-    members = eviction.changed_controllers(run.cluster.state, run.config["controllers"], leaving)
-    changes = [*releases]
-    if members:
-        changes.append(f"the controllers change ({', '.join(members)})")
-    if is_rotation and changes:
-        yield refusal(TITLE, _refusal(run, changes))
+    if is_rotation and (error := eviction.other_controllers(run.cluster.state, run.config["controllers"], leaving)):
+        yield refusal(TITLE, error)
     statuses, expected = run.cluster.controllers, [*own, *(MEMBER_FLAGS if leaving else ())]
-    settings = {name: _settings(status.get("pending", {}), expected) for name, status in statuses.items()}
-    yield from _notice([*changes, *messages.grouped(settings)])
+    if run.basis.is_assumed:
+        yield from _refuse_edits(run, expected)
     yield from refusals.of_rollout(run)
     if errors := messages.grouped({name: status.get("untrusted", []) for name, status in statuses.items()}):
         yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
-    changing = [name for name, status in statuses.items() if releases or settings[name] or not status["live"]]
+    changing = [
+        name
+        for name, status in statuses.items()
+        if RELEASE in run.basis.taken or _settings(status.get("pending", {}), expected) or not status["live"]
+    ]
     yield from _preflight(run, changing, is_rotation)
 
 
 def check(is_rotation: bool = False, own: Collection[str] = ()) -> Phase:
     return Phase(TITLE, lambda run: steps(run, is_rotation, own))
+
+
+@phase("Survey the controllers")
+def survey_for_backup(run: Run) -> Iterator[Step]:
+    """Survey the controllers, and keep a backup from a destination that may not be deployed."""
+    yield Survey(required=False, pending=run.basis.is_assumed)
+    undeployed = [name for status in run.cluster.controllers.values() for name in status.get("undeployed", ())]
+    if undeployed:
+        yield warning(TITLE, f"{NOT_RECORDED} So the pillar in this backup has the pending edits.")
+    if SCHEDULED_BACKUPS in undeployed and run.config["backups"]["destination"]:
+        run.config["backups"]["destination"] = ""
+        yield warning(TITLE, "The settings of backups have pending edits, so this backup is not uploaded.")
+
+
+def _refuse_edits(run: Run, own: Collection[str]) -> Iterator[Step]:
+    """Refuse to roll out a configuration that is only assumed, if it differs from what runs."""
+    state, config = run.cluster.state, run.config
+    moves = [name for name in eviction.changed_controllers(state, config["controllers"]) if name in config["controllers"]]
+    # The new keys of an unfinished operation, and other controllers, change the shared address's files.
+    is_explained = operations.unfinished(run) or eviction.changed_controllers(state, config["controllers"])
+    undeployed = {
+        minion: {name: text for name, text in status.get("undeployed", {}).items() if name != SHARED_ADDRESS or not is_explained}
+        for minion, status in run.cluster.controllers.items()
+    }
+    changes = [*_releases(run), *messages.grouped({minion: _settings(texts, own) for minion, texts in undeployed.items()})]
+    lines = [f"{NOT_RECORDED} The pillar differs from what runs:", *(f"- {change}" for change in changes)]
+    if changes and (moves or not state):  # then that is inevitable, and no deploy is possible before this restore
+        yield warning(TITLE, "\n".join([*lines, "This command rolls that out."]))
+    elif changes:
+        advice = "Nothing was changed. Take these edits out of the pillar until this command has run, or deploy them first."
+        yield refusal(TITLE, "\n".join([*lines, advice, f"  Next: {command(run.request, 'plan')}"]))
 
 
 def _preflight(run: Run, controllers: list[str], is_rotation: bool) -> Iterator[Step]:
@@ -72,39 +99,26 @@ def _preflight(run: Run, controllers: list[str], is_rotation: bool) -> Iterator[
             has_final_files = not material.differences(pki) and not run.request.finish
     responses = run.transport.call(controllers, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
     if errors := messages.grouped({name: texts for name, texts in responses.items() if isinstance(texts, list)}):
-        yield refusal(TITLE, "\n".join([*errors, "Fix that first, or revert the change of the pillar. Nothing was changed."]))
+        yield refusal(TITLE, "\n".join([*errors, "Fix that first. Nothing was changed."]))
     if failures := {name: [error_of(responses.get(name))] for name in controllers if not isinstance(responses.get(name), list)}:
-        lines = ["The pending changes could not be checked now. The rollout at the end may still refuse them:"]
+        lines = ["The rollout at the end could not be checked now, and may still be refused:"]
         yield warning(TITLE, "\n".join([*lines, *messages.grouped(failures)]))
 
 
-def _refusal(run: Run, changes: list[str]) -> str:
-    message = f"The pillar has a change that is not rolled out: {'; '.join(changes)}. Keys cannot be replaced in the same run."
-    if any(map(operation.blocks_rollouts, operations.unfinished(run))):
-        return f"{message} Revert it until the keys are replaced."
-    return f"{message} Revert it, or roll it out first.\n  Next: {command(run.request, 'deploy')}"
-
-
-def _notice(changes: list[str]) -> Iterator[Step]:
-    if changes:
-        lines = [
-            "This command also rolls out these pending changes of the pillar, in the components that it updates:",
-            *(f"- {change}" for change in changes),
-        ]
-        yield warning(TITLE, "\n".join(lines))
-
-
-def _releases(config: Config, cluster: ClusterStatus) -> Iterator[str]:
-    for name, target in planning.target_releases(config, cluster).items():
-        if others := {release for status in cluster.controllers.values() if (release := status["live"].get(name))} - {target}:
-            yield f"{'etcd' if name == 'etcd' else 'Kubernetes'} goes from {' and '.join(sorted(others))} to {target}"
+def _releases(run: Run) -> Iterator[str]:
+    """Describe each edited release that an empty controller would get. The others keep the release that they run."""
+    empty = [name for name, status in run.cluster.controllers.items() if not status["live"]]
+    for key, name in ((RELEASE, API), (ETCD_RELEASE, "etcd")) if empty else ():
+        declared, live = value_at(run.basis.copy and run.basis.copy.pillar, *key), planning.live_releases(run.cluster)[name]
+        if declared and live and declared != live:
+            yield f"{', '.join(empty)}: {name} (release {declared}, where the others run {live})"
 
 
 def _settings(pending: dict[str, str], own: Collection[str]) -> list[str]:
     """
     Describe a controller's pending changes by component.
 
-    The changes in ``own`` are left out. So is a change of release, which is reported once for all controllers.
+    The changes in ``own`` are left out, and so is a change of release, which only a restore makes.
     """
     reasons = {name: [reason for reason in text.split(", ") if reason not in ("release", *own)] for name, text in pending.items()}
     return [f"{name} ({', '.join(texts)})" for name, texts in reasons.items() if texts]

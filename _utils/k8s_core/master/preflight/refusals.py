@@ -36,7 +36,7 @@ def of_rollout(run: Run) -> Iterator[Step]:
     if workflow is not Workflow.ADOPT:
         yield from _of_other_installers(run, is_restore)
     # After a restore, former controllers that serve are left alone.
-    if not is_restore and controllers.is_automatic(run) and any(former.serving for former in cluster.former.values()):
+    if not (is_restore or run.request.is_renewal) and any(former.serving for former in cluster.former.values()):
         yield SurveyNodes()
         endpoint.note_dependents(run)
         if message := controllers.plan_of(run).membership.refusal:

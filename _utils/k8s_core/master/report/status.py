@@ -6,7 +6,7 @@ from typing import Any
 from k8s_core.master.report import summary, terminal
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import Copy
-from k8s_core.model.config.schema import API
+from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.controllers import causes, tasks
 from k8s_core.model.controllers.causes import Problem
 from k8s_core.model.controllers.status import Diagnosis, Overview
@@ -16,7 +16,7 @@ COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTRO
 
 
 def overview(controllers: list[str], reports: Mapping[str, Diagnosis], copies: Sequence[Copy], unfinished: list[str]) -> Overview:
-    """Combine the controllers' reports into an overview. The caller fills in kubelets, tasks, destination and notes."""
+    """Combine the controllers' reports into an overview. The caller fills in kubelets, edits, tasks, destination and notes."""
     live = [entry for report in reports.values() for entry in report.get("releases", {}).items()]
     releases = grouping.by_key(("etcd" if name == "etcd" else "Kubernetes", release) for name, release in live)
     certificates = [
@@ -36,6 +36,7 @@ def overview(controllers: list[str], reports: Mapping[str, Diagnosis], copies: S
         "certificate": min(certificates, key=lambda entry: entry["until"], default=None),
         "backup": max(copies, key=lambda copy: copy["made"], default=None),
         "drift": {controller: report["drift"] for controller, report in reports.items() if report.get("drift")},
+        "pending": [],
         "unfinished": unfinished,
         "tasks": {},
         "destination": None,
@@ -58,7 +59,7 @@ def line(status: Overview, problems: Sequence[Problem]) -> str:
     """Summarize a cluster's status in one line, for a list of several clusters."""
     ready = sum(bool(states) and not {"FAILED", "unknown"} & {*(states or {}).values()} for states in status["nodes"].values())
     facts = [f"{ready}/{len(status['nodes'])} controllers ready", _releases(status)]
-    facts += [label for label in ("drift", "unfinished") if status.get(label)]
+    facts += [label for label in ("drift", "pending", "unfinished") if status.get(label)]
     verdict = f"{summary.count(problems, 'problem')}: {', '.join(dict.fromkeys(p['cause'] for p in problems))}"
     return f"{verdict if problems else 'healthy'} ({'; '.join(facts)})"
 
@@ -87,8 +88,14 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
     if drift:
         sentences.append(f"{changes}. See `salt-run k8s_rollout.plan`.")
     yield "Drift:", "; ".join(sentences) or "none"
+    yield "Pending edits:", _pending(status["pending"])
     for text in status["unfinished"] or ["none"]:
         yield "Unfinished:", text
+
+
+def _pending(keys: Sequence[str]) -> str:
+    edits = "the pillar cannot be read" if PILLAR in keys else messages.some(keys, 3)
+    return f"{edits}. See `salt-run k8s_rollout.plan`." if keys else "none"
 
 
 def _nodes(kubelets: Mapping[str, Mapping[str, Any]] | None) -> str:

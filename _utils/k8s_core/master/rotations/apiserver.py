@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
+from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine import operations
@@ -18,7 +19,7 @@ from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.operation import OperationKind
-from k8s_core.model.runs.request import Options, Request, command
+from k8s_core.model.runs.request import Options, command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
 
@@ -82,15 +83,16 @@ def rotate_encryption(run: Run) -> Iterator[Step]:
     plan = encryption_plan(config, live)
     if plan["fault"]:
         yield refusal("Check the encryption keys", f"{plan['fault']} Nothing was touched.")
-    yield from run.announce(_encryption_steps(config, run.request, plan))
+    yield from run.announce(_encryption_steps(run, plan))
 
 
-def _encryption_steps(config: Config, request: Request, plan: Mapping[str, Any]) -> Iterator[Step]:
+def _encryption_steps(run: Run, plan: Mapping[str, Any]) -> Iterator[Step]:
+    config, request = run.config, run.request
     refresh = [RefreshBackupKeys()] if controllers_keep_keys(config) else []
     if plan["steps"]:
         yield BackUpFirst()
         yield operations.begin(OperationKind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
-    yield from (IssueCertificates(), AwaitCertificates(), *refresh)
+    yield from (*recording.steps(run), IssueCertificates(), AwaitCertificates(), *refresh)
     if plan["notes"]:
         yield warning("Check for reused keys", *plan["notes"])
     for stage in plan["steps"]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.rotation import AdvanceRotation, RejectMinion, ReplaceKeys
 from k8s_core.master.controllers.steps import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
@@ -58,6 +59,7 @@ def confirm_eviction(run: Run) -> Iterator[Step]:
     resume = command(run.request, "evict", minion, since=run.request.since)
     yield operations.begin(OperationKind.EVICTION, f"eviction of {minion}", resume, minion)
     yield RejectMinion(f"Reject the Salt key of {minion}", minion)  # first, so that no other failure prevents it
+    yield from recording.steps(run)
 
 
 @phase("Check the rotation without overlap")

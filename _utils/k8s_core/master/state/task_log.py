@@ -42,10 +42,10 @@ def settings(opts: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class TaskLog:
-    """Records the tasks of one cluster. It also works with an invalid pillar, which is one reason for a task to fail."""
+    """Records the tasks of one cluster. It also works with an invalid pillar."""
 
     def __init__(self, declaration: Declaration, request: Request) -> None:
-        self._declaration, self._request = declaration, request
+        self._declaration, self._request = declaration.in_force(request.cluster), request
         self._directory = declaration.record_dir(request.cluster)
 
     def schedule(self, name: str) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from k8s_core.master.diagnosis.support import WriteArchive
 from k8s_core.master.engine.step import Phases, When
 from k8s_core.master.nodes import manual
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.preflight import refusals
+from k8s_core.master.preflight import pending, refusals
 from k8s_core.master.workflows import deploy, operations, rotations
 from k8s_core.model.runs.request import Workflow
 
@@ -31,7 +31,7 @@ class CatalogEntry(NamedTuple):
 WORKFLOWS = {
     Workflow.DEPLOY: CatalogEntry(deploy.DEPLOY, "rollout"),
     Workflow.REHEARSE: CatalogEntry(REHEARSE, "rehearsal"),
-    Workflow.RENEW: CatalogEntry(deploy.DEPLOY, "renewal"),
+    Workflow.RENEW: CatalogEntry(deploy.RENEW, "renewal"),
     Workflow.CONTROLLERS: CatalogEntry([Survey()], "survey"),
     Workflow.PKI: CatalogEntry([Survey(), departure.check, IssueCertificates(), AwaitCertificates()], "preparation"),
     Workflow.ROTATE_CA: CatalogEntry(rotations.ROTATE, "rotation"),
@@ -39,7 +39,7 @@ WORKFLOWS = {
     Workflow.ROTATE_ISSUER: CatalogEntry(rotations.ROTATE_ISSUER, "rotation"),
     Workflow.ROTATE_ENCRYPTION: CatalogEntry(rotations.ROTATE_ENCRYPTION, "rotation"),
     Workflow.EVICT: CatalogEntry(rotations.EVICT, "eviction"),
-    Workflow.BACKUP: CatalogEntry([Survey(required=False), WriteBackup()], "backup"),
+    Workflow.BACKUP: CatalogEntry([pending.survey_for_backup, WriteBackup()], "backup"),
     Workflow.BACKUPS: CatalogEntry([ListBackups()], "listing"),
     Workflow.DRILL: CatalogEntry([Survey(required=False), backups.drill], "drill"),
     Workflow.EXTRACT: CatalogEntry([Survey(required=False), backups.extract], "extraction"),

@@ -1,33 +1,26 @@
-"""This module lists the phases of a rollout, which brings the cluster to the state that the pillar declares."""
+"""This module lists the phases of a deploy, which rolls out the pillar, and of the rollouts of the deployed configuration."""
 
 from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
-from k8s_core.master.controllers import departure, fallback
+from k8s_core.master.controllers import departure, fallback, recording
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import dns, manifests, rescue
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.preflight import refusals
+from k8s_core.master.preflight import approval, refusals
 
 RENEW_AFTER_FAILURE = set_fallback(
     When(fallback.is_due, fallback.TITLE).then(fallback.renew_controllers, leftovers.renew, nodes.renew_certificates),
 )
 NO_FALLBACK = set_fallback()
 
-DEPLOY = (
-    RENEW_AFTER_FAILURE,
-    controllers.survey,
-    nodes.check_declaration,
-    refusals.refuse_unsafe_change,
-    manifests.check,
-    dns.check,
-    controllers.issue_certificates,
-    nodes.preflight,
+CONTROL_PLANE = (
     controllers.announce_plan,
     When(controllers.are_outdated, "Update the controllers").then(
         controllers.rehearse,
         backups.back_up,
         controllers.begin_change,
+        When(controllers.change_members).then(recording.of_machines),
         backups.add_new_keys,
         controllers.update,
         nodes.remove_from_former_controllers,
@@ -36,17 +29,30 @@ DEPLOY = (
     ),
     departure.report_unreached,
     controllers.record_cluster,
+)
+
+DEPLOY = (
+    RENEW_AFTER_FAILURE,
+    controllers.survey,
+    approval.check,
+    nodes.check_declaration,
+    refusals.refuse_unsafe_change,
+    manifests.check,
+    dns.check,
+    controllers.issue_certificates,
+    nodes.preflight,
+    *CONTROL_PLANE,
+    recording.of_control_plane,
     backups.refresh_keys,
     controllers.end_change,
-    When(leftovers.is_renewal).then(leftovers.renew),
     nodes.renew_certificates,
     NO_FALLBACK,  # every certificate is renewed by now, before any node is updated
-    nodes.keep_connected,
-    When(nodes.are_deployed, "Update the nodes").then(
+    When(nodes.exist, "Update the nodes").then(
         nodes.plan,
         nodes.recover,
         nodes.prepare_machines,
         nodes.check_files,
+        recording.of_machines,
         nodes.put_into_service,
         nodes.install,
         dns.update_early,  # a failure is reported at the end, so neither DNS nor a node holds up the other
@@ -54,27 +60,53 @@ DEPLOY = (
         nodes.update_credentials,
         nodes.recheck,
         nodes.remove,
-        backups.refresh_keys_of_nodes,
     ),
+    recording.of_all,
+    backups.refresh_keys_of_nodes,
     manifests.apply,
-    When(nodes.are_deployed, "Update the nodes").then(
+    When(nodes.exist, "Update the nodes").then(
         nodes.update_cni_plugins,  # last, or a bad package would block every change of the pillar
         nodes.report_gaps,
     ),
     dns.update,
+    recording.report,
     nodes.check_after_member_change,
     controllers.remind_of_migration,
-    When(leftovers.is_renewal).then(leftovers.report),
     nodes.verdict,
     manifests.verdict,
     dns.verdict,
 )
 
-# Other workflows end with a rollout, where a refusal would leave the cluster half changed. They have their own summary, too.
-CHECKS = (nodes.check_declaration, refusals.refuse_unsafe_change, nodes.preflight)
-ADD_ONS = (manifests.check, manifests.apply, manifests.verdict, dns.check, dns.update, dns.verdict)
-ONLY_IN_DEPLOY = (*CHECKS, *ADD_ONS, RENEW_AFTER_FAILURE, controllers.end_change, controllers.remind_of_migration, nodes.verdict)
-ROLLOUT = tuple(phase for phase in DEPLOY if phase not in ONLY_IN_DEPLOY)
+RENEW = (
+    RENEW_AFTER_FAILURE,
+    controllers.survey,
+    When(fallback.may_have_edits).then(fallback.renew_beside_edits),
+    When(lambda run: not fallback.may_have_edits(run)).then(
+        nodes.check_declaration,
+        refusals.refuse_unsafe_change,
+        controllers.issue_certificates,
+        *CONTROL_PLANE,
+        When(lambda run: run.basis.deployed).then(backups.refresh_keys),
+    ),
+    leftovers.renew,
+    nodes.renew_certificates,
+    NO_FALLBACK,
+    nodes.keep_connected,
+    When(leftovers.is_renewal).then(leftovers.report),
+    nodes.verdict,
+)
+
+# The end of other workflows. It has no checks, because a refusal would leave the cluster half changed.
+ROLLOUT = (
+    controllers.survey,
+    controllers.issue_certificates,
+    *CONTROL_PLANE,
+    recording.of_control_plane,
+    backups.refresh_keys,
+    nodes.renew_certificates,
+    nodes.keep_connected,
+    nodes.check_after_member_change,
+)
 
 # After a restore or a replacement of keys, nodes may be cut off.
 BRING_NODES_ALONG = (

@@ -44,5 +44,5 @@ ABANDON = (
     When(abandonment.of(OperationKind.REBOOT)).then(rebooting.start_interrupted, rebooting.release_nodes),
     When(abandonment.of(OperationKind.ROTATION)).then(overlap.cancel),
     abandonment.forget,
-    When(abandonment.of(OperationKind.ROTATION)).then(*ROLLOUT, abandonment.release_hold),
+    When(abandonment.of(OperationKind.ROTATION)).then(*ROLLOUT),
 )

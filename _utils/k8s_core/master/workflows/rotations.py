@@ -2,6 +2,7 @@
 
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.rotation import ListAccess
 from k8s_core.master.controllers.steps import Survey
@@ -69,4 +70,5 @@ ROTATE_ENCRYPTION = (
     Survey(pending=True),
     pending.check(is_rotation=True, own=["file encryption.yaml"]),
     apiserver.rotate_encryption,
+    recording.of_control_plane,
 )

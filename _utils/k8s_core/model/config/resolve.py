@@ -105,6 +105,7 @@ def _of_controller(cfg: Declared, facts: dict[str, Any], local: Components) -> C
         "needrestart": systemd.needrestart([*local, "kubernetes-(haproxy|keepalived|backup|reboot|rehearsal-.+)"]),
         "scheduled": schedule.files(cfg, facts["id"], local),
         "packages": _packages(cfg),
+        "holds_edits": False,
         "balancer": {**cfg["endpoint"], **own, "controllers": cfg["controllers"]},
     }
 

@@ -150,6 +150,7 @@ class PkiRun(TypedDict, total=False):
     """Holds the fields that ``Pki`` has only during a run."""
 
     stamp: str  # the run's timestamp, under which replaced files are archived
+    keeps_certificates: bool  # those that are not declared stay in the host directories
 
 
 class Pki(sections.PkiSettings, PkiRun):
@@ -207,6 +208,7 @@ class ControllerConfig(sections.Declared, OperatorNotes):
     needrestart: str  # the configuration that keeps needrestart from restarting the formula's units
     scheduled: dict[str, str]  # the files of scheduled backups, by path
     packages: dict[str, list[str]]  # by the SLS that needs them; each has a program of its own name
+    holds_edits: bool  # this run leaves objects and scheduled backups as they are
     balancer: dict[str, Any]  # the values for the templates of HAProxy and keepalived, except for the peers
 
 

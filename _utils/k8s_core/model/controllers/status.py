@@ -16,6 +16,7 @@ from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.keys.pairs import InUse
 
 PROGRESS = "kubernetes_controller/progress"  # the tag of events
+SHARED_ADDRESS, SCHEDULED_BACKUPS = "the shared address", "scheduled backups"  # among the pending changes of a controller
 NOT_ADOPTED = "not adopted"  # the state of a component that the former installer still runs
 
 
@@ -55,6 +56,14 @@ class UsedPillar(TypedDict):
     fingerprints: dict[str, str]  # as ``pillar_parts.fingerprints`` returns them
 
 
+class Edits(TypedDict):
+    """Names the keys in which a controller's pillar differs from the deployed configuration. Each key is a path."""
+
+    pending: list[list[str]]  # not deployed there; only the formula's own key if the pillar cannot be read
+    applied: list[list[str]]  # newer than the master's last deploy, and deployed there all the same, as by ``state.apply``
+    has_own: bool  # it has stored a configuration of its own
+
+
 class ControllerStatus(TypedDict, total=False):
     """Holds a controller's response to the survey. With an invalid pillar, the fields below ``pillar`` are missing."""
 
@@ -63,7 +72,9 @@ class ControllerStatus(TypedDict, total=False):
     saltenv: str  # from which it takes SLS
     errors: list[str]
     unrendered: bool  # Salt cannot render its pillar
-    pillar: UsedPillar
+    pillar: UsedPillar  # only if the run uses the pillar
+    edits: Edits  # only if the run uses the deployed configuration
+    is_kept: bool  # it has stored the run's configuration as the deployed one
     notes: list[str]  # warnings about pillar values that the operator may not have intended
     test: bool  # Salt makes a test run of every state run that does not say test=False
     controllers: dict[str, str]  # as its pillar declares them
@@ -84,6 +95,7 @@ class ControllerStatus(TypedDict, total=False):
     foreign: dict[str, str]  # an error by component that runs and is not the formula's
     untrusted: list[str]  # with ``pending``: errors about directories, for which even a rollout without changes is refused
     pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
+    undeployed: dict[str, str]  # those changes that may be edits, because no deployed configuration is known for them
 
 
 class EtcdStatus(TypedDict):
@@ -108,7 +120,8 @@ class Diagnosis(TypedDict, total=False):
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
     dns: Dns  # missing if the API server did not respond
     restricted: list[str]  # the namespaces with network policies; missing if the API server did not respond
-    drift: dict[str, str]  # by component, what differs from the pillar
+    drift: dict[str, str]  # by component, what differs from the deployed configuration
+    edits: Edits
     edited: list[str]  # the paths of the files that were edited on the machine
     leftovers: list[Any]  # each a ``Leftover`` of an adoption
     restore: RestoreNote  # of the last restore
@@ -124,6 +137,7 @@ class Overview(TypedDict):
     certificate: dict[str, Any] | None  # the next to expire
     backup: Copy | None  # the last one, on the master or a controller
     drift: dict[str, dict[str, str]]
+    pending: list[str]  # the keys of the pillar that were edited since they were deployed
     unfinished: list[str]
     tasks: dict[str, Task]  # renewal, backup, upload and drill, as far as they are scheduled or have run
     destination: Copy | None  # the last backup there

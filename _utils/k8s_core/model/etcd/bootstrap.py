@@ -35,6 +35,11 @@ def traces(mark: Mark) -> dict[str, list[str]]:
     return grouping.by_key(entry for key in (*PLACES, "members") for entry in (mark.get(key) or {}).items())
 
 
+def controllers(mark: Mark) -> dict[str, str]:
+    """Return the addresses of the controllers that the cluster has, or that a deploy has begun to add; {} if not known."""
+    return {minion: address for key in PLACES for minion, address in (mark.get(key) or {}).items()}
+
+
 def is_new_place(mark: Mark, address: str) -> bool:
     """Tell whether the cluster had no controller at an address when its last rollout had ended; False if that is not known."""
     previous = mark.get("nodes") or {}

@@ -91,6 +91,13 @@ def token(value: object) -> str | None:
     return text(value) if is_on is None else None
 
 
+def plan(value: object) -> str:
+    """Parse the ID of a plan. An empty one is refused, because a pipeline that has lost its ID must not deploy without it."""
+    if not (isinstance(value, str) and re.fullmatch(r"p[0-9a-f]{12}", value)):
+        raise ValueError("the ID that k8s_rollout.plan prints, such as p3fa9c2d41b07")
+    return value
+
+
 def _list_of(parser: Parser) -> Parser:
     def parse(value: object) -> list[str]:
         items = re.split(r"\s*,\s*", value) if isinstance(value, str) else listed(value)
@@ -173,6 +180,7 @@ ExactNames = Annotated[list[str] | None, exact_names]
 OutputPath = Annotated[str | None, output_path]
 OutputFile = Annotated[str | None, output_file]
 Token = Annotated[str | None, token]
+PlanId = Annotated[str | None, plan]
 Names = Annotated[str | list[str], names]
 OptionalNames = Annotated[list[str] | None, names]
 Checks = Annotated[list[str] | None, checks]

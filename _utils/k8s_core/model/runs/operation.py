@@ -117,13 +117,17 @@ TABLE: Mapping[OperationKind, Mapping[Relation, tuple[Workflow, ...]]] = {
     OperationKind.RESTORE: {R.RESUMES: (Workflow.RESTORE,)},
     OperationKind.EVICTION: {R.RESUMES: (Workflow.EVICT,), R.BESIDE: RESCUES},
     OperationKind.KEY_REPLACEMENT: {R.RESUMES: (*ROTATIONS, Workflow.EVICT), R.BESIDE: (Workflow.BACKUP, Workflow.RESTORE)},
-    OperationKind.REPAIR: {R.RESUMES: (Workflow.REPAIR,), R.ENDS: (*ROLLOUTS, Workflow.RESTORE), R.BESIDE: UPKEEP},
-    OperationKind.MEMBERS: {R.RESUMES: ROLLOUTS, R.ENDS: (Workflow.RESTORE, Workflow.EVICT), R.BESIDE: UPKEEP},
+    OperationKind.REPAIR: {R.RESUMES: (Workflow.REPAIR,), R.ENDS: (Workflow.DEPLOY, Workflow.RESTORE), R.BESIDE: UPKEEP},
+    OperationKind.MEMBERS: {R.RESUMES: (Workflow.DEPLOY,), R.ENDS: (Workflow.RESTORE, Workflow.EVICT), R.BESIDE: UPKEEP},
     OperationKind.REBOOT: {R.RESUMES: (Workflow.REBOOT,), R.BESIDE: UPKEEP},
     OperationKind.ADOPTION: {R.RESUMES: (Workflow.ADOPT,), R.BESIDE: WHILE_REVERSIBLE},
     OperationKind.ROTATION: {R.RESUMES: ROTATIONS, R.BESIDE: tuple(Workflow)},  # each stage is safe for as long as it lasts
     OperationKind.ENCRYPTION: {R.RESUMES: (Workflow.ROTATE_ENCRYPTION,), R.BESIDE: (*UPKEEP, Workflow.REBOOT)},
-    OperationKind.ISSUER: {R.RESUMES: (Workflow.ROTATE_ISSUER,), R.ENDS: ROLLOUTS, R.BESIDE: (*UPKEEP, Workflow.REBOOT)},
+    OperationKind.ISSUER: {
+        R.RESUMES: (Workflow.ROTATE_ISSUER,),
+        R.ENDS: (Workflow.DEPLOY,),
+        R.BESIDE: (*UPKEEP, Workflow.REBOOT),
+    },
 }
 
 

@@ -149,9 +149,9 @@ class Record(TypedDict, total=False):
     jid: str
     what: str
     origin: Origin
-    plan: str  # the ID of the plan, in 12 hex digits; of every plan and deploy
+    plan: str  # the ID of the plan; of every plan and deploy
     approved: bool  # the deploy was given ``plan=ID``
-    edits: list[str]  # the pillar keys that the run has put into force, such as ``scheduler:settings:v``
+    edits: list[str]  # the pillar keys that the run has put into force, or would, such as ``scheduler:settings:v``
     pids: list[int]
     test: bool
     started: str

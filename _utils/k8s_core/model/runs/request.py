@@ -24,6 +24,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
     "evict": arguments.exact_name,
     "ignore_pods": arguments.boolean,
     "remove": arguments.names,
+    "plan": arguments.plan,
     "skip": arguments.names,
     "batch_size": arguments.batch_size,
 }
@@ -138,13 +139,20 @@ class Request:
     controllers: tuple[str, ...] = ()  # that the operator expects to be adopted
     finish: bool = False  # finish an adoption
     remove: Sequence[str] = ()  # undeclared controllers and nodes whose removal the operator confirms
+    plan: str = ""  # the ID of the plan that a deploy has to match
     skip: Sequence[str] = ()  # the nodes that the run leaves out, as minion IDs, names of Nodes or globs
     batch_size: int | str = 0  # the most nodes in a wave, or a percentage such as "10%"; 0 if the command does not say
 
+    def __post_init__(self) -> None:
+        if self.scheduled and self.workflow is Workflow.DEPLOY:
+            advice = "To renew certificates on a schedule, run orchestrate.renew. To deploy every edit unattended, remove it."
+            raise ConfigError([f"pillar: a deploy does not take `scheduled`. {advice}"])
+        if self.plan and self.workflow is not Workflow.DEPLOY:
+            raise ConfigError(["pillar: only a deploy takes `plan`."])
+
     @property
     def is_renewal(self) -> bool:
-        """Tell whether the command is there for the certificates, or runs unattended."""
-        return self.scheduled or self.workflow is Workflow.RENEW
+        return self.workflow is Workflow.RENEW
 
     @property
     def is_preview(self) -> bool:

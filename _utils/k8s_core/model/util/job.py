@@ -16,6 +16,7 @@ class Job:
     grains: Mapping[str, Any]
     context: MutableMapping[str, Any]
     functions: Mapping[str, Callable[..., Any]]  # Salt's execution functions
+    is_function: bool = False  # an execution function has called, which uses the deployed configuration; states use the pillar
 
     @property
     def minion(self) -> str:

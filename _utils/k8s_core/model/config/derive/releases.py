@@ -1,7 +1,7 @@
 """This module knows the supported releases, and keeps the running release if the pillar declares none."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from k8s_core.model.config.schema import PILLAR
@@ -40,13 +40,20 @@ def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> d
     if not isinstance(pillar, dict) or not isinstance(pillar.get("etcd", {}), dict):
         return defaults
     for key in unsaid(pillar):
-        homes = [_home(defaults, pillar, section) for section in HOMES[key]]
-        live = next(filter(None, (of_start(read(f"{home}/live/start")) for home in homes)), None)
+        live = running(defaults, pillar, HOMES[key], read)
         if live and key == "release":
             defaults = {**defaults, "release": live}
         elif live:
             defaults = {**defaults, "etcd": {**defaults["etcd"], "release": live}}
     return defaults
+
+
+def running(
+    defaults: Mapping[str, Any], pillar: Mapping[str, Any], sections: Iterable[str], read: Callable[[str], str]
+) -> str | None:
+    """Return the release of the first installed one among the components of these sections; None if there is none."""
+    homes = [_home(defaults, pillar, section) for section in sections]
+    return next(filter(None, (of_start(read(f"{home}/live/start")) for home in homes)), None)
 
 
 def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:

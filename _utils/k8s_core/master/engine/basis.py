@@ -1,0 +1,223 @@
+"""
+This module chooses the configuration that a run works from, on the master and on the controllers.
+
+A deploy works from the pillar. Every other command works from the deployed configuration, with the few keys of the pillar that
+``model.runs.needs`` names.
+"""
+
+import os
+import secrets
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from k8s_core.errors import ConfigError, suppress
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import deployment
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.deployment import Basis
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.pki import handout, issued, workers
+from k8s_core.master.state import cluster as cluster_state
+from k8s_core.master.state import restoring
+from k8s_core.model.config import assumed, pillar_copy
+from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, WORKERS, Edit, Path, PillarCopy
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.types import Config
+from k8s_core.model.controllers.status import Edits
+from k8s_core.model.etcd import bootstrap
+from k8s_core.model.runs import needs
+from k8s_core.model.runs.request import READ_ONLY, Request, Workflow
+from k8s_core.model.runs.view import View
+from k8s_core.system import pillar
+from k8s_core.system.pki import tree
+
+GONE_S = 5  # how long to wait for a controller that the pillar no longer declares
+PLACES = (("pki", "directory"), ("pki", "file_tree"), ("backups", "sets"), ("rollout", "record_dir"))  # on the master
+
+
+class Choice(NamedTuple):
+    declaration: Declaration
+    config: Config
+    basis: Basis
+
+
+def choose(request: Request, present: Declaration, transport: Transport) -> Choice:
+    """Return what a run works from, and let the transport tell the controllers. Raises FormulaError."""
+    if not needs.uses_pillar(request):
+        basis = _deployed(request, present, transport)
+        return _fixed(request, present, basis, transport)
+    config = present.resolve(present.declared(request.cluster, request.pillar))
+    transport.view = {"source": "pillar"}
+    if request.workflow in (Workflow.DEPLOY, Workflow.ADOPT) and not request.is_preview:
+        transport.view["run"] = secrets.token_hex(8)
+    copy = present.copy(request.cluster, present.formula.defaults)
+    return Choice(present, config, Basis(copy, deployment.read(config["pki"]["directory"])))
+
+
+def introduce(run: Run) -> None:
+    """Hand the deployed configuration to the new machines of a restore, which would otherwise take the pillar."""
+    if run.basis.deployed and not run.test and run.request.workflow is Workflow.RESTORE:
+        new = [minion for minion in run.config["controllers"] if minion not in run.basis.deployed.declared["controllers"]]
+        run.cleanup.enter_context(handout.lent(run.config["pki"], {minion: of_controller(run, minion) for minion in new}))
+
+
+def of_controller(run: Run, minion: str) -> PillarCopy:
+    """Return a controller's configuration in this run, as far as the master knows it."""
+    basis, common = run.basis, run.basis.copy
+    assert common
+    if basis.deployed and not needs.uses_pillar(run.request):
+        if stored := handout.read(run.config["pki"], minion):
+            return stored.edited(basis.edits)
+        return pillar_copy.of({**run.declaration.of_controller(minion), PILLAR: common.declared}, common.defaults)
+    own = basis.pillars.get(minion) or run.declaration.of_controller(minion)
+    return pillar_copy.of(own if own.get(PILLAR) else {PILLAR: common.declared}, common.defaults)
+
+
+def catch_up(run: Run) -> bool:
+    """
+    Count the edits as deployed that ``state.apply`` has brought to all controllers, and return whether there are any.
+
+    The controllers only say which keys these are. The values come from the master's own pillar.
+    """
+    basis, request, statuses = run.basis, run.request, run.cluster.controllers
+    if not basis.deployed or not statuses.keys() >= run.config["controllers"].keys():
+        return False
+    if not (applied := needs.applied(status["edits"] for status in statuses.values() if "edits" in status)):
+        return False
+    with suppress(ConfigError):  # a later edit may have broken the pillar; the controllers keep what they run all the same
+        present = run.declaration.present.copy(request.cluster)
+        if not (paths := [path for path in basis.deployed.differences(present) if path in applied]) or not basis.copy:
+            return False
+        deployed = basis.deployed.taking(present, paths)
+        newer = Basis(deployed.edited(basis.edits), deployed, edits=basis.edits, taken=basis.taken)
+        run.declaration, run.config, run.basis = _fixed(request, run.declaration.present, newer, run.transport, True)
+        if not request.is_preview:
+            _store_applied(run, deployed, paths)
+        return True
+    return False
+
+
+def pending(run: Run, reports: Iterable[Edits]) -> list[Path]:
+    """Return the keys that were edited since they were deployed; only the formula's own key if the pillar cannot be read."""
+    reports = [*reports]
+    paths = [tuple(path) for report in reports for path in report["pending"]]
+    try:
+        own = run.basis.copy.differences(run.declaration.present.copy(run.request.cluster)) if run.basis.copy else []
+    except ConfigError:
+        return [(PILLAR,)]
+    applied = needs.applied(reports) if len(reports) == len(run.config["controllers"]) else set()
+    return [*dict.fromkeys([*(path for path in own if path not in applied), *paths])]
+
+
+def _store_applied(run: Run, deployed: PillarCopy, paths: list[Path]) -> None:
+    pki, copies = run.config["pki"], {}
+    for minion in deployed.declared["controllers"]:
+        own = pillar_copy.of(run.declaration.of_controller(minion), deployed.defaults)
+        copies[minion] = (handout.read(pki, minion) or own).taking(own, paths)
+    with suppress(OSError):  # the next run tries again
+        pillar.forget(run.transport.opts, handout.store(pki, deployed, copies))
+
+
+def _deployed(request: Request, present: Declaration, transport: Transport) -> Basis:
+    """Return the deployed configuration, or else an assumed one, with the keys that the command needs."""
+    deployed = present.deployed(request.cluster)
+    try:
+        copy = deployed or _assumed(request, present)
+    except ConfigError:
+        if request.workflow is Workflow.RENEW and (guessed := _guessed(request, present)):
+            return Basis(guessed, is_assumed=True, is_guessed=True)
+        raise
+    edits = _needed(request, present, copy, transport)
+    taken = copy.differences(copy.edited(edits)) if edits else []
+    return Basis(copy.edited(edits), deployed, not deployed, edits=edits, taken=taken)
+
+
+def _fixed(request: Request, present: Declaration, basis: Basis, transport: Transport, is_newer: bool = False) -> Choice:
+    """Resolve the configuration of a command that is no deploy. ``is_newer`` says that the controllers may lack it."""
+    assert basis.copy
+    declaration = present.fixed(request.cluster, basis.copy)
+    config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
+    # Each component keeps its release, also if a deploy has failed halfway.
+    config["unsaid"] = [pillar_copy.name(key) for key in PINS if key not in basis.taken]
+    changes_machines = pillar_copy.overlaps(CONTROLLERS, basis.taken)
+    if basis.is_assumed and request.workflow is Workflow.RENEW:
+        config["pki"] = issued.only_issued(config["pki"])
+    elif not changes_machines and request.workflow not in READ_ONLY:
+        config["pki"] = issued.as_issued(config["pki"])
+    view: View = {"source": "deployed"}
+    edits = [edit for edit in basis.edits if not pillar_copy.overlaps(tuple(edit["path"]), pillar_copy.MACHINES)]
+    mark = cluster_state.read(config["pki"]["directory"]) if basis.is_assumed else {}
+    is_known = not basis.is_assumed or bootstrap.controllers(mark) == config["controllers"] or request.workflow in READ_ONLY
+    if len(edits) < len(basis.edits) or is_newer or not is_known:
+        edits += basis.copy.edits(pillar_copy.MACHINES[:2])
+    if edits:
+        view["edits"] = edits
+    if request.workflow is Workflow.RENEW and basis.is_assumed:
+        view["is_renewal"] = True
+    transport.view = view
+    return Choice(declaration, config, basis)
+
+
+def _needed(request: Request, present: Declaration, deployed: PillarCopy, transport: Transport) -> list[Edit]:
+    """Return the edits that a command needs. Only a command that exists for an edit needs a pillar that renders."""
+
+    def silent(minions: Collection[str]) -> list[str]:
+        responses = transport.call(minions, "test.ping", timeout_s=GONE_S)
+        return [minion for minion in minions if responses.get(minion) is not True]
+
+    if key := needs.OWN_KEYS.get(request.workflow):
+        return present.copy(request.cluster).edits([key])
+    if request.workflow not in (Workflow.EVICT, Workflow.RESTORE, Workflow.ABANDON):
+        return []
+    edited = PillarCopy({}, {})
+    with suppress(ConfigError):
+        edited = present.copy(request.cluster)
+    if request.workflow is Workflow.EVICT:  # which refuses a machine that the pillar still declares
+        return [edit for edit in edited.edits(needs.of_machines([request.evict])) if "value" not in edit]
+    paths = needs.of_lost_controllers(deployed, edited, silent)
+    if request.workflow is Workflow.RESTORE:
+        with suppress(ConfigError):
+            paths += _of_old_data(request, present, deployed, edited)
+    return edited.edits(paths)
+
+
+def _of_old_data(request: Request, present: Declaration, deployed: PillarCopy, edited: PillarCopy) -> list[Path]:
+    """Return the keys with which a restore reads older data. Raises ConfigError if they are invalid."""
+    candidate = deployed.taking(edited, [needs.ENCRYPTION, *PINS] if edited.declared else [])
+    if candidate == deployed:
+        return []
+    declarations = [present.fixed(request.cluster, copy) for copy in (deployed, candidate)]
+    before, after = (own.resolve(own.declared(request.cluster, request.pillar)) for own in declarations)
+    return needs.of_old_data(before, after)
+
+
+def _assumed(request: Request, present: Declaration) -> PillarCopy:
+    """Return the pillar with the machines that the cluster is known to have. Raises ConfigError."""
+    copy = present.copy(request.cluster, present.formula.defaults)
+    directory = present.directory(request.cluster)
+    if (mark := cluster_state.read(directory)).get("state") != bootstrap.FOUNDED or not isinstance(copy.declared, dict):
+        return copy
+    # A restore has confirmed other controllers, which the cluster mark gets only at its end.
+    plan = restoring.plan(str(value_at(copy.declared, "backups", "sets") or copy.defaults["backups"]["sets"]))
+    is_restoring = plan.get("state") == restoring.BEGUN or mark.get("members") == {}
+    copy = assumed.with_controllers(copy, plan.get("controllers", {}) if is_restoring else bootstrap.controllers(mark))
+    declared = value_at(copy.pillar, *WORKERS)
+    new = [name for name in declared if not _has_files(directory, name)] if isinstance(declared, dict) else []
+    copy = copy.edited([{"path": [*WORKERS, name]} for name in new])
+    present.resolve(copy.declared)
+    return copy
+
+
+def _has_files(directory: str, minion: str) -> bool:
+    return os.path.isdir(os.path.join(directory, tree.HOSTS, minion, workers.KEY))
+
+
+def _guessed(request: Request, present: Declaration) -> PillarCopy | None:
+    """Return the least configuration with which the certificates of an existing cluster can be renewed."""
+    mark, unchecked = cluster_state.read(present.directory(request.cluster)), present.unchecked(request.cluster)
+    if not bootstrap.controllers(mark):
+        return None
+    places = {path: value for path in PLACES if isinstance(value := value_at(unchecked, *path), str) and value.startswith("/")}
+    least = assumed.least(bootstrap.controllers(mark), bool(mark.get("members")), present.formula.defaults)
+    return least.edited([{"path": [PILLAR, *path], "value": value} for path, value in places.items()])
