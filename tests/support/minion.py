@@ -15,6 +15,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.machine.generation import build
 from k8s_core.machine.preflight import suite
+from k8s_core.system import deployed
 from k8s_core.system.loader import JOB
 from tests.support import ROOT
 
@@ -138,6 +139,7 @@ class Minion:
             loader, name, function = self._real.pop()
             loader._dict[name] = function
         self.compiler.state_con.clear()
+        shutil.rmtree(f"{self.opts['root_dir']}/{deployed.DIRECTORY}", ignore_errors=True)
         self.opts["pillar"].clear()
         self.opts["pillar"].update(copy.deepcopy(pillar))
         # Salt gives each loader a view that turns into a copy when a nested value is read, and then misses every later change.

@@ -71,6 +71,7 @@ def master_pillar(declared, helpers, tmp_path, monkeypatch, defaults):
     }
     values = helpers.over(declared, places)
     monkeypatch.setattr(Declaration, "stored", property(lambda _: {"kubernetes_controller": values}))
+    monkeypatch.setattr(Declaration, "of_minion", lambda *_: {"kubernetes_controller": values})
     monkeypatch.setattr(Declaration, "formula", Formula("base", defaults, CODE))
     return values
 

@@ -89,7 +89,7 @@ class Node:
             "cluster": "uid",
             "size": len(content({"writes": writes})),
         }
-        return {**facts, "writes": writes, "encryption": self.cluster.config["encryption"]}
+        return {**facts, "writes": writes, "encryption": self.cluster.in_force["encryption"]}
 
     def check(self):
         return {"revision": len(self.machine.snapshots[self.name]), "totalKey": 1}
@@ -113,10 +113,10 @@ class Node:
         etcds = self.cluster.etcds
         if not self.noted.get("step"):
             if self.name not in [etcd.restore for etcd in etcds]:
-                members = {node: f"{next(self.cluster.ids):x}" for node in self.cluster.nodes}
+                members = {node: f"{next(self.cluster.ids):x}" for node in self.cluster.controllers}
                 etcds.append(Etcd(members, [*self.machine.snapshots[self.name]], self.name))
             self.machine.prepared[self.name] = [etcd.restore for etcd in etcds].index(self.name)
-            self.note(step=restore.READY, held=False, members=len(self.cluster.nodes))
+            self.note(step=restore.READY, held=False, members=len(self.cluster.controllers))
         return self.noted
 
     def stop(self):

@@ -19,7 +19,7 @@ class AddOn:
     is_network: bool = False
 
 
-def converge(cluster, node, task, ignore, wait_s=0):
+def converge(cluster, node, task, ignore, digests, wait_s=0):
     if task != "read" and not cluster.serving(node):
         return "ERROR: the API server does not respond"
     cluster.wait(wait_s)

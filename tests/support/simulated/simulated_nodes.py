@@ -142,7 +142,7 @@ class Nodes:
     def _server(self, url):
         """Return the generation of an API server at this URL. An endpoint leads to any."""
         cluster, host = self.cluster, net.host(url)
-        names = cluster.nodes if host == cluster.config["endpoint"]["host"] else [f"c{str(host).rpartition('.')[2]}"]
+        names = cluster.controllers if host == cluster.in_force["endpoint"]["host"] else [f"c{str(host).rpartition('.')[2]}"]
         machines = [cluster.machines[name] for name in names if name in cluster.machines and name not in cluster.rejected]
         return next((machine.live[API] for machine in machines if machine.is_on and API in machine.live), None)
 
@@ -332,7 +332,7 @@ class Nodes:
         own, share = self.kubelet(name), self._share(name)
         assert node_reports.fingerprints({file: share[file] for file in expected[name]}, True) == expected[name]
         release = json.loads(share[node_schema.MANIFEST])["release"]
-        if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.nodes):
+        if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.controllers):
             self.cluster.violations.append(f"{name} is newer than an API server")
         own.credentials = {file: expected[name][file] for file in node_schema.CREDENTIALS}
         if name in ready and own.live == own.good:

@@ -13,43 +13,41 @@ import itertools
 import json
 import shutil
 import time
-from dataclasses import dataclass, field
-from types import SimpleNamespace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 from unittest import mock
-
-import yaml
 
 from k8s_core import errors
 from k8s_core.machine.operations import takeover
 from k8s_core.master.backup import making, transfer
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.engine import loop
-from k8s_core.master.engine.step import Run
+from k8s_core.master.engine import basis, loop
+from k8s_core.master.engine.step import Run, refusal
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.backups import restore
-from k8s_core.model.config import resolve
 from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER, PILLAR, VERSION, file_fingerprint
-from k8s_core.model.config.sections import TABLE
 from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.controllers.status import SCHEDULED_BACKUPS
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.types import State
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignored
 from k8s_core.model.util import messages
 from k8s_core.system.pki import fingerprints
-from tests.support import ROOT
-from tests.support.simulated import simulated_data, simulated_dns, simulated_leftovers, simulated_manifests, simulated_nodes
+from tests.support.simulated import (
+    simulated_data,
+    simulated_dns,
+    simulated_leftovers,
+    simulated_manifests,
+    simulated_nodes,
+    simulated_pillar,
+)
 from tests.support.simulated.simulated_data import Etcd
 from tests.support.simulated.simulated_nodes import Kubelet, public_keys
 
-DEFAULTS = TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
 BUNDLES = ("kubernetes-ca.crt", "signer-ca.crt", "etcd-ca.crt", "front-proxy-ca.crt", "service-account.pub")  # the first signs
-FORMULA = SimpleNamespace(
-    saltenv="base", minion_digests={}, defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: []
-)
 NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "recreate")} | {"until": ""}
 RESPONSES = {  # that do not depend on the node, by function
     "test.ping": True,
@@ -67,6 +65,7 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_reboot.settle": True,
 }
 HARMFUL = "disable-admission-plugins"  # a flag of the API server with which the rehearsal finds a loss
+PILLAR_VIEW = {"source": "pillar"}
 REAL_TIME, REAL_GMTIME = time.time, time.gmtime
 trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(text)))
 
@@ -114,6 +113,9 @@ class Machine:
     snapshots: dict = field(default_factory=dict)  # by the name of a backup or restore, the writes in them
     prepared: dict = field(default_factory=dict)  # by the name of a restore, the data that it makes
     aside: dict = field(default_factory=dict)  # and those that it has moved aside
+    deployed: dict = field(default_factory=dict)  # its own copies of the pillar, by component
+    pinned: tuple = (None, None)  # the name of a deploy, and the copy with which it began
+    settings: dict = field(default_factory=dict)  # the keys of the pillar that the SLS objects and backups have applied
 
 
 class Refused(Exception):
@@ -206,7 +208,9 @@ class Cluster:
         self.coredns = simulated_dns.DnsApi()
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
-        self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
+        self.silent, self.alive = set(), set()
+        self.view, self.running_config = PILLAR_VIEW, None  # of the present run
+        self.is_unrendered = False  # a file of the pillar has a syntax error
         self.declare(nodes)
 
     # -- the operator
@@ -217,24 +221,15 @@ class Cluster:
         self.machines |= {node: Machine() for node in self.nodes if node not in self.machines}
         place = {"controllers": {node: address(node) for node in self.nodes}, "pki": {"directory": str(self.directory)}}
         place["backups"] = {"sets": str(self.state / "sets")}
-        self.config = resolve.resolve(DEFAULTS, with_overrides(self.pillar, place), master_id="master")
+        self.whole_pillar = {PILLAR: with_overrides(self.pillar, place), "site": {"password": "open-sesame"}}
+        self.config = copy.deepcopy(simulated_pillar.resolved(self.whole_pillar[PILLAR]))
 
     def run(self, workflow, interruption=None, ignore=(), **arguments):
         request, trace = Request(Workflow(workflow), **arguments), Trace(interruption, self._read_shares)
-        config = with_ignored({PILLAR: copy.deepcopy(self.config)}, ignore)[PILLAR]
-        declaration = SimpleNamespace(
-            formula=FORMULA,
-            opts=self.opts,
-            record_dir=lambda cluster: str(self.state),
-            stored={"kubernetes_controller": self.pillar, "site": {"password": "open-sesame"}},
-            declared=lambda *_: self.pillar,
-            unchecked=lambda *_: self.pillar,
-        )
+        request = replace(request, pillar=with_ignored(request.pillar, ignore))
         self.state.mkdir(exist_ok=True)
-        run = Run(request, config, declaration, self, lambda: trace.is_due("stop"), trace.said.append)
         self.trace, self.rehearsed, self.shares, self.silenced = trace, {}, {}, False
         self.silent, self.alive = set(), set()
-        trace.runs.append(run)
         keys = {"_list": lambda opts: self.salt_keys, "reject": lambda opts, node: self.rejected.add(node)}
         make = making.make if self.writes_backups and workflow == "backup" else self._back_up
         with (
@@ -242,15 +237,30 @@ class Cluster:
             mock.patch.object(making, "make", make),
             mock.patch.multiple(transfer, stream=simulated_data.stream, deliver=simulated_data.deliver),
             _fast(),
+            simulated_pillar.cached(),
             self._clock(),
         ):
             try:
-                with run.cleanup:
-                    trace.outcome = loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
+                trace.outcome = self._perform(request, trace)
             except Killed:
                 trace.outcome = None
+            finally:
+                self.view, self.running_config = PILLAR_VIEW, None
         assert not (bugs := [message for message, _ in trace.errors if message.startswith("Internal error")]), bugs
         return trace
+
+    def _perform(self, request, trace):
+        try:
+            declaration, config, chosen = basis.choose(request, simulated_pillar.Pillar(self), self)
+        except errors.FormulaError as exc:
+            trace.steps.append(step := refusal(loop.VALID_PILLAR, str(exc)))
+            trace.results.append(step.result)
+            return step.result.outcome
+        run = Run(request, config, declaration, self, lambda: trace.is_due("stop"), trace.said.append, basis=chosen)
+        self.running_config = lambda: run.config
+        trace.runs.append(run)
+        with run.cleanup:
+            return loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
 
     def snapshot(self):
         """Return the state of the machines, for a comparison."""
@@ -265,6 +275,7 @@ class Cluster:
         for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets", "coredns"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.add_on = copy.copy(self.add_on)
+        simulated_pillar.move(other, self.directory)
         other.declare()
         return other
 
@@ -286,6 +297,19 @@ class Cluster:
         machine.running = {name for name in machine.live if name != "etcd" or machine.data is not None and not machine.damaged}
 
     # -- what there is
+
+    @property
+    def opts(self):
+        return {"id": "master", "cachedir": str(self.state / "cache")}
+
+    @property
+    def in_force(self):
+        """The master's configuration in the present run, and otherwise the pillar's."""
+        return self.running_config() if self.running_config else self.config
+
+    @property
+    def controllers(self):
+        return [*self.in_force["controllers"]]
 
     @property
     def kubelets(self):
@@ -338,20 +362,19 @@ class Cluster:
         return {node for node, machine in self.machines.items() if component in machine.running}
 
     def has_quorum(self, without=()):
-        return not self.config["etcd"]["managed"] or any(self._is_quorate(index, without) for index in range(len(self.etcds)))
+        return not self.in_force["etcd"]["managed"] or any(self._is_quorate(index, without) for index in range(len(self.etcds)))
 
     def declared(self, node, overrides=None):
         """Return the generations that a node is to run."""
-        config, files = with_overrides(self.config, overrides or {}), self.share(node)
+        files, generations = self.share(node), {}
         files.pop(bootstrap.FILE, None)
-        more = {API: [config["encryption"], config["controllers"]]}
-        return {
-            name: Generation(
-                config[key].get("release", config["release"]), json.dumps([config[key]["settings"], more.get(name)]), files
-            )
-            for key, name in CONTROL_PLANE.items()
-            if name != "etcd" or config["etcd"]["managed"]
-        }
+        for key, name in CONTROL_PLANE.items():
+            config = with_overrides(simulated_pillar.config(self, node, name), overrides or {})
+            more = [config["encryption"], config["controllers"]] if name == API else None
+            if name != "etcd" or config["etcd"]["managed"]:
+                release = config[key].get("release", config["release"])
+                generations[name] = Generation(release, json.dumps([config[key]["settings"], more]), files)
+        return generations
 
     def due(self, node):
         machine = self.machines[node]
@@ -390,7 +413,7 @@ class Cluster:
 
     def _member_changes(self, lost=()):
         known = bootstrap.traces(bootstrap.parsed((self.directory / bootstrap.FILE).read_text()))
-        return transition.changes(self.config["controllers"], self._etcd(), known, lost)
+        return transition.changes(self.in_force["controllers"], self._etcd(), known, lost)
 
     def _change_member(self, change):
         if reason := transition.hindrance(change, self._etcd()):
@@ -441,8 +464,9 @@ class Cluster:
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
+            "k8s_controller.keep": lambda node, **_: simulated_pillar.keep(self, node, ORDER) or True,
             "k8s_node.manifests": functools.partial(simulated_manifests.converge, self),
-            "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(),
+            "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(node),
             "k8s_adoption.inspect": self._inspect,
             "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
             "k8s_reboot.start": lambda node, **_: self.boot(node) or True,
@@ -470,8 +494,9 @@ class Cluster:
         facts = {"installed": [name for name in machine.live if name in ORDER], "leftovers": [*machine.leftovers.values()]}
         return takeover.seal({**nothing, **facts, "components": predecessors}, recipient)
 
-    def _unknown_flags(self):
-        return ["kube-scheduler has no such flag."] if "no-such-flag" in self.config["scheduler"]["settings"] else []
+    def _unknown_flags(self, node):
+        settings = simulated_pillar.config(self, node, "kube-scheduler")["scheduler"]["settings"]
+        return ["kube-scheduler has no such flag."] if "no-such-flag" in settings else []
 
     def _live_settings(self, node):
         return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]
@@ -492,7 +517,7 @@ class Cluster:
         stopped = [name for name in self.declared(node) if name not in machine.running and not (fault and name == "etcd")]
         findings = [Finding(Cause.STOPPED, f"{name} is stopped.", name, name) for name in stopped]
         findings += [Finding(cause) for cause in (fault, self.lacks_rbac and self.serving(node) and Cause.RBAC_DEFAULTS) if cause]
-        if self.has_quorum() and self.members.keys() != {*self.nodes}:
+        if self.has_quorum() and self.members.keys() != {*self.controllers}:
             findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
         names = [other.kubelet.name or name for name, other in self.machines.items()]
@@ -502,6 +527,7 @@ class Cluster:
         return {
             "version": VERSION,
             "findings": findings,
+            "edits": simulated_pillar.edits(self, node),
             "restore": machine.note,
             "leftovers": [*machine.leftovers.values()],
             **kubelets,
@@ -527,7 +553,7 @@ class Cluster:
         return {name: ", ".join(f"flag {flag}" for flag in names) for name, names in changes.items() if names}
 
     def _reboot(self, node, boot_id, overrides, **_):
-        if down := [other for other in self.nodes if other not in self._responding(self.running(API))]:
+        if down := [other for other in self.controllers if other not in self._responding(self.running(API))]:
             self.violations.append(f"{node} was rebooted while {down} did not serve")
         machine = self.machines[node]
         machine.responds = machine.on_reboot in ("boot", "stay")
@@ -540,9 +566,11 @@ class Cluster:
         return True
 
     def _declared_members(self):
-        return {node: member for node, member in self.members.items() if node in self.nodes}
+        return {node: member for node, member in self.members.items() if node in self.controllers}
 
     def _survey(self, node, known=None, lost=(), compare=None, pending=False, **_):
+        if errors := simulated_pillar.errors(self, node):
+            return {"code": {}, "errors": errors, "saltenv": "base"}
         machine, due = self.machines[node], self.due(node)
         live = {name: machine.live[name].release for name in (API, "etcd") if name in machine.live}
         changes = self._member_changes(lost) if known and self.running("etcd") else []
@@ -550,8 +578,10 @@ class Cluster:
         certificates = {API: {"tls.crt": {"days": 3, "until": "soon"}}} if machine.is_expiring else {}
         return {
             **{"code": {}, "errors": [], "notes": [], "test": False, "saltenv": "base"},
-            **({"converged": True} if compare is not None and not due else {}),
-            "controllers": self.config["controllers"],
+            **({"converged": True} if compare is not None and not due and not self._differing_settings(node, compare) else {}),
+            "controllers": simulated_pillar.config(self, node, API)["controllers"],
+            "is_kept": simulated_pillar.is_kept(self, node),
+            **({"edits": simulated_pillar.edits(self, node)} if self.view["source"] == "deployed" else {}),
             "files": {name: file_fingerprint(text) for name, text in self.share(node).items()},
             "runs": [name for name in live if name in machine.running],
             "stopped": [name for name in machine.live if name not in machine.running],
@@ -562,6 +592,7 @@ class Cluster:
             "restore": dict(machine.note),
             "adoption": dict.fromkeys(machine.live if machine.is_adopted else (), "adopted"),
             **({"pending": self.pending(node), "untrusted": [*machine.untrusted]} if pending else {}),
+            **({"undeployed": self._undeployed(node)} if pending else {}),
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
             "health": {"serving": API in machine.running if API in live else None, "certificates": certificates},
@@ -570,7 +601,7 @@ class Cluster:
     def apply(self, nodes, sls, pillar, test):
         state = {"result": True, "changes": {}, "comment": ""}
         takers, _ = self._begin_job(nodes)
-        self.served = self.has_quorum() and bool(self.running(API) & {*self.nodes})
+        self.served = self.has_quorum() and bool(self.running(API) & {*self.controllers})
         try:
             if self.trace.is_due("fail") and not self.trace.errors:
                 raise Refused("the injected failure")
@@ -595,10 +626,11 @@ class Cluster:
         if any(restore.is_held(self.machines[node].note) for node in nodes):
             raise Refused("a restore is unfinished")
         overrides = pillar.get(OVERRIDES, {})
-        rollout = with_overrides(self.config, overrides)["rollout"]
+        rollout = with_overrides(self.in_force, overrides)["rollout"]
         declared = {node: self.declared(node, overrides) for node in nodes}
+        first = [node for node in nodes if API not in self.machines[node].live]
         if sls == "rehearsal":
-            if unknown := self._unknown_flags():
+            if unknown := [error for node in nodes for error in self._unknown_flags(node)]:
                 raise Refused(unknown[0])
             if any(self.machines[node].untrusted for node in nodes):
                 raise Refused("a directory is open to another account")
@@ -609,11 +641,15 @@ class Cluster:
             self.rehearsed |= {} if pillar.get("kubernetes_controller_preview") else declared
         elif sls == "renewal":
             for node in nodes:
-                self.machines[node].is_expiring = False
+                machine = self.machines[node]
+                machine.is_expiring = False
+                machine.live = {name: live._replace(files=declared[node][name].files) for name, live in machine.live.items()}
         elif sls in ("", "switch", *CONTROL_PLANE):
             for component in [CONTROL_PLANE[sls]] if sls in CONTROL_PLANE else ORDER:
                 generations = {node: declared[node][component] for node in nodes if component in declared[node]}
                 self._promote(component, generations, rollout, start=sls != "switch")
+                for node in generations if rollout["mode"] == "automatic" and sls != "switch" else ():
+                    simulated_pillar.keep(self, node, [component], overrides)
         elif sls == "members":
             for change in self._member_changes(rollout["replace"]):
                 if change.how == "remove" or (change.how == "release" and pillar.get("kubernetes_controller_release")):
@@ -623,10 +659,30 @@ class Cluster:
                 if change.minion in nodes:
                     self._change_member(change)
             self.machines |= {node: Machine(kubelet=self.machines[node].kubelet) for node in nodes}
+        for node, key in itertools.product(nodes, ("objects", "backups")):
+            if sls in ("", key) and key in self._differing_settings(node, pillar, is_first=node in first):
+                self.machines[node].settings[key] = simulated_pillar.config(self, node, API)[key]
         if sls in ("", "health") and not all(self.machines[node].running >= {*declared[node]} for node in nodes):
             raise Refused("not every component serves")
-        if sls in ("", "health") and self.members and self.members.keys() != {*self.nodes}:
+        if sls in ("", "health") and self.members and self.members.keys() != {*self.controllers}:
             raise Refused("the members are not the declared controllers")
+
+    def _differing_settings(self, node, pillar, is_first=False):
+        """Return which of the SLS objects and backups have something to apply."""
+        config, mode = simulated_pillar.config(self, node, API), pillar.get(OVERRIDES, {}).get("rollout", {}).get("mode")
+        if not is_first and (mode not in (None, "automatic") or simulated_pillar.is_assumed(self, node, API)):
+            return []
+        return [key for key in ("objects", "backups") if self.machines[node].settings.get(key) != config[key]]
+
+    def _undeployed(self, node):
+        changes = {name: text for name, text in self.pending(node).items() if simulated_pillar.is_assumed(self, node, name)}
+        backups = self.machines[node].settings.get("backups")
+        if simulated_pillar.is_assumed(self, node, API) and backups not in (
+            None,
+            simulated_pillar.config(self, node, API)["backups"],
+        ):
+            changes[SCHEDULED_BACKUPS] = "settings"
+        return changes
 
     def _harms(self, node, declared):
         live = self.machines[node].live
@@ -634,7 +690,7 @@ class Cluster:
 
     def _check_trust(self, declared):
         """As the preflight does: running components and new generations accept each other's signatures."""
-        running = [self.machines[node].live[name] for node in self.nodes for name in self.machines[node].running]
+        running = [self.machines[node].live[name] for node in self.controllers for name in self.machines[node].running]
         for generations, live, name in itertools.product(declared.values(), running, BUNDLES):
             new, present = public_keys(generations[API].files[name]), public_keys(live.files[name])
             if new[0] not in present or present[0] not in new:
@@ -644,7 +700,7 @@ class Cluster:
         live = {node: self.machines[node].live.get(component) for node in generations}
         for node, generation in generations.items():
             if rollout["mode"] != "automatic" and live[node] and live[node][:2] != generation[:2]:
-                generations[node] = live[node]
+                generations[node] = live[node]._replace(files=generation.files)
         changed = [node for node, generation in generations.items() if generation != live[node]]
         if changed:
             self._check_order(component, changed, interrupts=start)
@@ -668,9 +724,9 @@ class Cluster:
             raise Refused("etcd has no quorum")
 
     def _check_order(self, component, nodes, interrupts):
-        if not any(self.machines[node].live for node in self.nodes):
-            self.rehearsed = dict.fromkeys(self.nodes)  # the first rollout has nothing to rehearse on
-        if missing := [node for node in self.nodes if node not in self.rehearsed]:
+        if not any(self.machines[node].live for node in self.controllers):
+            self.rehearsed = dict.fromkeys(self.controllers)  # the first rollout has nothing to rehearse on
+        if missing := [node for node in self.controllers if node not in self.rehearsed]:
             self.violations.append(f"{component} changed on {nodes} before the rehearsal of {missing}")
         elif stale := [node for node in nodes if self.rehearsed[node] and self.rehearsed[node][API].files != self._files(node)]:
             self.violations.append(f"{component} changed on {stale}, which rehearsed with other files")
@@ -680,7 +736,7 @@ class Cluster:
         unavoidable = len(nodes) == 1 and len(self.members) < 3 and self.members.keys() <= self.running("etcd")
         if component == "etcd" and not self.has_quorum(without=nodes) and not unavoidable:
             self.violations.append(f"etcd lost its quorum when {nodes} restarted")
-        if component == API and len(self.nodes) > 1 and self.running(API) & {*self.nodes} <= {*nodes}:
+        if component == API and len(self.controllers) > 1 and self.running(API) & {*self.controllers} <= {*nodes}:
             self.violations.append(f"no API server was left when {nodes} restarted")
 
     def _files(self, node):

@@ -45,8 +45,8 @@ def test_broken_pillar_of_a_controller_is_located_by_the_master(declare, new_run
 
 
 @pytest.mark.parametrize("declared", [None, "text", {"rollout": None}, {"rollout": {"record_dir": "relative"}}])
-def test_record_dir_defaults_to_that_of_the_formula(defaults, declared):
-    declaration = Declaration({})
+def test_record_dir_defaults_to_that_of_the_formula(defaults, declared, master_opts):
+    declaration = Declaration(master_opts)
     declaration.stored = {"kubernetes_controller": declared}
     directory = declaration.record_dir(None)
     assert directory == RECORD_DIR == defaults["rollout"]["record_dir"]

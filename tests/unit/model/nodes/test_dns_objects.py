@@ -8,7 +8,7 @@ from k8s_core.model.config import resolve
 from k8s_core.model.config.derive import coredns
 from k8s_core.model.nodes import displacement, dns_change, dns_objects, drain
 from tests.support import ROOT
-from tests.support.simulated.simulation import DEFAULTS
+from tests.support.simulated.simulated_pillar import DEFAULTS
 
 
 def config(**pillar):
