@@ -114,7 +114,7 @@ class Machine:
     prepared: dict = field(default_factory=dict)  # by the name of a restore, the data that it makes
     aside: dict = field(default_factory=dict)  # and those that it has moved aside
     deployed: dict = field(default_factory=dict)  # its own copies of the pillar, by component
-    pinned: tuple = (None, None)  # the name of a deploy, and the copy with which it began
+    pinned: tuple = field(default=(None, None), compare=False)  # the name of a deploy, and the copy with which it began
     settings: dict = field(default_factory=dict)  # the keys of the pillar that the SLS objects and backups have applied
 
 
