@@ -16,13 +16,13 @@ from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import SECRET, nested, with_overrides
 from k8s_core.model.config.schema import PILLAR, VERSION
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.util import messages
 
 Path = tuple[str, ...]  # of a key, from the top of the pillar
 CONTROLLERS: Path = (PILLAR, "controllers")
 WORKERS: Path = (PILLAR, "workers")
 MACHINES = (CONTROLLERS, WORKERS, (PILLAR, "pools"))  # which are valid only together
-ORDERED = (CONTROLLERS, WORKERS, (PILLAR, "objects"))  # the order of their entries has an effect
+OBJECTS: Path = (PILLAR, "objects")
+ORDERED = (CONTROLLERS, WORKERS, OBJECTS)  # the order of their entries has an effect
 RELEASE: Path = (PILLAR, "release")
 ETCD_RELEASE: Path = (PILLAR, "etcd", "release")
 PINS = {RELEASE: (PILLAR, "binaries", "checksums"), ETCD_RELEASE: (PILLAR, "etcd", "checksums")}
@@ -112,7 +112,7 @@ def loads(text: str) -> Any:
 
 
 def leaves(pillar: Mapping[str, Any]) -> dict[Path, str]:
-    """Return the text of each value. A dictionary whose keys may be secret counts as one value."""
+    """Return the text of each value. An entry of ``objects``, and a dictionary whose keys may be secret, count as one."""
     return {path: json.dumps(value, default=_encoded, sort_keys=True) for path, value in _leaves(pillar, ())}
 
 
@@ -121,17 +121,14 @@ def name(path: Iterable[str]) -> str:
     return masking.without_private_key(":".join(path).removeprefix(f"{PILLAR}:"))
 
 
-def names(paths: Iterable[Iterable[str]]) -> str:
-    return messages.some([*dict.fromkeys(map(name, paths))], MAX_NAMES)
-
-
 def overlaps(path: Path, others: Collection[Path]) -> bool:
     """Tell whether a key is one of the others, or lies above or below one."""
     return any(path[: len(other)] == other[: len(path)] for other in others)
 
 
 def _leaves(value: object, path: Path) -> Iterator[tuple[Path, object]]:
-    if not isinstance(value, Mapping) or (path and path[-1] in SECRET) or not value and len(path) > 2:
+    is_whole = path[:-1] == OBJECTS or (path and path[-1] in SECRET)
+    if not isinstance(value, Mapping) or is_whole or (not value and len(path) > 2):
         yield path, value
     else:
         for key, entry in value.items():
