@@ -1,5 +1,6 @@
 """
-These states apply an SLS from within a run, so that it renders with freshly synced modules, and flush a run's writes to disk.
+These states apply an SLS from within a run, so that it renders with freshly synced modules, record what an SLS has deployed, and
+flush a run's writes to disk.
 """
 
 from typing import Any
@@ -10,7 +11,7 @@ k8s_core.renew(__file__)
 from k8s_core.model.runs import request, result
 from k8s_core.model.runs.result import Tag
 from k8s_core.model.runs.view import VIEW
-from k8s_core.system import files, mounts
+from k8s_core.system import files, mounts, pillar
 from k8s_core.system.loader import JOB, Outcome, __opts__, __pillar__, __salt__, state
 
 # The keys of the pillar that may have values for this run only. Other keys, with secrets, are not copied.
@@ -42,12 +43,12 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
             - name: kubernetes_controller
     """
     mods, keys = mods or [name], (*HANDED_ON, *(request.ARGUMENTS if again else ()))
-    pillar = {key: __pillar__.get(key) for key in keys if key in __pillar__}
-    pillar["kubernetes_controller_synced"] = True  # prevents an endless loop of syncs
+    values = {key: __pillar__.get(key) for key in keys if key in __pillar__}
+    values["kubernetes_controller_synced"] = True  # prevents an endless loop of syncs
     environment = {"pillarenv": __opts__.get("pillarenv"), "orchestration_jid": globals().get("__orchestration_jid__")}
     if not __opts__.get("lock_saltenv"):
         environment["saltenv"] = globals().get("__env__", "base")  # which Salt gives each state
-    response = __salt__["state.sls"](mods, concurrent=True, queue=False, test=__opts__["test"], pillar=pillar, **environment)
+    response = __salt__["state.sls"](mods, concurrent=True, queue=False, test=__opts__["test"], pillar=values, **environment)
     if not isinstance(response, dict):
         return {"name": name, "result": False, "changes": {}, "comment": "\n".join(map(str, response))}
     ordered = sorted(result.states(response).items(), key=lambda item: item[1].get("__run_num__", 0))
@@ -67,6 +68,26 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     # A state's name describes the desired result, which would mislead as the heading of an error. Use the SLS name's last part.
     errors = [f"{str(state.get('__sls__') or state['name']).rpartition('.')[2]}: {state['comment']}" for state in causes]
     return ret | ({"comment": "\n".join(errors)} if errors else {})
+
+
+@state("Cannot record the deployed configuration")
+def recorded(name: str) -> Outcome:
+    """
+    Ensure that this controller's deployed configuration has this run's value of a key. It reports no changes.
+
+    name
+        ``objects`` or ``backups``. The other keys are recorded together with the components.
+
+    .. code-block:: yaml
+
+        The settings of backups count as deployed:
+          k8s_sls.recorded:
+            - name: backups
+    """
+    if JOB.test:
+        return {"comment": "A test run has nothing to record."}
+    pillar.keep_section(JOB, name)
+    return {"comment": "Recorded."}
 
 
 @state("Cannot flush the file system")

@@ -84,4 +84,12 @@ Backups are taken on schedule:
 No scheduled backups are declared:
   test.succeed_without_changes: []
 {% endif %}
+
+The settings of backups count as deployed:
+  k8s_sls.recorded:
+    - name: backups
+{% if cfg.backups.schedule %}
+    - require:
+      - service: Backups are taken on schedule
+{% endif %}
 {% endif %}

@@ -23,7 +23,17 @@ include:
     - document: {{ quoted(document) }}
     - require:
       - k8s_component: kube-apiserver runs as declared
+    - require_in:
+      - k8s_sls: The objects count as deployed
 {% endfor %}
+{% if not cfg.holds_edits %}
+
+The objects count as deployed:
+  k8s_sls.recorded:
+    - name: objects
+    - require:
+      - k8s_component: kube-apiserver runs as declared
+{% endif %}
 {# In the master's runs, a phase of the deploy applies the files. There, a failure cannot hold up the control plane. #}
 {% if cfg.manifests and cfg.rollout.mode == "automatic" and "manifests" not in cfg.rollout.ignore
     and "kubernetes_controller_view" not in pillar %}

@@ -51,6 +51,7 @@ EXEMPT = {
     ("service.dead", "kubernetes-haproxy.service"): "it is removed together with keepalived",
     ("k8s_object.files_applied", "*"): "the master's runs leave it out, and a phase of the deploy asks this",
     ("k8s_sls.flushed", "*"): "it changes nothing",
+    ("k8s_sls.recorded", "*"): "the survey's is_kept",
     ("test.succeed_without_changes", "*"): "it changes nothing",
 }
 

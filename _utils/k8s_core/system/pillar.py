@@ -42,6 +42,7 @@ OUTDATED = (
     "this {machine} caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
     "now: run this again."
 )
+SECTIONS = ("objects", "backups")  # the keys that an SLS of their own puts into force, with or without the components
 LOADED, DEFAULTS = "k8s_config", "k8s_defaults"  # in the context
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
 
@@ -114,11 +115,24 @@ def is_kept(job: Job) -> bool:
     return _used_copies(job).items() <= deployed.own(job).items()
 
 
-def keep(job: Job, components: Collection[str] = ORDER) -> None:
-    """Store this job's configuration as the deployed one of these components. Raises OSError."""
+def keep(job: Job) -> None:
+    """Store this job's whole configuration as the deployed one. Raises OSError."""
     for name, copy in _used_copies(job).items():
-        if name in components:
-            deployed.store(job, name, copy)
+        deployed.store(job, name, copy)
+
+
+def keep_component(job: Job, name: str) -> None:
+    """Store this job's configuration as a component's deployed one, except the keys of ``keep_section``. Raises OSError."""
+    if copy := _used_copies(job).get(name):
+        before = deployed.copies(job, job.pillar).get(name, copy)
+        deployed.store(job, name, copy.taking(before, [(PILLAR, key) for key in SECTIONS]))
+
+
+def keep_section(job: Job, key: str) -> None:
+    """Store this job's value of one of the ``SECTIONS`` as the deployed one. Raises OSError."""
+    used = _used_copies(job)
+    for name, copy in deployed.own(job).items():
+        deployed.store(job, name, copy.taking(used.get(name, copy), [(PILLAR, key)]))
 
 
 def of_orchestration(job: Job) -> dict[str, Any]:

@@ -252,7 +252,7 @@ def _keep_configuration(component: Component) -> None:
     """Store what a component runs as its deployed configuration, unless the run leaves changes to a deploy."""
     if component["mode"] == "automatic":
         with suppress(ConfigError):  # the state was given a component that the pillar does not declare
-            pillar.keep(component["job"], [component["name"]])
+            pillar.keep_component(component["job"], component["name"])
 
 
 def _checkpoint(component: Component, plan: ProcessChange, generation: str) -> None:

@@ -11,7 +11,7 @@ from typing import Any, TypedDict
 
 import yaml
 
-from k8s_core.errors import FormulaError, origin
+from k8s_core.errors import ConfigError, FormulaError, origin, suppress
 from k8s_core.master.diagnosis.status import ShowStatus
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import references
@@ -66,6 +66,9 @@ class WriteArchive(Step):
         }
         keys = {files.text(row["target"]) for row in run.config["pki"]["deliveries"] if uses.SECRET in row.get("kinds", ())}
         keys |= {value for value in references.values(run).values() if isinstance(value, str)}
+        with suppress(ConfigError):  # a plan or a failed deploy may have logged what is still pending
+            present = declaration.present.copy(cluster)
+            keys.update(masking.secrets(present.declared, defaults, present.pillar))
         secrets = masking.secrets(declared, defaults, clusters.pillar_of(declaration.stored, cluster), keys)
         _write(path, name, {member: masking.redact(content, secrets) for member, content in members.items()})
         missing = masking.redact(missing, secrets)
