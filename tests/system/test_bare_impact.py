@@ -217,17 +217,16 @@ def test_override_holds_for_one_run_and_the_way_back_passes(cluster):
     cluster.kubectl("rollout", "status", "-n", "monitoring", "daemonset/node-agent", "--timeout=120s")
 
 
-def test_refusal_lets_no_certificate_expire(cluster):
+def test_harmful_edit_lets_no_certificate_expire(cluster):
     def days_left():
         (components,) = cluster.salt("k8s_certificate.expiry").values()
         return min(facts["days"] for files in components.values() for facts in files.values())
 
-    cluster.pillar(merge(UNREHEARSED, {"pki": {"days_valid": 20}}))
-    run(cluster, "renew", "force=True")
+    run(cluster, "renew", "force=True", once({"pki": {"days_valid": 20}, **UNREHEARSED}))
     serial = cluster.serial(cluster.lab.workers[0], 10250)
     assert days_left() < 21
     cluster.pillar(BASELINE)
-    assert "DaemonSet monitoring/node-agent" in run(cluster, "scheduled", "renewal", status=1)
+    run(cluster, "scheduled", "renewal")
     assert days_left() > 300 and "admission-control-config-file" not in live_flags(cluster)
     cluster.wait_for("the kubelet's new certificate", lambda: cluster.serial(cluster.lab.workers[0], 10250) != serial)
     cluster.pillar()
@@ -235,8 +234,7 @@ def test_refusal_lets_no_certificate_expire(cluster):
 
 
 def test_refused_state_apply_renews_certificates_too(cluster):
-    cluster.pillar(merge(UNREHEARSED, {"pki": {"certificates": {"scheduler": {"days_valid": 20}}}}))
-    run(cluster, "renew", "force=True")
+    run(cluster, "renew", "force=True", once({"pki": {"certificates": {"scheduler": {"days_valid": 20}}}, **UNREHEARSED}))
     cluster.pillar(BASELINE)
     cluster.make_pki()
     (states,) = cluster.apply().values()

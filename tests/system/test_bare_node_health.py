@@ -60,7 +60,8 @@ def workload(kind, name, container=None, **spec):
 
 def test_dns_without_an_endpoint_is_a_problem(cluster):
     cluster.pillar({"coredns": {"managed": False}})
-    cluster.kubectl("delete", "--namespace=kube-system", "service/kube-dns")
+    run(cluster, "deploy")
+    cluster.kubectl("delete", "--namespace=kube-system", "service/kube-dns", "--ignore-not-found")
     assert "No Service has the address 10.32.0.10" in run(cluster, "status", "timeout_s=40")
     service = item("Service", "dns", spec={"clusterIP": "10.32.0.10", "selector": {"app": "dns"}, "ports": [{"port": 53}]})
     apply(cluster, service, workload("Deployment", "dns", {"readinessProbe": {"tcpSocket": {"port": 53}}}))

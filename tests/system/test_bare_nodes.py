@@ -233,7 +233,8 @@ def test_bad_change_is_rolled_back_on_the_first_node(cluster, service, change, r
     output = run(cluster, "deploy", status=1)
     assert f"worker-1: {reason}" in output and "Its log: " in output and "It was rolled back" in output
     assert (restarted(cluster, before), pods(cluster)) == (["worker-1"], running)
-    assert "scheduled runs only renew certificates" in run(cluster, "deploy", 'pillar={"scheduled": true}')
+    after = pids(cluster)
+    assert ("Nothing to do" in run(cluster, "scheduled", "renewal"), restarted(cluster, after)) == (True, [])
     cluster.pillar()
     assert "Nothing to do" in run(cluster, "deploy")
 
@@ -244,7 +245,7 @@ def test_killed_change_resumes_and_keeps_pods(cluster, service):
     assert "restart (kubelet.yaml) [worker-1, worker-2, controller-1, controller-2]" in run(cluster, "plan", status=2)
     signalled(cluster, ["k8s_rollout.deploy"], after="kubelet on worker-2: starts", signal="KILL")
     first = pids(cluster, ["worker-1"])
-    assert "scheduled runs only renew certificates" in run(cluster, "scheduled", "renewal")
+    run(cluster, "scheduled", "renewal")
     assert {*restarted(cluster, before)} <= {*WORKERS}
     assert "Drain" not in run(cluster, "deploy")
     assert (restarted(cluster, before), restarted(cluster, first), pods(cluster)) == (NODES, [], running)

@@ -271,6 +271,30 @@ def test_old_records_open(old):
     assert [row for row in old.deploy["rows"] if row["node"] not in page or row["component"] not in page] == []
 
 
+@since("k8s_rollout.drill")
+def test_renewal_before_the_first_deploy_applies_no_pending_edit(old):
+    cluster, master, node = old.cluster, old.cluster.lab.master, old.cluster.nodes[0]
+    overlay = master.root / "srv/pillar/overlay.sls"
+    text, serial = overlay.read_text(), cluster.serial(node, 10259)
+    edits = {
+        "scheduler": {"settings": {"v": 7}},
+        "objects": {"pending": {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "pending"}}},
+        "worker": {"files": {"kubelet.yaml": {"maxPods": 77}}},
+    }
+    cluster.pillar({**yaml.safe_load(text)["kubernetes_controller"], **edits})
+    (master.root / PKI[1:] / "hosts" / node.name / "kubernetes_controller_pki/scheduler-server.crt").unlink()
+    try:
+        salt_run(cluster, "k8s_rollout.scheduled", "renewal")
+    finally:
+        overlay.write_text(text)
+    assert cluster.serial(node, 10259) != serial
+    assert cluster.renewed(old.processes) == {(node.name, "kube-scheduler")}
+    assert "--v=7" not in node.exec(["pgrep", "-af", "kube-scheduler"]).stdout
+    assert not cluster.kubectl("get", "namespace", "pending", "--ignore-not-found").stdout
+    assert restarted_on_workers(cluster, old.worker_processes) == set()
+    old.processes = cluster.processes()
+
+
 def test_deploy_restarts_only_what_is_announced(old, deploy):
     rows = [row for row in deploy["rows"] if row["process"] and row["component"] != "kubelet"]
     for row in rows:

@@ -97,7 +97,7 @@ def test_healthy_status(cluster):
     finally:
         cluster.pillar(None)
     assert len(screen.splitlines()) <= 24
-    assert re.search(r"Drift: +kube-scheduler on controller-1, controller-2, controller-3", screen)
+    assert re.search(r"Drift: +none\nPending edits: +scheduler:settings:v\b", screen)
     assert not cluster.renewed(before)
 
 
@@ -198,8 +198,7 @@ def test_new_directory_in_the_pillar_is_no_damage(cluster):
         record = status(cluster)
     finally:
         cluster.pillar(None)
-    assert [entry for entry in record["problems"] if entry["next"].endswith("repair")] == []
-    assert record["status"]["drift"]
+    assert (record["problems"], record["status"]["pending"]) == ([], ["etcd:settings:wal-dir"])
 
 
 def test_dead_webhook_is_named(cluster, healthy):

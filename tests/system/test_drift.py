@@ -114,7 +114,8 @@ def test_deploy_restores_an_object(site):
 def test_what_is_no_longer_declared_is_found(site, section, unit):
     site.pillar({key: value for key, value in DECLARED.items() if key != section})
     try:
-        status = site.salt("k8s_controller.survey", "pending=True", target=NODE)[NODE]
+        survey = ["k8s_controller.survey", "[]", "{pending: true}", "view={source: pillar}"]
+        status = site.salt("k8s_controller.call", *survey, target=NODE)[NODE]
         states = site.apply("test=True", sls=f"kubernetes_controller.{section}", target=NODE)[NODE]
     finally:
         site.pillar(DECLARED)

@@ -5,7 +5,9 @@ import json
 import re
 
 import pytest
+import yaml
 
+from tests.support.authority import Authority
 from tests.support.nodes.advice import etcdctl, follow, run, status
 from tests.support.nodes.variants import UNREHEARSED, variant
 
@@ -104,6 +106,25 @@ def test_binding_waits_for_a_deploy_in_manual_mode(cluster):
     cluster.pillar(None)
     assert run(cluster, "deploy").returncode == 0
     cluster.kubectl("delete", "clusterrolebinding", "unreviewed", "--ignore-not-found")
+
+
+def test_renewal_installs_a_certificate_that_the_pillars_source_has_renewed(cluster):
+    def declare(certificate, **edits):
+        files = {"own.crt": {"pillar": "vault:crt"}, "own.key": {"pillar": "vault:key"}}
+        settings = {"tls-sni-cert-key": "{live}/own.crt,{live}/own.key"}
+        declared = {"scheduler": {"files": files, "settings": {**settings, **edits}}, **UNREHEARSED}
+        cluster.lab.pillar(yaml.safe_dump({"kubernetes_controller": declared, "vault": vars(certificate)}))
+
+    vault = Authority("vault")
+    old, new = (vault.issue("own", ["serverAuth"], ["own.test"], days=(-1, days)) for days in (40, 90))
+    declare(old)
+    assert run(cluster, "deploy").returncode == 0
+    declare(new, v=8)
+    assert run(cluster, "scheduled", "renewal").returncode == 0
+    assert {node.exec(["cat", f"{cluster.homes[SCHEDULER]}/live/own.crt"]).stdout for node in cluster.nodes} == {new.crt}
+    assert "8" not in verbosities(cluster)
+    cluster.wait_for("leaders and endpoints", cluster.settled)
+    assert status(cluster)["status"]["pending"] == ["scheduler:settings:v"]
 
 
 def test_deploy_refuses_what_was_merged_after_its_plan(cluster):

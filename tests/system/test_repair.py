@@ -117,17 +117,14 @@ def test_member_restored_alone_gives_no_backup_and_is_rebuilt(cluster):
     assert [*map(written_keys, (scheduled, max(sets.glob("*.tar"))))] == [["/of-the-majority"]] * 2
 
     before = {*sets.glob("*.tar")}
-    cluster.pillar({"scheduler": {"settings": {"no-such-flag": 1}}})
-    assert "has no such flag" in run(cluster, "repair", "confirm=True").stdout
-    cluster.pillar({"cluster": {"pod_cidr": "10.201.0.0/16"}})
-    assert "10.200.0.0/16 is live" in run(cluster, "repair", "confirm=True").stdout
-    assert etcdctl(node, "get /only-here").strip()
-    cluster.pillar()
+    # A deploy would refuse these edits, and they do not concern the repair.
+    cluster.pillar({"scheduler": {"settings": {"no-such-flag": 1}}, "cluster": {"pod_cidr": "10.201.0.0/16"}})
     assert "would be missing from the cluster" in run(cluster, "repair").stdout
     (place,) = set(re.findall(r"previous etcd data are in (\S+)\. Writes that only", repair(cluster, entry)))
     assert [*map(written_keys, {*sets.glob("*.tar")} - before)] == [["/of-the-majority"]]
     assert place.startswith("/var/lib/etcd.before-repair-")
     assert not etcdctl(node, "get /only-here").strip()
+    cluster.pillar()
     new_master.run(node, f"grep -q written-during-the-split {place}/member/snap/db && rm -r {place}")
 
 

@@ -10,19 +10,16 @@ import pytest
 from tests.support.nodes import new_master
 from tests.support.nodes.interrupted_restore import UNIT, attempt, interrupt, next_command, output
 from tests.support.nodes.stored import SETS, confirmed, differing, last_set, objects, runner
-from tests.support.nodes.variants import SHORT_REHEARSAL
 
 PKI = "srv/kubernetes_controller/pki"
 
 
 @pytest.fixture(scope="module")
 def backup(cluster):
-    cluster.pillar(SHORT_REHEARSAL)
     runner(cluster, "k8s_rollout.backup")
     path = last_set(cluster)
     revision = json.loads(cluster.lab.master.exec(["tar", "-xOf", path, "facts.json"]).stdout)["revision"]
     yield SimpleNamespace(path=path, stored=objects(cluster.nodes[0], revision))
-    cluster.pillar(None)
     cluster.wait_for("leaders and endpoints", cluster.settled)
 
 
@@ -73,14 +70,11 @@ def test_interrupted_restore_is_finished(cluster, backup):
     assert_ended(cluster, backup.stored)
 
 
-def test_preview_names_pending_changes_and_an_expired_restore_is_rolled_back(cluster, backup):
+def test_expired_restore_is_rolled_back(cluster, backup):
     """The master dies when one member has the restored data, and somebody returns a month later."""
     master, node = cluster.lab.master, cluster.nodes[0]
     cluster.kubectl("create", "configmap", "to-be-kept")
-    cluster.pillar({"scheduler": {"settings": {"v": 3}}, "backups": {"schedule": "2099-01-01"}, **SHORT_REHEARSAL})
     preview = runner(cluster, "k8s_rollout.restore", backup.path)
-    cluster.pillar(SHORT_REHEARSAL)
-    assert ("kube-scheduler (flag v)" in preview, "scheduled backups" in preview) == (True, True), preview
     words = ["k8s_rollout.restore", backup.path, re.search(r"confirm=\w+", preview)[0]]
     stored, order = objects(node), json.dumps({"name": words[-1].partition("=")[2]})
     interrupt(cluster, words, node, held=True)

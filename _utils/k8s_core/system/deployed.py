@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import ConfigError, FormulaError, suppress
-from k8s_core.model.config import pillar_copy
+from k8s_core.model.config import pillar_copy, reissued
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.pillar_copy import MACHINES, PillarCopy
 from k8s_core.model.config.schema import API, ORDER
@@ -62,9 +62,10 @@ def of_master(pillar: Mapping[str, Any]) -> PillarCopy | None:
 
 def copies(job: Job, pillar: Mapping[str, Any]) -> Copies:
     """Return the deployed configuration of each component for which one is known. Only the master knows the machines."""
-    if not (common := of_master(pillar)):
-        return own(job)
-    return {name: copy.taking(common, MACHINES) for name, copy in (dict.fromkeys(ORDER, common) | own(job)).items()}
+    known = own(job)
+    if common := of_master(pillar):
+        known = {name: copy.taking(common, MACHINES) for name, copy in (dict.fromkeys(ORDER, common) | known).items()}
+    return {name: reissued.taken(copy, pillar) for name, copy in known.items()}
 
 
 def common(known: Copies) -> PillarCopy:

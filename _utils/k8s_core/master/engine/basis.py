@@ -140,7 +140,7 @@ def _fixed(request: Request, present: Declaration, basis: Basis, transport: Tran
     config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
     # Each component keeps its release, also if a deploy has failed halfway.
     config["unsaid"] = [pillar_copy.name(key) for key in PINS if key not in basis.taken]
-    changes_machines = pillar_copy.overlaps(CONTROLLERS, basis.taken)
+    changes_machines = any(pillar_copy.overlaps(key, basis.taken) for key in (CONTROLLERS, (*needs.ETCD, "managed")))
     if basis.is_assumed and request.workflow is Workflow.RENEW:
         config["pki"] = issued.only_issued(config["pki"])
     elif not changes_machines and request.workflow not in READ_ONLY:
@@ -184,7 +184,9 @@ def _needed(request: Request, present: Declaration, deployed: PillarCopy, transp
 
 def _of_old_data(request: Request, present: Declaration, deployed: PillarCopy, edited: PillarCopy) -> list[Path]:
     """Return the keys with which a restore reads older data. Raises ConfigError if they are invalid."""
-    candidate = deployed.taking(edited, [needs.ENCRYPTION, *PINS] if edited.declared else [])
+    is_external = value_at(deployed.declared, "etcd", "managed") is not True
+    keys = [needs.ENCRYPTION, *PINS, *([needs.ETCD] if is_external else [])]
+    candidate = deployed.taking(edited, keys if edited.declared else [])
     if candidate == deployed:
         return []
     declarations = [present.fixed(request.cluster, copy) for copy in (deployed, candidate)]

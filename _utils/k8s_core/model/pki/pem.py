@@ -75,6 +75,14 @@ def purpose(text: str) -> str:
     return "\n".join([leaf.subject.rfc4514_string(), *sorted(map(repr, [*names, *extension(leaf, x509.ExtendedKeyUsage)]))])
 
 
+def is_renewal(old: str, new: str) -> bool:
+    """Tell whether the ``new`` certificate has the purpose and the issuer of the ``old`` one, and lasts longer."""
+    if not purpose(old) or purpose(old) != purpose(new):
+        return False
+    before, after = certificates(old)[0], certificates(new)[0]
+    return before.issuer == after.issuer and before.not_valid_after_utc < after.not_valid_after_utc
+
+
 def problems(
     certificate: str,
     key: str | None = None,

@@ -1,11 +1,12 @@
 """This module decides which configuration a command works from, and which pending edits it needs."""
 
+import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from k8s_core.model.config.derive import releases
 from k8s_core.model.config.parse.fields import value_at
-from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, Path, PillarCopy, overlaps
+from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, Path, PillarCopy, leaves, overlaps
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import Edits
@@ -14,6 +15,8 @@ from k8s_core.model.runs.request import Request, Workflow
 
 ISSUER: Path = (PILLAR, "apiserver", "settings", "service-account-issuer")
 ENCRYPTION: Path = (PILLAR, "encryption")
+ETCD: Path = (PILLAR, "etcd")
+BACKUPS: Path = (PILLAR, "backups")
 OWN_KEYS = {Workflow.ROTATE_ISSUER: ISSUER, Workflow.ROTATE_ENCRYPTION: ENCRYPTION}
 OF_NODES: list[Path] = [(PILLAR, key) for key in ("workers", "pools", "worker", "flannel", "coredns")]
 Silent = Callable[[Collection[str]], Collection[str]]  # returns those of some minions that do not respond
@@ -33,9 +36,8 @@ def edits(present: PillarCopy | None, own: list[PillarCopy], of_master: PillarCo
     pending = [*dict.fromkeys(path for copy in known for path in copy.differences(present))]
     newer = of_master.differences(present) if of_master else []
     return {
-        "pending": [
-            [*path] for path in pending if path[:2] != (PILLAR, "rollout")
-        ],  # `state.apply pillar=…` sets overrides there
+        # `state.apply pillar=…` sets overrides in `rollout`.
+        "pending": [[*path] for path in pending if path[:2] != (PILLAR, "rollout")],
         "applied": [[*path] for path in newer if not overlaps(path, pending)],
         "has_own": bool(own),
     }
@@ -66,17 +68,31 @@ def of_lost_controllers(deployed: PillarCopy, present: PillarCopy, silent: Silen
     if placed:  # the machines may be in another network now
         paths += [(PILLAR, "interface"), (PILLAR, "endpoint")]
         paths += [(PILLAR, "workers", name, "address") for name in _section(deployed, "workers") if _is_worker(present, name)]
+        paths += _naming(deployed, [before[minion] for minion in before if minion in gone or minion in placed])
     return paths
 
 
 def of_old_data(deployed: Config, present: Config) -> list[Path]:
-    """Return the keys with which a restore reads older data: further encryption keys, and a downgrade that is overridden."""
+    """
+    Return the keys with which a restore reads older data.
+
+    These are further encryption keys, the managed etcd that replaces an external one, and a downgrade that is overridden.
+    """
     paths = [ENCRYPTION] if _only_reads_more(deployed["encryption"], present["encryption"]) else []
+    if present["etcd"]["managed"] and not deployed["etcd"]["managed"]:
+        paths.append(ETCD)
     for path, pins in PINS.items() if "downgrade" in deployed["rollout"]["ignore"] else ():
         before, after = (releases.minor(value_at(config, *path[1:])) for config in (deployed, present))
         if after < before:
             paths += [path, pins]
     return paths
+
+
+def _naming(copy: PillarCopy, addresses: Collection[object]) -> list[Path]:
+    """Return the settings of etcd and of backups whose values name one of these addresses."""
+    patterns = [re.compile(rf"(?<![\w.]){re.escape(str(address))}(?![\w.])") for address in addresses]
+    values = {path: text for path, text in leaves(copy.pillar).items() if overlaps(path, [(*ETCD, "settings"), BACKUPS])}
+    return [path for path, text in values.items() if any(pattern.search(text) for pattern in patterns)]
 
 
 def _only_reads_more(before: list[Any], after: list[Any]) -> bool:
