@@ -27,7 +27,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import Edits
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs import needs
-from k8s_core.model.runs.request import READ_ONLY, Request, Workflow
+from k8s_core.model.runs.request import OVERRIDABLE, READ_ONLY, Request, Workflow
 from k8s_core.model.runs.view import View
 from k8s_core.system import pillar
 from k8s_core.system.pki import tree
@@ -108,6 +108,13 @@ def pending(run: Run, reports: Iterable[Edits]) -> list[Path]:
         return [(PILLAR,)]
     applied = needs.applied(reports) if len(reports) == len(run.config["controllers"]) else set()
     return [*dict.fromkeys([*(path for path in own if path not in applied), *paths])]
+
+
+def unused_settings(run: Run) -> list[Path]:
+    """Return the pending edits of settings, such as a timeout, that this command has not used because it is no deploy."""
+    if needs.uses_pillar(run.request) or run.request.workflow in READ_ONLY or not run.basis.deployed:
+        return []
+    return [path for path in pending(run, ()) if path[0] == PILLAR and OVERRIDABLE & {*path[1:2]}]
 
 
 def _store_applied(run: Run, deployed: PillarCopy, paths: list[Path]) -> None:

@@ -102,6 +102,10 @@ def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
         basis.introduce(run)
 
     outcome = execute([Phase("Check for unfinished operations", admit), *workflow], run, observer)
+    # Many errors advise another value of a setting. Whoever follows that advice must learn why it has no effect.
+    if outcome is Outcome.FAILED and not is_refused and (keys := pillar_copy.names(basis.unused_settings(run))):
+        text = f"This command has not used the pending edits of {keys}. If it needs them, deploy first, or pass them in pillar=."
+        _execute_step(warning("Name the pending settings", text), run, observer)
     try:
         warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
     except (CommandExecutionError, OSError) as exc:

@@ -120,7 +120,7 @@ class Roll:
                 advice = override(run, "node-gate", [node.name])
                 yield (
                     node.name,
-                    f"has not responded since it got this change. Bring it back, or remove it from the pillar. {advice}",
+                    f"has not responded since it got this change. Bring it back, or remove it by a deploy. {advice}",
                 )
         tested = [task for task in self.tasks if (task.is_in_service and task.node.serves) or self.action.starts_nodes]
         if (
