@@ -22,7 +22,7 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
         True: fetch the current pillar from the master, instead of using the minion's copy (default False). A state run always has
         the current pillar.
 
-    If the pillar is invalid, the result has only ``errors`` (list of messages).
+    The result includes pending edits. If the pillar is invalid, it has only ``errors`` (list of messages).
 
     CLI Example:
 

@@ -15,7 +15,7 @@ def live() -> dict[str, Any]:
     """
     Return how this controller's API server encrypts data at rest. The result has ``serves`` (bool), ``providers`` ({resource:
     list of pairs}), ``elsewhere`` (the resources stored in a separate etcd, including wildcards) and ``declared`` (the
-    configuration in this controller's pillar).
+    deployed value of the pillar key ``encryption``).
 
     Each pair is a provider type and a key name, or the provider's options if it has no keys. The first pair is used for writes.
 

@@ -124,7 +124,8 @@ def deploy(
         The ID that ``k8s_rollout.plan`` has printed. The deploy is refused, and says what differs, if the pillar, a file of
         manifests, the formula, or one of the arguments ``remove``, ``confirm`` and ``pillar`` is not as in that plan.
 
-    This is the only command that puts an edit of the pillar into force. An edit that arrives while it runs is not part of it.
+    A deploy puts the edits of the pillar into force, and other commands work from the last deploy (docs/concepts.md). An edit
+    that arrives while a deploy runs is not part of it.
 
     A node that has trouble of its own is set aside. The rollout goes on with the other nodes, and exits with 1 at the end.
 
@@ -203,7 +204,8 @@ def plan(
 
     This is a dry run of ``deploy``, and saves a record like any rollout. The plan goes to stdout and progress to stderr. Exits
     with 0 if there is nothing to do, 2 if something would change or is not known yet, and 1 if the rollout would be refused or
-    the dry run fails. The plan has an ID, the field ``plan`` of its JSON, which ``deploy`` takes.
+    the dry run fails. The plan has an ID, which ``deploy`` takes. Its JSON has the ID in ``plan``, and the edited keys in
+    ``edits``.
 
     CLI Example:
 
@@ -383,7 +385,7 @@ def rotate_issuer(**common: Any) -> Record:
         See ``deploy``. The output and the record are the same, too.
 
     In ``apiserver:settings:service-account-issuer``, list the new issuer first and the old one after it. The old issuer is
-    accepted until you remove it.
+    accepted until you remove it. The command takes no other edit from the pillar.
 
     CLI Example:
 
@@ -397,7 +399,7 @@ def rotate_issuer(**common: Any) -> Record:
 @RUNNER.command(by_position=1)
 def rotate_encryption(**common: Any) -> Record:
     """
-    Re-encrypt stored objects with the encryption keys declared in the pillar.
+    Re-encrypt stored objects as ``encryption`` in the pillar declares. The command takes no other edit from the pillar.
 
     cluster, pillar, test, saltenv, pillarenv, ignore
         See ``deploy``. The output and the record are the same, too.
@@ -498,8 +500,8 @@ def worker(name: ExactName, address: Address, server: Url = "", **common: Any) -
 @RUNNER.command()
 def backup(**common: Any) -> Record:
     """
-    Create a backup: one file with a verified etcd snapshot, the master's certificates and keys, the pillar, and the release
-    versions.
+    Create a backup: one file with a verified etcd snapshot, the master's certificates and keys, the deployed pillar, and the
+    release versions.
 
     cluster, pillar, test, saltenv, pillarenv, ignore
         See ``deploy``. The output and the record are the same, too.
@@ -673,7 +675,8 @@ def restore(
     cluster, pillar, saltenv, pillarenv, ignore
         See ``deploy``. The output and the record are the same, too.
 
-    If interrupted, run the same command to resume.
+    Of the pillar's pending edits, the restore takes only those that lost machines or older data need, and its preview names
+    them. If interrupted, run the same command to resume.
 
     CLI Example:
 
@@ -704,6 +707,8 @@ def status(cluster: KnownName = None, timeout_s: Seconds = request.STATUS_S, **e
         Seconds to wait for controllers and nodes (default 12). A check that times out counts as a problem.
     saltenv, pillarenv
         See ``deploy``.
+
+    The cluster is judged by its deployed configuration, and one line names the pending edits of the pillar.
 
     Exits with 1 if there is a problem. With ``--out=json``, problems are in ``problems`` and everything else is in ``status``.
 

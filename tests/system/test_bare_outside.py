@@ -106,6 +106,9 @@ def refused(cluster, *words):
 
 def test_a_kms_plugin_takes_over_what_is_stored(cluster, declare, docs):
     assert writers(cluster) == {"secretbox"}
+    unit = {"apiserver": yaml.safe_load(docs["kms"])["kubernetes_controller"]["apiserver"]}
+    declare(yaml.safe_dump({"kubernetes_controller": unit}))
+    runner(cluster, DEPLOY)
     declare(docs["kms"])
     runner(cluster, ROTATE)
     assert writers(cluster) == {IDS[0]}

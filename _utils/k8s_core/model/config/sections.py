@@ -144,9 +144,9 @@ class Snapshots(TypedDict):
 class ComponentRollout(TypedDict):
     """Holds the keys of ``rollout`` that are copied into each component."""
 
-    #: What a highstate or `state.apply` does with a pending change. `automatic`: roll it out. `manual`: only prepare, rehearse
-    #: and report it. `renewals`: like `manual`, but roll out renewed certificates. `deploy` rolls out in every mode
-    #: (docs/salt.md).
+    #: What a highstate or `state.apply` does with a pending edit. `automatic`: roll it out. `manual`: only prepare, rehearse
+    #: and report it. `renewals`: leave it pending, but install renewed certificates. The mode has no effect on commands and
+    #: timers (docs/salt.md).
     mode: Annotated[Mode, "automatic"]
     #: `true`: take over a component, or a declared node's kubelet, that the formula did not start. Its systemd unit must have the
     #: name that the formula uses. For one run only.
@@ -689,9 +689,9 @@ class Shared(TypedDict):
     endpoint: Annotated[Endpoint, section(Endpoint, compounds.EndpointParser)]
     binaries: Binaries  #: Where Kubernetes' binaries are downloaded from, and how they are verified (docs/air-gap.md).
     #: The checks, timeouts and overrides of a rollout. Pass a key that is marked "for one run only" on the command line, instead
-    #: of storing it in the pillar (docs/overrides.md).
+    #: of storing it in the pillar (docs/overrides.md). Other commands follow an edit only after a deploy.
     rollout: Rollout
-    backups: Backups  #: When backups are taken, and where they are kept (docs/backup.md). A change restarts no component.
+    backups: Backups  #: When backups are taken, and where they are kept (docs/backup.md). Its deploy restarts no component.
     apiserver: ApiServer  #: The configuration of kube-apiserver.
     controller_manager: ControllerManager  #: The configuration of kube-controller-manager.
     scheduler: Scheduler  #: The configuration of kube-scheduler.
