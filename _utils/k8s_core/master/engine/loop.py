@@ -24,6 +24,7 @@ from k8s_core.model.config import pillar_copy
 from k8s_core.model.runs import needs
 from k8s_core.model.runs.request import READ_ONLY, Request, Workflow
 from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.model.util import messages
 from k8s_core.system import files
 
 VALID_PILLAR, PLANNING = "Validate the pillar", "Plan the next step"
@@ -103,7 +104,8 @@ def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
 
     outcome = execute([Phase("Check for unfinished operations", admit), *workflow], run, observer)
     # Many errors advise another value of a setting. Whoever follows that advice must learn why it has no effect.
-    if outcome is Outcome.FAILED and not is_refused and (keys := pillar_copy.names(basis.unused_settings(run))):
+    if outcome is Outcome.FAILED and not is_refused and (unused := basis.unused_settings(run)):
+        keys = messages.some([*map(pillar_copy.name, unused)], pillar_copy.MAX_NAMES)
         text = f"This command has not used the pending edits of {keys}. If it needs them, deploy first, or pass them in pillar=."
         _execute_step(warning("Name the pending settings", text), run, observer)
     try:
