@@ -38,6 +38,7 @@ ROOMS = {
     "model.config": [
         *("schema", "node_schema", "masking", "grammar", "sections", "types", "parse"),
         *("derive", "validate", "advice", "components", "resolve", "salt_settings"),
+        *("pillar_copy", "assumed", "reissued"),
     ],
     "machine": [
         *("generation", "clients", "etcd", "cluster", "probe", "kubelet", "rehearsal"),

@@ -46,6 +46,10 @@ def may_have_edits(run: Run) -> bool:
     return run.basis.is_guessed or any(status.get("undeployed") for status in run.cluster.controllers.values())
 
 
+def has_no_edits(run: Run) -> bool:
+    return not may_have_edits(run)
+
+
 @phase(TITLE)
 def renew_beside_edits(run: Run) -> list[Step]:
     """Renew the certificates within the live generations, which needs no deployed configuration."""

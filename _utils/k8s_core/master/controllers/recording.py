@@ -60,6 +60,11 @@ class KeepOnControllers(Step):
         return Result("\n".join(lines), Outcome.FAILED) if lines else Result()
 
 
+def exists(run: Run) -> bool:
+    """Tell whether the master has stored a deployed configuration."""
+    return bool(run.basis.deployed)
+
+
 def is_recorded(run: Run) -> bool:
     """Tell whether the run's configuration is known to be right. An assumed one is, once a restore has built a cluster by it."""
     is_new = run.request.workflow is Workflow.RESTORE and not run.cluster.state

@@ -81,12 +81,12 @@ RENEW = (
     RENEW_AFTER_FAILURE,
     controllers.survey,
     When(fallback.may_have_edits).then(fallback.renew_beside_edits),
-    When(lambda run: not fallback.may_have_edits(run)).then(
+    When(fallback.has_no_edits).then(
         nodes.check_declaration,
         refusals.refuse_unsafe_change,
         controllers.issue_certificates,
         *CONTROL_PLANE,
-        When(lambda run: run.basis.deployed).then(backups.refresh_keys),
+        When(recording.exists).then(backups.refresh_keys),
     ),
     leftovers.renew,
     nodes.renew_certificates,
