@@ -9,6 +9,7 @@ from k8s_core.machine.probe import consensus
 from k8s_core.machine.report import health
 from k8s_core.model.config.sections import Endpoint
 from k8s_core.model.config.types import Components
+from k8s_core.model.controllers.causes import Cause
 from k8s_core.system.loader import JOB, Outcome, state
 from k8s_core.system.pki import expiry
 
@@ -20,6 +21,7 @@ def ready(
     timeout_s: float = 75,
     mended_before: bool = False,
     endpoint: Endpoint | None = None,
+    members_changed_before: bool = False,
 ) -> Outcome:
     """
     Check that the components of this controller serve. Changes nothing.
@@ -37,9 +39,12 @@ def ready(
     endpoint
         The configuration's ``endpoint`` (dict). If it is managed, its address has to respond and have exactly one
         holder (default: none).
+    members_changed_before
+        True: earlier steps of the same run remove or move etcd's members, so a test run does not fail for a member that has yet
+        to leave or move (default False).
 
     The members of a managed etcd must match the pillar, be voting members, and hold the same data. The servers of an external
-    etcd must belong to one cluster. No earlier step fixes a lasting problem of this kind, so it fails a test run, too.
+    etcd must belong to one cluster. A lasting problem of this kind fails a test run, too.
 
     For the record of a rollout, the result also has ``certificates``, in the format of ``k8s_certificate.expiry``.
 
@@ -60,5 +65,6 @@ def ready(
     lines = [f"{'ok    ' if check.ok else 'NOT OK'} {key}  {check.message}" for key, check in checks.items()]
     lines += [f"NOT OK {finding.detail}" for finding in findings]
     is_healthy = not findings and all(check.ok for check in checks.values())
-    result = is_healthy or (False if any(map(consensus.is_persistent, findings)) else unwell)
+    lasting = [finding for finding in findings if not (members_changed_before and finding.cause is Cause.MEMBERS)]
+    result = is_healthy or (False if any(map(consensus.is_persistent, lasting)) else unwell)
     return {"result": result, "certificates": expiry.expiry(components), "comment": "\n".join(lines)}

@@ -15,6 +15,8 @@ from k8s_core.machine.cluster import identity, revision
 from k8s_core.machine.etcd import datadir, members, restart_lock, survey
 from k8s_core.machine.generation import adoption, build, service, store
 from k8s_core.machine.rehearsal import sandbox
+from k8s_core.machine.report import health
+from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.etcd.transition import MembershipChange
 from k8s_core.system import mounts, processes, run, waiting
 from k8s_core.system.processes import Process
@@ -253,6 +255,14 @@ def test_dead_members_are_removed_first_and_running_ones_last(node, components, 
     assert node.state("k8s_etcd.settled", "settled", **arguments).changes == {}, "it answers, and its clients need it yet"
     assert node.state("k8s_etcd.settled", "settled", component=component, release=True).result is True
     assert made == ["remove", "release"]
+
+
+@pytest.mark.parametrize("is_planned", [False, True])
+def test_a_member_that_has_to_leave_fails_only_the_dry_run_that_does_not_remove_it(node, components, is_planned):
+    node.fake(health.wait, return_value=({}, [Finding(Cause.MEMBERS, "It has to leave.", "release")]))
+    arguments = {"components": components(), "mended_before": True, "members_changed_before": is_planned}
+    assert node.state("k8s_health.ready", "serves", test=True, **arguments).result is (None if is_planned else False)
+    assert node.state("k8s_health.ready", "serves", **arguments).result is False
 
 
 def test_a_joining_member_removes_no_omitted_one(node, components, tmp_path, monkeypatch):
