@@ -155,8 +155,10 @@ def credentials_absent(name: str, components: Components, sources: list[str] | N
     paths, others = remains.credentials(components, name, sources or []), [*remains.foreign(components)]
     if not JOB.test:
         remains.delete_credentials(paths, name)
-    comment = f"Keys that the formula did not make stay in {', '.join(others)}. Delete them yourself."
-    return {"changes": dict.fromkeys(paths, "deleted"), "comment": comment if others else "No key stays.", "stays": bool(others)}
+    notes = [f"Credentials {'would be' if JOB.test else 'were'} deleted in {remains.places(paths)}."] if paths else []
+    if others:
+        notes.append(f"Keys that the formula did not make stay in {', '.join(others)}. Delete them yourself.")
+    return {"changes": dict.fromkeys(paths, "deleted"), "comment": " ".join(notes) or "No key is here.", "stays": bool(others)}
 
 
 @state("{name}")

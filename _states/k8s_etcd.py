@@ -173,7 +173,10 @@ def erased(name: str, components: Components, backups: str = "") -> Outcome:
     if reason:
         notes.append(remains.describe_kept(components, backups, reason))
     changes = dict.fromkeys(present.live, "moved aside") if reason else dict.fromkeys(paths, "deleted")
-    return {"changes": changes, "comment": " ".join(notes) or "No copy of etcd's data stays.", "stays": bool(notes)}
+    if changes and not reason:
+        notes.insert(0, f"etcd's data {'would be' if JOB.test else 'were'} deleted in {remains.places(paths)}.")
+    comment = " ".join(notes) or "No copy of etcd's data is here."
+    return {"changes": changes, "comment": comment, "stays": bool(reason or present.shared)}
 
 
 @state()

@@ -51,10 +51,10 @@ def copies(components: Components, backups: str) -> Copies:
     live, stored = list[str](), list[str]()
     if etcd := components.get("etcd"):
         flags = disk.flags(etcd["home"]) or etcd["settings"]
-        places = [flags[flag].rstrip("/") for flag in ("data-dir", "wal-dir") if flags.get(flag)]
+        directories = [flags[flag].rstrip("/") for flag in ("data-dir", "wal-dir") if flags.get(flag)]
         if departure.has_run(etcd) and not adoption.pending(etcd):  # other data are another installer's
-            live = [path for place in places for path in _data_in(place, MEMBER)]
-        for place in places:
+            live = [path for place in directories for path in _data_in(place, MEMBER)]
+        for place in directories:
             former = [directory for label in FORMER_DATA for directory in files.set_aside(place, label)]
             stored += [path for directory in former for path in _data_in(directory, MEMBER, MOVED, exchange.MADE)]
             stored += files.set_aside(place, f"{exchange.EMPTY}-*-{'[0-9]' * 19}")
@@ -123,14 +123,19 @@ def dispose(components: Components, present: Copies, is_dispensable: bool) -> No
     files.remove_empty(*map(os.path.dirname, present.live))
 
 
+def places(paths: Sequence[str]) -> str:
+    """Name the directories of these paths."""
+    return ", ".join(dict.fromkeys(map(os.path.dirname, paths)))
+
+
 def describe_kept(components: Components, backups: str, reason: str) -> str:
     """Say which copies stay and why, and how to delete them."""
     client, kept = _client(components), copies(components, backups)
-    places = ", ".join(dict.fromkeys(map(os.path.dirname, [*kept.live, *kept.stored])))
     overrides = {"ignore": ["declared"]} if "declared" in client["ignore"] else {}
+    once = messages.once({**overrides, "delete_data": True})
     return (
-        f"etcd's data stay in {places}, because {reason}. Once you no longer need them, delete them: "
-        f"salt {client['minion']} state.apply kubernetes_controller.clean {messages.once({**overrides, 'delete_data': True})}"
+        f"etcd's data stay in {places([*kept.live, *kept.stored])}, because {reason}. Once you no longer need them, delete "
+        f"them: salt {client['minion']} state.apply kubernetes_controller.clean {once}"
     )
 
 
