@@ -8,7 +8,7 @@ import pytest
 from k8s_core.master.report import plan
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.runs.result import Outcome
-from tests.support.simulated.operator_machine import next_commands, parse, tree
+from tests.support.simulated.operator_machine import Operator, healthy, next_commands, parse, tree
 from tests.support.simulated.simulation import BUNDLES, Cluster, Interruption, Machine, address, public_keys
 
 NODES = ["c1", "c2", "c3"]
@@ -149,3 +149,12 @@ def test_keys_of_an_unreached_machine_are_named_and_replaced_as_printed(cluster,
 def test_plan_repeats_the_names():
     request = Request(Workflow.DEPLOY, remove=["c3", "w1"], test=True)
     assert plan.command(request) == "salt-run k8s_rollout.deploy remove=c3,w1"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["silence", "crash", "kill", "fail"])
+def test_rule_of_the_stateful_test_removes_a_controller(tmp_path, kind):
+    operator = type("Run", (Operator,), {"original": healthy(tmp_path)})()
+    operator.remove_controller(Interruption(kind, "Begin", "c3"))
+    operator.finish()
+    assert operator.cluster.nodes == [*operator.cluster.members] == ["c1", "c2"]
