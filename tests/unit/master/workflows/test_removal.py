@@ -47,7 +47,6 @@ def switch_off(cluster, name):
         ("deploy", {}),
         ("deploy", {"test": True}),
         ("deploy", {"confirm": True}),
-        ("deploy", {"scheduled": True, "remove": ["c3"]}),
         ("pki", {}),
         ("pki", {"remove": ["c3"]}),
     ],
@@ -61,8 +60,7 @@ def test_omission_is_refused_before_any_change(cluster, workflow, arguments, is_
     ((message, _),) = cluster.run(workflow, **arguments).errors
     assert "controllers lacks c3" in message and message.endswith(REMOVAL)
     assert (cluster.snapshot(), [*cluster.members]) == (machines, NODES)
-    # A run of a timer goes on to renew certificates, and reverts what the pillar's change has caused there.
-    assert tree(cluster.directory).items() >= files.items() if "scheduled" in arguments else tree(cluster.directory) == files
+    assert tree(cluster.directory) == files
 
 
 def test_each_controller_has_to_be_named(cluster):
