@@ -113,7 +113,8 @@ def _document(text: str) -> dict[str, Any]:
     """Parse a stored copy. A damaged one counts as missing, so that the master's takes its place."""
     with suppress(ValueError):
         document = pillar_copy.loads(text or "{}")
-        return document if isinstance(document, dict) and document.keys() >= {"pillar", "defaults"} else {}
+        is_whole = all(isinstance(value_at(document, key), dict) for key in ("pillar", "defaults"))
+        return document if is_whole else {}
     return {}
 
 
