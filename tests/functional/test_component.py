@@ -15,7 +15,7 @@ from k8s_core.machine.clients import apiserver as clients_apiserver
 from k8s_core.machine.clients import etcdctl, progress, readiness
 from k8s_core.machine.cluster import identity
 from k8s_core.machine.etcd import datadir, leader, members, survey
-from k8s_core.machine.generation import build, owners, service, store
+from k8s_core.machine.generation import build, difference, owners, service, store
 from k8s_core.machine.operations import housekeeping
 from k8s_core.machine.probe import gate as probe_gate
 from k8s_core.machine.probe import redundancy
@@ -509,40 +509,45 @@ def test_manual_mode_prepares_and_rehearses_and_leaves_the_rest_to_the_operator(
     changed = scheduler.components(manual, {"scheduler": {"settings": {"v": 4}}})["kube-scheduler"]
     ret = scheduler.try_(testmode, changed)
     assert (ret.result, ret.changes) == (True, {})
-    assert "as rollout:mode is manual (restart (flag v))" in ret.comment
+    assert "as only a deploy does that (restart (flag v))" in ret.comment
     assert '{"rollout": {"mode": "automatic"}}' in ret.comment
     assert scheduler.links() == {"live": good, "good": good}
     assert (scheduler.home / "generations" / scheduler.digest(changed)).exists() is not testmode
 
 
-RENEWED = {  # what a scheduled renewal finds in manual mode, and whether it waits for the operator
+RENEWED = {  # what a run in the mode `renewals` finds, and whether that waits for a deploy
     "the same names": ({}, False),
     "another name": ({"sans": ["kube-scheduler", "other"]}, True),
     "another subject": ({"name": "other"}, True),
     "another use": ({"usage": ["serverAuth", "clientAuth"]}, True),
     "a flag waits, too": ({}, True),
-    "a flag waits, too, and the present one ends in days": ({"days": (-360, 5)}, False),
+    "a flag waits, too, and the present one ends in days": ({"days": (-360, 5)}, True),
     "another server, too": ({}, True),
     "a CA": ({}, True),
     "a key that belongs to no certificate": ({}, True),
 }
 
 
+def live_texts(component):
+    return {path.name: path.read_text() for path in (component.home / "live").iterdir()}
+
+
 @pytest.mark.parametrize("found", RENEWED)
-def test_scheduled_renewal_in_manual_mode_promotes_only_certificates(scheduler, authorities, testmode, found):
+def test_mode_renewals_promotes_only_certificates(scheduler, authorities, testmode, found):
     layers = [{"rollout": {"mode": "renewals"}}, {"scheduler": {"files": {"shared.key": {"pki": ["service-account.key"]}}}}]
     files, other, waits = scheduler.minion.opts["pillar"]["kubernetes_controller_pki"], {**RENEWED[found][0]}, RENEWED[found][1]
 
-    def issue(**other):
+    def issue(days, **other):
         asked = {"name": "kube-scheduler", "usage": ["serverAuth"], "sans": ["kube-scheduler"]} | other
         for name, one in (("scheduler-server", asked), ("scheduler", {"name": "system:kube-scheduler"})):
-            pair = authorities["kubernetes"].issue(**one)
+            pair = authorities["kubernetes"].issue(days=days, **one)
             files.update({f"{name}.crt": pair.crt, f"{name}.key": pair.key})
 
     issue(days=other.pop("days", (-1, 365)))
     scheduler.run(scheduler.components(*layers)["kube-scheduler"])
-    before = scheduler.links()
-    issue(**other)
+    scheduler.minion.fake(steps.beside_live)
+    before = live_texts(scheduler)
+    issue(days=(-1, 400), **other)
     if "a flag waits, too" in found:
         layers.append({"scheduler": {"settings": {"v": 4}}})
     if found == "another server, too":
@@ -552,9 +557,13 @@ def test_scheduled_renewal_in_manual_mode_promotes_only_certificates(scheduler, 
     if found == "a key that belongs to no certificate":
         files["service-account.key"] = authorities["etcd"].issue("another").key
     ret = scheduler.try_(testmode, scheduler.components(*layers)["kube-scheduler"])
-    assert ("but not promoted, as rollout:mode is manual" in ret.comment) is waits, ret.comment
-    assert ret.result is (True if waits else expected(testmode))
-    assert (scheduler.links() == before) is (waits or testmode)
+    assert ("but not promoted, as only a deploy does that" in ret.comment) is waits, ret.comment
+    assert ret.result is expected(testmode)
+    after = live_texts(scheduler)
+    # A serving certificate for another purpose is a change, and only the client's is renewed then.
+    renewed = {"kubeconfig"} if other else {"kubeconfig", "tls.crt", "tls.key"}
+    assert {name for name in after if after[name] != before[name]} == (set() if testmode else renewed)
+    assert difference.PAIR.sub("", after["kubeconfig"]) == difference.PAIR.sub("", before["kubeconfig"])
 
 
 @pytest.mark.parametrize("mode", ["manual", "renewals", "automatic"])
@@ -566,7 +575,7 @@ def test_a_minor_release_that_waits_on_the_whole_node_is_no_failure(scheduler, m
     assert scheduler.links() == before
     assert ret.result is (mode != "automatic")
     assert (
-        "not promoted, as rollout:mode" if ret.result else "would be newer than this controller's kube-apiserver"
+        "not promoted, as only a deploy" if ret.result else "would be newer than this controller's kube-apiserver"
     ) in ret.comment
 
 
@@ -594,7 +603,7 @@ def test_manual_mode_finishes_an_interrupted_run_but_promotes_nothing_new(schedu
     ret = scheduler.try_(testmode, wanted[pillar_says])
     if pillar_says == "another":
         assert (ret.result, ret.changes) == (True, {})
-        assert "as rollout:mode is manual (restart (flag v, and an earlier run was interrupted))" in ret.comment
+        assert "as only a deploy does that (restart (flag v, and an earlier run was interrupted))" in ret.comment
         assert scheduler.links() == before
         assert scheduler.systemd.log == ["restart"]
         return

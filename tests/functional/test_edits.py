@@ -101,12 +101,6 @@ def test_edit_outlasts_the_renewal_after_a_refusal(scheduler, authorities):
     assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler))
 
 
-def test_renewal_applies_a_change_of_the_pillar_to_a_component_without_edits(scheduler):
-    renewal(scheduler)
-    ret = scheduler.try_(False, scheduler.declare({"settings": {"v": 4}}))
-    assert (ret.changes["process"], ret.warnings) == ("restart (flag v)", [])
-
-
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("garbage")], ids=["deleted", "garbage"])
 @pytest.mark.parametrize("file", ["tls.crt", "tls.key"])
 def test_renewal_repairs_damage(scheduler, file, damage):
@@ -145,11 +139,13 @@ def test_renewal_keeps_a_certificate_of_another_ca_for_the_same_names(scheduler,
     assert (certificate(scheduler), edited(scheduler)) == (pair.crt, [scheduler.home / "live/tls.crt"])
 
 
-def test_edited_component_gets_a_certificate_with_fewer_names(scheduler, authorities):
-    issue_for_scheduler(scheduler, authorities, 20, ("kube-scheduler", "old.example"))
+@pytest.mark.parametrize(("days", "is_replaced"), [(20, False), (1, True)])
+def test_edited_component_loses_a_name_only_when_its_certificate_expires(scheduler, authorities, days, is_replaced):
+    issue_for_scheduler(scheduler, authorities, days, ("kube-scheduler", "old.example"))
     scheduler.run()
+    before = certificate(scheduler)
     path, text = edit(scheduler, "start")
     issue_for_scheduler(scheduler, authorities, 365)
     renewal(scheduler)
     assert scheduler.try_(False).result is True
-    assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler))
+    assert (path.read_text(), certificate(scheduler)) == (text, declared_certificate(scheduler) if is_replaced else before)

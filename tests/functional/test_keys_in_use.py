@@ -38,9 +38,10 @@ SNAPSHOT = gzip.compress(DATABASE + hashlib.sha256(DATABASE).digest())
 
 
 @pytest.fixture
-def cluster(steps, node, minions, resolve, components, tmp_path):
+def cluster(steps, node, minions, resolve, components, declared, tmp_path, monkeypatch):
     """A master, and controllers whose live generations are real. Only Salt's transport and etcd are replaced."""
     root, directory = tmp_path / "pki", tmp_path / "sets"
+    monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": declared})
     this = SimpleNamespace(root=root, layers=[], keys=None, answers={}, faults={}, steps=[])
     this.config = lambda: resolve({"pki": {"directory": str(root)}, "backups": {"sets": str(directory)}}, *this.layers, node=None)
 
