@@ -1,11 +1,14 @@
 """
 An operator on a bad day, as a state machine of Hypothesis: any command, interrupted in any way, between edits of the pillar,
 failures, long pauses and the loss of the master. At the end, only the ``Next:`` commands that the product prints are followed.
+
+Edits of every kind wait in the pillar meanwhile. Only a deploy may put one into force, and none may let a certificate expire.
 """
 
 import contextlib
 import copy
 import itertools
+import json
 import re
 import shlex
 import shutil
@@ -28,6 +31,7 @@ from k8s_core.model.runs.request import READ_ONLY, RebootArguments, Request, Use
 from k8s_core.model.runs.result import Outcome
 from k8s_core.model.util import clock, globs
 from k8s_core.system.pki import kubeconfig
+from tests.support.simulated import pending_edits
 from tests.support.simulated.simulation import BUNDLES, HARMFUL, Cluster, Interruption, Machine, address, public_keys
 
 NODES, DAY_S, MONTH_S = ["c1", "c2", "c3"], 86400, 30 * 86400
@@ -38,13 +42,21 @@ CHANGES = ("deploy", "renew", "reboot", "repair", "evict", "backup", *ROTATIONS)
 ROLLOUT_STEPS = ["Apply", "IssueCertificates", "CheckHealth", "WriteKubeconfig"]
 OUTAGE_STEPS = ["StopControlPlane", "ExchangeData", "StartControlPlane"]
 RESTORE_STEPS = [*OUTAGE_STEPS, "PrepareData", "FinishRestore", "AdoptKeys", "Apply"]
+MID_DEPLOY = [*range(10, 22), *range(4, 10)]  # after so many steps. Hypothesis prefers the first values
 REPLACEMENT_STEPS = ["StopAll", "StartAll", "ReplaceKeys", "IssueCertificates", "AdvanceRotation", "BackUpFirst"]
-MISTAKES = {  # in the pillar, which every rollout refuses
+MISTAKES = {  # which a deploy refuses; the last is on a machine, so every rollout does
     "unknown flag": {"scheduler": {"settings": {"no-such-flag": 1}}},
     "endpoint without an address": {"endpoint": {"host": "typo.invalid"}},
     "missing file": {"pki": {"authorities": {"front-proxy": {"managed": False}}}},
     "no way back from an adoption": {"worker": {"on_controllers": True}},
+    "open directory": {},
 }
+EDITS = st.lists(st.sampled_from(pending_edits.KINDS), min_size=1, max_size=5, unique=True)
+COMMANDS = (  # that are no deploy, and end with a rollout or store the pillar
+    *("timer", "renew", "restore", "repair", "backup", "rotate_ca", "rotate_encryption", "rotate_issuer"),
+    *("replace keys", "evict", "reboot", "abandon", "defragment"),
+)
+OWN_KEYS = {"rotate_encryption": "encryption", "rotate_issuer": f"apiserver:settings:{pending_edits.ISSUER}"}
 # These steps only check, or only change the master. If one fails, that is a refusal.
 CHECKS = ("Report", "CheckUpgrade", "CheckConfirmation", "IssueCertificates", "ReplaceKeys")
 
@@ -54,9 +66,10 @@ def mistaken(cluster, mistake):
     pillar, machine = cluster.pillar, cluster.machines[cluster.nodes[0]]
     cluster.declare(**MISTAKES[mistake])
     machine.is_adopted = "adoption" in mistake
+    machine.untrusted = ("/opt lets another account replace what root runs.",) if mistake == "open directory" else ()
     with mock.patch.object(kubeconfig, "dns_error", lambda server: "no such name" if ".invalid" in server else ""):
         yield
-    cluster.pillar, machine.is_adopted = pillar, False
+    cluster.pillar, machine.is_adopted, machine.untrusted = pillar, False, ()
     cluster.declare()
 
 
@@ -117,10 +130,9 @@ class Operator(RuleBasedStateMachine):
         super().__init__()
         self.root = Path(tempfile.mkdtemp(dir=self.original.directory.parent))
         self.cluster = self.original.copy(self.root / "pki")
-        self.rolled_out = dict(self.cluster.pillar), list(NODES)  # what the operator takes the pillar back to
         self.names, self.previews, self.evicted, self.keys, self.log = itertools.count(4), {}, set(), set(), []
         self.serving, self.has_failed = self.cluster.etcd, False
-        self.has_stopped = False  # the operator has stopped a rollout, and not run another since
+        self.ever_run = set()  # each part of a machine, with each value that it has had on any of them
         self.rebooted = {}  # by machine, the beginning and the end of the run that last rebooted it
         self._count_keys()
         # Another cluster's controller, linked into this cluster's directory as on a master with named clusters.
@@ -137,7 +149,7 @@ class Operator(RuleBasedStateMachine):
         before, served, began = self._state(), cluster.serves, cluster.now()
         was_whole = all(machine.responds and machine.running >= {*ORDER} for machine in self._declared())
         machines, backups = cluster.snapshot(), cluster.backups
-        pending = {node: cluster.pending(node) for node in cluster.nodes}
+        deployed, files = pending_edits.deployed(cluster), self._backups()
         was_restoring = restoring.plan(cluster.config["backups"]["sets"]).get("state") == restoring.BEGUN
         trace = cluster.run(workflow, interruption, ignore, **arguments)
         text = trace.text.partition("schedule.md)")[2] if workflow == "status" else trace.text
@@ -152,8 +164,12 @@ class Operator(RuleBasedStateMachine):
             assert cluster.serves or trace.outcome is None, "the API was left down"
         if not request.force:  # certificates are renewed before a change of the nodes can be refused
             self._check_refusals(trace, machines, interruption)
-        self._check_stop(request, trace, pending)
-        self._check_changes(request, trace, machines, pending, was_whole and cluster.backups == backups)
+        if request.workflow is Workflow.DEPLOY:
+            self._check_upgrade(machines, was_whole and cluster.backups == backups)
+            self._check_record(deployed)
+        else:
+            self._check_machines(request, machines, deployed)
+            self._check_stored_pillars(request, deployed, {*self._backups()} - {*files})
         if trace.outcome is Outcome.OK and not request.is_preview:
             assert not was_restoring or workflow not in CHANGES, "a command ran in the middle of a restore"
             self._check_claim(request, trace, machines)
@@ -163,8 +179,13 @@ class Operator(RuleBasedStateMachine):
         self._count_keys()
         return trace
 
+    def _controllers(self):
+        """Return the controllers that are deployed, or those of the pillar on a new master."""
+        deployed = pending_edits.deployed(self.cluster)
+        return [*deployed["controllers"]] if deployed else self.cluster.nodes
+
     def _declared(self):
-        return [self.cluster.machines[node] for node in self.cluster.nodes]
+        return [self.cluster.machines[node] for node in self._controllers()]
 
     def _state(self):
         cluster, fields = self.cluster, ("live", "running", "boots", "patches", "data", "note", "aside", "leftovers")
@@ -181,34 +202,56 @@ class Operator(RuleBasedStateMachine):
         ):
             assert disruptions(self.cluster.machines) == disruptions(machines), "a refusal came after a disruptive step"
 
-    def _check_stop(self, request, trace, pending):
-        """A timer does not finish what the operator has stopped."""
-        if request.scheduled and self.has_stopped:
-            assert {node: self.cluster.pending(node) for node in pending} == pending, "a timer finished a stopped rollout"
-        elif request.workflow in ("deploy", "renew") and not (request.scheduled or request.test):
-            is_stopped = trace.outcome in (Outcome.STOPPED, None) and bool(trace.results)
-            self.has_stopped = is_stopped or (self.has_stopped and trace.outcome is not Outcome.OK)
-
-    def _check_changes(self, request, trace, machines, pending, lacks_backup):
-        """A command does what it is named for."""
-        cluster = self.cluster
-        releases = [
+    def _check_upgrade(self, machines, lacks_backup):
+        before, after = (
             {machine.live[API].release for machine in group.values() if API in machine.live}
-            for group in (machines, cluster.machines)
-        ]
-        if releases[0] and releases[1] - releases[0]:
-            assert not lacks_backup, "the release changed without a backup"
-            assert request.workflow in ("deploy", "renew") or "Kubernetes goes from" in trace.text, "a release was not named"
-        for node in pending if request.workflow not in ("deploy", "renew") else ():
-            if "kube-scheduler" in pending[node].keys() - cluster.pending(node).keys() and cluster.machines[node].live:
-                assert "kube-scheduler (flag v)" in trace.text, "a pending change was not named"
+            for group in (machines, self.cluster.machines)
+        )
+        assert not (before and after - before and lacks_backup), "the release changed without a backup"
+
+    def _check_record(self, former):
+        """A deploy records a release or a flag only once all controllers run it."""
+        deployed = pending_edits.deployed(self.cluster)
+        if former and pending_edits.differences(former, deployed) & {"release", "scheduler:settings:v"}:
+            level = deployed.get("scheduler", {}).get("settings", {}).get("v")
+            for machine in self._declared():
+                live = machine.live.get("kube-scheduler")
+                assert live and live.release == deployed["release"], "a release was recorded before it ran"
+                assert level in (None, json.loads(live.settings)[0].get("v")), "a flag was recorded before it ran"
+
+    def _check_machines(self, request, machines, deployed):
+        """Another command applies no edit, and neither finishes nor undoes a deploy that has ended halfway."""
+        cluster = self.cluster
+        before, after = pending_edits.effects(machines), pending_edits.effects(cluster.machines)
+        self.ever_run |= {(part, value) for (_, part), value in before.items()}
+        for name, part in before:
+            kubelet = machines[name].kubelet
+            if part != "kubelet" or kubelet.live == kubelet.good:  # whoever meets a kubelet on trial keeps or reverts it
+                assert after.get((name, part)) == before[name, part], f"{request.workflow} has changed {part} on {name}"
+        known = {*deployed["controllers"], *deployed.get("workers", ())} if deployed else {*cluster.machines}
+        for name, part in after.keys() - before.keys():
+            assert name in known and not request.is_renewal, f"{request.workflow} has installed {name}"
+            assert (part, after[name, part]) in self.ever_run, f"{request.workflow} has installed an edit of {part} on {name}"
+
+    def _check_stored_pillars(self, request, deployed, backups):
+        """Another command records only the keys that it exists for, and its backups have no pending edit."""
+        if not deployed:
+            return
+        own = {OWN_KEYS.get(request.workflow), f"controllers:{request.evict}"}
+        recorded = pending_edits.differences(deployed, pending_edits.deployed(self.cluster))
+        edits = {key for key in recorded - own if key.split(":")[:2] != ["workers", request.evict]}
+        assert not edits, f"{request.workflow} has recorded {sorted(edits)} as deployed"
+        for path in backups:
+            saved = pending_edits.in_backup(path)
+            edits = pending_edits.differences(deployed, saved) - {"release", "etcd:release"}
+            assert not edits, f"a backup has the pending edits of {sorted(edits)}"
+            running = {machine.live[API].release for machine in self.cluster.machines.values() if API in machine.live}
+            assert saved["release"] in running, "a backup has a pending release"
 
     def _check_claim(self, request, trace, machines):
         cluster, workflow = self.cluster, request.workflow
         if workflow in ("deploy", "renew", "restore", "evict", "rotate_ca", "rotate_service_account") and not request.until:
             self._assert_healthy()
-            if "only renew certificates" not in trace.text:
-                self.rolled_out = dict(cluster.pillar), list(cluster.nodes)
         if workflow == "restore":
             assert cluster.etcd.restore == request.token, "the restored data do not serve"
         if workflow == "evict":
@@ -222,7 +265,7 @@ class Operator(RuleBasedStateMachine):
         booted = {node for node in machines if cluster.machines[node].boots > machines[node].boots}
         for node in "".join(re.findall(r"Rebooted ([^.]*)\.", trace.text)).split(", "):
             assert not node or node in booted, f"{node} was not rebooted"
-        known = [*dict.fromkeys([*cluster.nodes, *cluster.config["workers"]])]
+        known = [*dict.fromkeys([*self._controllers(), *trace.runs[0].config["workers"]])]
         selected = {*(globs.expand(wanted.nodes, known) or known)} - {*request.skip}
         selected -= {node for node in selected if cluster.machines[node].kubelet.name in request.skip}
         times = dict(re.findall(r"(\w+) \((.*?)\)", "".join(re.findall(r"An earlier run rebooted ([^.]*)\.", trace.text))))
@@ -289,10 +332,15 @@ class Operator(RuleBasedStateMachine):
 
     @rule(own=st.booleans(), interruption=interruptions(RESTORE_STEPS), pause_s=st.sampled_from([0, 0, 0, MONTH_S]))
     def restore(self, own, interruption, pause_s):
+        self._restore(own, interruption, pause_s)
+
+    def _restore(self, own, interruption, pause_s):
         source = {"from": self.cluster.nodes[0]} if own else {"file": self._backups()[-1]}
-        if token := re.search(r"To restore: .* confirm=(\w+)", self.run("restore", source=source).text):
-            self.time_passes(pause_s)
-            self.run("restore", interruption, source=source, token=token[1])
+        preview = self.run("restore", source=source)
+        if not (token := re.search(r"To restore: .* confirm=(\w+)", preview.text)):
+            return preview
+        self.time_passes(pause_s)
+        return self.run("restore", interruption, source=source, token=token[1])
 
     @rule(own=st.booleans(), interruption=interruptions(OUTAGE_STEPS, always=True), is_forgotten=st.booleans())
     def restore_fails_in_its_outage(self, own, interruption, is_forgotten):
@@ -327,6 +375,9 @@ class Operator(RuleBasedStateMachine):
 
     @rule(encryption=st.booleans(), interruption=interruptions(["Apply", "IssueCertificates"]))
     def rotate_by_the_pillar(self, encryption, interruption):
+        self._rotate_by_the_pillar(encryption, interruption)
+
+    def _rotate_by_the_pillar(self, encryption, interruption):
         name = f"key{next(self.names)}"
         if encryption:
             self.cluster.declare(encryption=[{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [name]}}]}])
@@ -334,25 +385,26 @@ class Operator(RuleBasedStateMachine):
             former = self.cluster.config["apiserver"]["settings"]["service-account-issuer"]
             issuers = [f"https://{name}", *(former if isinstance(former, list) else [former])]
             self.cluster.declare(apiserver={"settings": {"service-account-issuer": issuers}})
-        self.run("rotate_encryption" if encryption else "rotate_issuer", interruption)
+        return self.run("rotate_encryption" if encryption else "rotate_issuer", interruption)
 
-    @precondition(lambda self: len(self.cluster.nodes) > 2 and not self.has_failed)
+    def _can_spare_one(self):
+        return len(self._controllers()) > 2 and not self.has_failed
+
+    @precondition(_can_spare_one)
     @rule(interruption=interruptions(REPLACEMENT_STEPS))
     def evict(self, interruption):
-        *others, node = nodes = self.cluster.nodes
-        self.cluster.declare(others)
+        nodes, node = self.cluster.nodes, self._controllers()[-1]
+        self.cluster.declare([other for other in nodes if other != node])
         if self.run("evict", evict=node).outcome is Outcome.UNCONFIRMED:
             self.run("evict", interruption, evict=node, confirm=True)
-        if node in self.cluster.rejected:
-            self.rolled_out = self.rolled_out[0], others
-        else:
+        if node not in self.cluster.rejected:
             self.cluster.declare(nodes)
 
-    @precondition(lambda self: len(self.cluster.nodes) > 2 and not self.has_failed)
+    @precondition(_can_spare_one)
     @rule(interruption=interruptions(ROLLOUT_STEPS))
     def remove_controller(self, interruption):
         cluster = self.cluster
-        if not self.follow_status(20) or self.run("deploy").errors:
+        if not self._settle():
             return
         *others, node = cluster.nodes
         cluster.declare(others)
@@ -385,7 +437,7 @@ class Operator(RuleBasedStateMachine):
 
     @rule(member=st.booleans(), upgrade=st.booleans(), interruption=interruptions(["Repair", "Survey", *ROLLOUT_STEPS]))
     def break_and_repair(self, member, upgrade, interruption):
-        cluster, node = self.cluster, self.cluster.nodes[-1]
+        cluster, node = self.cluster, self._controllers()[-1]
         if not member:
             cluster.lacks_rbac = True
         elif self._can_lose(node):
@@ -398,7 +450,8 @@ class Operator(RuleBasedStateMachine):
 
     def _can_lose(self, node):
         """One fault of etcd at a time: more would need a restore, which is the operator's decision."""
-        is_steady = self.cluster.members.keys() == {*self.cluster.nodes} and not self.run("status").results[-1].fields["problems"]
+        is_steady = self.cluster.members.keys() == {*self._controllers()}
+        is_steady = is_steady and not self.run("status").results[-1].fields["problems"]
         return is_steady and self.cluster.has_quorum(without=[node])
 
     @rule(workflow=st.sampled_from(list(Workflow)), test=st.booleans())
@@ -427,7 +480,7 @@ class Operator(RuleBasedStateMachine):
     @rule(mistake=st.sampled_from([*MISTAKES]))
     def every_command_meets_a_mistake(self, mistake):
         cluster, source = self.cluster, {"file": self._backups()[-1]}
-        if not self.follow_status(20) or self.run("deploy").errors:
+        if not self._settle():
             return
         token = re.search(r"To restore: .* confirm=(\w+)", self.run("restore", source=source).text)
         with mistaken(cluster, mistake):
@@ -439,17 +492,17 @@ class Operator(RuleBasedStateMachine):
                 self.run(workflow)
             for overlap in (True, False):
                 self.run("rotate_ca", authority=["etcd"], overlap=overlap, confirm=True)
-            if len(cluster.nodes) > 2 and not self.has_failed:
+            if self._can_spare_one():
                 self.evict(None)
 
     @rule(interruption=interruptions(["Survey", "Apply"]))
     def rehearse(self, interruption):
         self.run("rehearse", interruption, pillar={"kubernetes_controller": {"apiserver": {"settings": {"v": 9}}}})
 
-    @rule(scheduled=st.booleans())
-    def harmful_change_is_left_in_the_pillar(self, scheduled):
+    @rule()
+    def harmful_change_is_left_in_the_pillar(self):
         cluster, change = self.cluster, {"apiserver": {"settings": {HARMFUL: "ServiceAccount"}}}
-        if not self.follow_status(20) or self.run("deploy").errors:
+        if not self._settle():
             return
         assert self.run("rehearse", pillar={"kubernetes_controller": change}).errors, "a rehearsal missed a loss"
         pillar = cluster.pillar
@@ -457,16 +510,81 @@ class Operator(RuleBasedStateMachine):
         assert self.run("deploy").errors, "a harmful change was rolled out"
         for machine in self._declared():
             machine.is_expiring = True
-        assert self.run("renew" if scheduled else "deploy", scheduled=scheduled).errors, "a renewal hid a refusal"
+        assert self.run("deploy").errors, "a renewal hid a refusal"
         assert not any(machine.is_expiring for machine in self._declared()), "a refusal lets certificates expire"
+        assert self.run("renew", scheduled=True).errors == [], "a refused edit has failed a renewal"
         cluster.pillar = pillar
         cluster.declare()
 
-    @rule(step=st.sampled_from(ROLLOUT_STEPS), kind=st.sampled_from(["stop", "kill"]))
-    def timer_follows_a_stop(self, step, kind):
-        self.edit_pillar("flag")
-        self.run("deploy", Interruption(kind, step))
-        self.run("renew", scheduled=True)
+    @rule(kinds=EDITS, commands=st.lists(st.sampled_from(COMMANDS), min_size=1, max_size=3))
+    def commands_meet_pending_edits(self, kinds, commands):
+        """No edit is in a command's way either, unless that command exists for an edit and the pillar does not render."""
+        if not self._settle():
+            return
+        with self._pending(kinds):
+            assert self.run("status", test=True).results[-1].fields["problems"] == [], "a pending edit counts as a problem"
+            for command in commands:
+                trace = self._command(command)
+                is_excused = command in OWN_KEYS and self.cluster.is_unrendered
+                assert is_excused or not trace or "Validate the pillar" not in [step.title for step in trace.steps], (
+                    f"a pending edit has refused {command}"
+                )
+
+    @rule(
+        kinds=st.lists(st.sampled_from(pending_edits.DEPLOYABLE), min_size=1, unique=True),
+        interruption=st.builds(Interruption, st.sampled_from(["stop", "kill", "fail"]), st.sampled_from(MID_DEPLOY)),
+        command=st.sampled_from(COMMANDS),
+    )
+    def command_follows_half_a_deploy(self, kinds, interruption, command):
+        for kind in kinds:
+            self.edit_pillar(kind)
+        self.run("deploy", interruption)
+        self._command(command)
+
+    @rule(kinds=EDITS, stop=st.none() | st.sampled_from(MID_DEPLOY))
+    def certificates_reach_their_last_day(self, kinds, stop):
+        cluster = self.cluster
+        if not self._settle():
+            return
+        if stop:
+            self.edit_pillar("flag")
+            self.edit_pillar("release")
+            self.run("deploy", Interruption("stop", stop))
+        with self._pending(kinds):
+            cluster.reach_last_day()
+            assert self.run("renew", scheduled=True).errors == [], "a pending edit has failed a renewal"
+            assert cluster.time_left().days > 7, "a pending edit lets certificates expire"
+
+    def _pending(self, kinds):
+        has_room = len(self.cluster.nodes) < 4 and not self.has_failed
+        return pending_edits.made(self.cluster, [kind for kind in kinds if kind != "controller" or has_room], next(self.names))
+
+    def _command(self, command):
+        """Run one of COMMANDS to its end. Returns the trace, unless it has a rule that takes several runs."""
+        if command == "restore":
+            return self._restore(False, None, 0)
+        if command in OWN_KEYS:
+            return self._rotate_by_the_pillar(command == "rotate_encryption", None)
+        if command == "evict":
+            return self.evict(None) if self._can_spare_one() else None
+        if command == "repair":
+            self.cluster.lacks_rbac = True
+        if command == "abandon":
+            self.run("rotate_ca", authority=["etcd"], until="trust")
+        workflow, arguments = {
+            "timer": ("renew", {"scheduled": True}),
+            "renew": ("renew", {"force": True}),
+            "repair": ("repair", {"confirm": True}),
+            "rotate_ca": ("rotate_ca", {"authority": ["etcd"]}),
+            "replace keys": ("rotate_ca", {"authority": ["signer"], "overlap": False, "confirm": True}),
+            "reboot": ("reboot", {"reboot": RebootArguments(timeout_s=0), "confirm": True}),
+            "abandon": ("abandon", {"confirm": True}),
+        }.get(command, (command, {}))
+        return self.run(workflow, **arguments)
+
+    def _settle(self):
+        """Bring the cluster to where a promise about one fault can be judged."""
+        return self.follow_status(20) and not self.run("deploy").errors
 
     @rule(commands=st.sampled_from([1, 20]))
     def look_at_the_status(self, commands):
@@ -493,27 +611,16 @@ class Operator(RuleBasedStateMachine):
         trace = self.run(workflow, **arguments)
         if trace.outcome is Outcome.UNCONFIRMED:
             trace = self.run(workflow, **arguments, confirm=True)
-        if re.search("Revert (it|that change) until", trace.text):
-            cluster.pillar = {
-                **cluster.pillar,
-                "release": max(machine.live[API].release for machine in self._declared() if machine.live),
-            }
-            cluster.declare(self.rolled_out[1])
         return (
             [other for other in next_commands(trace.text) if other.split()[:2] != command.split()[:2]][:1] if trace.errors else []
         )
 
     # -- what else happens
 
-    @rule(change=st.sampled_from(["flag", "release", "controller"]))
-    def edit_pillar(self, change):
-        cluster, number = self.cluster, next(self.names)
-        if change == "flag":
-            cluster.declare(scheduler={"settings": {"v": number}})
-        elif change == "release":
-            cluster.declare(release=f"1.37.{number}")
-        elif len(cluster.nodes) < 4 and not self.has_failed:
-            cluster.declare([*cluster.nodes, f"c{number}"])
+    @rule(kind=st.sampled_from(pending_edits.DEPLOYABLE))
+    def edit_pillar(self, kind):
+        if kind != "controller" or (len(self.cluster.nodes) < 4 and not self.has_failed):
+            pending_edits.edit(self.cluster, kind, next(self.names))
 
     @rule(seconds=st.sampled_from([MONTH_S, 600]))
     def time_passes(self, seconds):
@@ -523,7 +630,7 @@ class Operator(RuleBasedStateMachine):
 
     @rule()
     def power_cycle(self):
-        for node in self.cluster.nodes:
+        for node in dict.fromkeys([*self._controllers(), *self.cluster.nodes]):
             self.cluster.boot(node)
             self.cluster.machines[node].responds = True
         self._check_writes()
@@ -533,7 +640,6 @@ class Operator(RuleBasedStateMachine):
         """The new one has the keys and backups, which the controllers keep current, and nothing else."""
         backups = {path: Path(path).read_bytes() for path in self._backups()}
         shutil.rmtree(self.cluster.state)
-        self.has_stopped = False
         (self.cluster.state / "sets").mkdir(parents=True)
         for path, data in backups.items():
             Path(path).write_bytes(data)
@@ -542,7 +648,7 @@ class Operator(RuleBasedStateMachine):
     def everything_is_lost(self, interruption):
         """A new master and empty machines. The operator brings a key, and looks at the oldest backup before the newest."""
         cluster = self.cluster
-        if not self.follow_status(20) or self.run("deploy").errors or self.run("backup").errors:
+        if not self._settle() or self.run("backup").errors:
             return
         self.master_is_lost()
         shutil.rmtree(cluster.directory)
@@ -565,6 +671,7 @@ class Operator(RuleBasedStateMachine):
     def finish(self):
         assert self.follow_status(20), "the next commands lead nowhere"
         assert self.run("deploy").errors == []
+        assert self.run("status", test=True).results[-1].fields["status"]["pending"] == [], "a deploy has left an edit pending"
         self.quorum_is_kept()
         self.no_evicted_key_is_trusted()
 

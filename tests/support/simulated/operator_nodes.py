@@ -112,7 +112,7 @@ class NodeOperator(Operator):
                 lost = {name for name in lost if name not in trace.text or name in (*self._workers(), MINION)}
             assert not lost, f"a successful run lost {sorted(lost)}"
         if workflow == "status" and not trace.results[-1].fields["problems"]:
-            assert all(map(cluster.kubelets.works, workers.declared(cluster.config))), (
+            assert all(map(cluster.kubelets.works, workers.declared(trace.runs[0].config))), (
                 "the status hides a node that does not work"
             )
         for name in re.findall(r"scp \S+/hosts/(\w+)/\S+\* ", trace.text) if workflow != "worker" else ():
@@ -122,9 +122,11 @@ class NodeOperator(Operator):
         return trace
 
     def _check_waves(self, trace):
+        if not trace.runs:  # the pillar was refused
+            return
         cluster, run = self.cluster, trace.runs[0]
         if run.set_aside and run.request.workflow in ("deploy", "reboot") and not run.request.is_preview:
-            assert trace.outcome is not Outcome.OK or run.request.scheduled, "a run has set a node aside, and succeeds"
+            assert trace.outcome is not Outcome.OK, "a run has set a node aside, and succeeds"
         for step in (step for step in trace.steps if isinstance(step, Drain)):
             pods = [pod for task in step.batch if not task.was_down for pod in cluster.machines[task.node.id].kubelet.pods]
             members = [pod for pod in pods if pod["metadata"]["labels"]["app"] == "db"]
@@ -137,10 +139,6 @@ class NodeOperator(Operator):
         if "describe node" in command and BY_HAND in command:  # it shows that the worker has missed a rotation
             self._join_by_hand(BY_HAND)
         return [] if command.startswith(("kubectl", "ssh")) else super()._follow(command.replace(".plan", ".deploy"))
-
-    def _settle(self):
-        """Bring the cluster to where a promise about one fault can be judged."""
-        return self.follow_status(20) and not self.run("deploy").errors
 
     def _settle_with_waves(self):
         """Also add workers, as the first three all go alone. Only the rules that need them pay for their time."""
@@ -380,18 +378,17 @@ class NodeOperator(Operator):
     @rule(
         harm=st.sampled_from(LATE_HARMS),
         update_s=st.sampled_from([50, 100]),
-        scheduled=st.booleans(),
         interruption=st.none() | IN_ANY_WAVE,
         pause_s=st.sampled_from([0, DAY_S]),
     )
-    def late_damage(self, harm, update_s, scheduled, interruption, pause_s):
+    def late_damage(self, harm, update_s, interruption, pause_s):
         """The roll takes so long that the damage shows on the first node before the last is done."""
         if not self._settle_with_waves():
             return
         cluster, before = self.cluster, self._restarts()
         cluster.update_s = update_s
         cluster.declare(worker={"files": {"kubelet.yaml": {"harm": f"{harm} {next(self.names)}"}}})
-        trace = self.run("renew" if scheduled else "deploy", interruption, scheduled=scheduled)
+        trace = self.run("deploy", interruption)
         if trace.outcome in (None, Outcome.STOPPED) or not all(cluster.machines[name].responds for name in self._workers()):
             self._wake()
             self.time_passes(pause_s)
@@ -620,7 +617,7 @@ class NodeOperator(Operator):
             cluster.declare(pools={"gpu": {"files": {"kubelet.yaml": {"maxPod": 200 if has_bad_change else None}}}})
             self.run("renew", interruption, scheduled=True, force=True)
             cluster.machines["w1"].responds = True
-            assert self.run("renew", scheduled=True).errors == [] or has_bad_change
+            assert self.run("renew", scheduled=True).errors == []
             for name in (*DECLARED[1:], MINION):
                 current = shares.credentials(cluster.config["pki"], name)
                 assert cluster.machines[name].kubelet.credentials["kubelet.crt"] == current["kubelet.crt"], (
@@ -714,7 +711,9 @@ class NodeOperator(Operator):
                 "a rotation has cut off the leftovers"
             )
         if request.workflow == "restore":
-            assert all(self.cluster.machines[name].kubelet.server for name in workers.declared(self.cluster.config)), "no kubelet"
+            assert all(self.cluster.machines[name].kubelet.server for name in workers.declared(trace.runs[0].config)), (
+                "no kubelet"
+            )
 
     def finish(self):
         super().finish()

@@ -90,6 +90,7 @@ def move(cluster, former):
         path.write_text(moved(path.read_text()))
     for machine in cluster.machines.values():
         machine.deployed = {name: _stored(moved(pillar_copy.dumps(own))) for name, own in machine.deployed.items()}
+        machine.settings = json.loads(moved(json.dumps(machine.settings)))
 
 
 def present(cluster):

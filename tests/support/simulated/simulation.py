@@ -8,12 +8,14 @@ the steps alone has to be safe, and ``Cluster.violations`` lists where it was no
 
 import contextlib
 import copy
+import datetime
 import functools
 import itertools
 import json
 import shutil
 import time
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import NamedTuple
 from unittest import mock
 
@@ -24,6 +26,7 @@ from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine import basis, loop
 from k8s_core.master.engine.step import Run, refusal
 from k8s_core.master.minions import minion_keys
+from k8s_core.master.pki import material
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.backups import restore
 from k8s_core.model.config.parse.merge import with_overrides
@@ -33,9 +36,10 @@ from k8s_core.model.controllers.status import SCHEDULED_BACKUPS
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.types import State
 from k8s_core.model.keys import configuration
+from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignored
 from k8s_core.model.util import messages
-from k8s_core.system.pki import fingerprints
+from k8s_core.system.pki import expiry, fingerprints, issue
 from tests.support.simulated import (
     simulated_data,
     simulated_dns,
@@ -82,6 +86,21 @@ def _fast():
         mock.patch.object(loop, "flush", lambda config: None),
         mock.patch.object(errors.log, "disabled", True),
     ):
+        yield
+
+
+@contextlib.contextmanager
+def _calendar(age):
+    """Let certificates be issued and judged so much later."""
+
+    class Later(datetime.datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return datetime.datetime.now(tz) + age
+
+    with contextlib.ExitStack() as stack:
+        for module in (issue, expiry, pem, material) if age else ():
+            stack.enter_context(mock.patch.object(module, "datetime", SimpleNamespace(**vars(datetime) | {"datetime": Later})))
         yield
 
 
@@ -211,6 +230,7 @@ class Cluster:
         self.silent, self.alive = set(), set()
         self.view, self.running_config = PILLAR_VIEW, None  # of the present run
         self.is_unrendered = False  # a file of the pillar has a syntax error
+        self.age = datetime.timedelta()  # by which its certificates have grown older; ``wait`` does not age them
         self.declare(nodes)
 
     # -- the operator
@@ -239,6 +259,7 @@ class Cluster:
             _fast(),
             simulated_pillar.cached(),
             self._clock(),
+            _calendar(self.age),
         ):
             try:
                 trace.outcome = self._perform(request, trace)
@@ -284,6 +305,16 @@ class Cluster:
 
     def wait(self, seconds):
         self.offset_s += seconds
+
+    def time_left(self):
+        """Return for how long the first certificate of a controller's components is still valid."""
+        texts = {text for node in self.members for live in self.machines[node].live.values() for text in live.files.values()}
+        ends = [pem.certificates(text)[0].not_valid_after_utc for text in texts if "BEGIN CERTIFICATE" in text]
+        return min(ends) - datetime.datetime.now(datetime.timezone.utc) - self.age
+
+    def reach_last_day(self):
+        """Let the certificates grow old, until the first one has twelve hours left."""
+        self.age += self.time_left() - datetime.timedelta(hours=12)
 
     def _clock(self):
         return mock.patch.multiple(
