@@ -227,11 +227,13 @@ class Operator(RuleBasedStateMachine):
         for name, part in before:
             kubelet = machines[name].kubelet
             if part != "kubelet" or kubelet.live == kubelet.good:  # whoever meets a kubelet on trial keeps or reverts it
-                assert after.get((name, part)) == before[name, part], f"{request.workflow} has changed {part} on {name}"
+                assert after.get((name, part)) == before[name, part], f"{request.workflow.value} has changed {part} on {name}"
         known = {*deployed["controllers"], *deployed.get("workers", ())} if deployed else {*cluster.machines}
         for name, part in after.keys() - before.keys():
-            assert name in known and not request.is_renewal, f"{request.workflow} has installed {name}"
-            assert (part, after[name, part]) in self.ever_run, f"{request.workflow} has installed an edit of {part} on {name}"
+            assert name in known and not request.is_renewal, f"{request.workflow.value} has installed {name}"
+            assert (part, after[name, part]) in self.ever_run, (
+                f"{request.workflow.value} has installed an edit of {part} on {name}"
+            )
 
     def _check_stored_pillars(self, request, deployed, backups):
         """Another command records only the keys that it exists for, and its backups have no pending edit."""
@@ -240,7 +242,7 @@ class Operator(RuleBasedStateMachine):
         own = {OWN_KEYS.get(request.workflow), f"controllers:{request.evict}"}
         recorded = pending_edits.differences(deployed, pending_edits.deployed(self.cluster))
         edits = {key for key in recorded - own if key.split(":")[:2] != ["workers", request.evict]}
-        assert not edits, f"{request.workflow} has recorded {sorted(edits)} as deployed"
+        assert not edits, f"{request.workflow.value} has recorded {sorted(edits)} as deployed"
         for path in backups:
             saved = pending_edits.in_backup(path)
             edits = pending_edits.differences(deployed, saved) - {"release", "etcd:release"}

@@ -16,6 +16,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.master.minions import declaration, deployment
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.model.config import assumed, pillar_copy, resolve
+from k8s_core.model.config.parse.clusters import CLUSTERS
 from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.pillar_copy import ETCD_RELEASE, MACHINES, RELEASE, PillarCopy
 from k8s_core.model.config.schema import API, ORDER, PILLAR
@@ -43,7 +44,8 @@ class Pillar(declaration.Declaration):
 
     @functools.cached_property
     def stored(self):
-        return self.of_minion("master")
+        pillar, name = self.of_minion("master"), self.cluster.name
+        return {CLUSTERS: {name: pillar}} if name else pillar
 
     def of_minion(self, minion, *_):
         if self.cluster.is_unrendered:

@@ -26,7 +26,7 @@ from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine import basis, loop
 from k8s_core.master.engine.step import Run, refusal
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.pki import material
+from k8s_core.master.pki import handout, material
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.backups import restore
 from k8s_core.model.config.parse.merge import with_overrides
@@ -230,6 +230,7 @@ class Cluster:
         self.silent, self.alive = set(), set()
         self.view, self.running_config = PILLAR_VIEW, None  # of the present run
         self.is_unrendered = False  # a file of the pillar has a syntax error
+        self.name = None  # of the cluster on its master
         self.age = datetime.timedelta()  # by which its certificates have grown older; ``wait`` does not age them
         self.declare(nodes)
 
@@ -241,6 +242,8 @@ class Cluster:
         self.machines |= {node: Machine() for node in self.nodes if node not in self.machines}
         place = {"controllers": {node: address(node) for node in self.nodes}, "pki": {"directory": str(self.directory)}}
         place["backups"] = {"sets": str(self.state / "sets")}
+        if self.name:
+            place = with_overrides(place, {"pki": {"file_tree": str(self.directory)}, "rollout": {"record_dir": str(self.state)}})
         self.whole_pillar = {PILLAR: with_overrides(self.pillar, place), "site": {"password": "open-sesame"}}
         self.config = copy.deepcopy(simulated_pillar.resolved(self.whole_pillar[PILLAR]))
 
@@ -282,6 +285,18 @@ class Cluster:
         trace.runs.append(run)
         with run.cleanup:
             return loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
+
+    def apply_states(self, nodes):
+        """Run `state.apply kubernetes_controller` on one controller after another, of which the master learns nothing."""
+        self.rehearsed, self.served, self.shares = dict.fromkeys(self.controllers), False, {}
+        for node in nodes:
+            self._apply([node], "", {})
+
+    def forget_deployed(self):
+        """Leave the cluster as release 1.3.0 does, which stores no configuration."""
+        handout.withdraw(self.config["pki"])
+        for machine in self.machines.values():
+            machine.deployed = {}
 
     def snapshot(self):
         """Return the state of the machines, for a comparison."""

@@ -65,9 +65,10 @@ def test_idle_deploy_is_one_job_and_at_most_8_lines(cluster, runner, minions, ca
 
 
 def test_plan_has_standard_output_for_itself(cluster, runner, capsys):
-    assert runner.plan()["retcode"] == 0
+    assert (record := runner.plan())["retcode"] == 0
     out, err = capsys.readouterr()
-    assert (len(out.splitlines()), "Nothing to do" in out, "Record: " in err) == (1, True, True)
+    assert out == f"Plan ID: {record['plan']}\n\nNothing to do: all machines run what is declared.\n"
+    assert "Record: " in err
 
 
 def test_lines_go_to_standard_error_if_salt_prints_the_record(cluster, runner, master_opts, capsys):

@@ -58,7 +58,8 @@ def test_neighbours_machines_are_refused(old, new):
     traces = [old.run("evict", evict=name, confirm=True) for name in ("w1", "c2")]
     traces.append(old.run("worker", worker=WorkerArguments("w1", address("w1"))))
     old.declare(workers={"w1": address("w1")})
-    traces += [old.run("deploy"), old.run("reboot", confirm=True)]
+    traces.append(old.run("deploy"))
+    assert old.run("reboot", confirm=True).errors == []  # which knows only the machines that are deployed
     old.declare(["c1", "c2"], workers={"w1": None})
     traces.append(old.run("deploy"))
     assert {(trace.outcome, "belongs to another cluster" in trace.text) for trace in traces} == {(Outcome.FAILED, True)}

@@ -7,19 +7,22 @@ import yaml
 
 from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.formula import Formula
 from k8s_core.model.config.parse import pillar_parts
 
 NODE, SHARE, SURVEY = "controller-1", "kubernetes_controller_pki", "k8s_controller.survey"
 OWN = {"release": "1.37.2", "apiserver": {"files": {"token": {"pillar": "site:token"}}}}
 PILLAR = {"kubernetes_controller": OWN, "site": {"token": "hunter2"}, SHARE: {"a.key": "private"}}
+OF_MINION = Declaration.of_minion  # which the fixture master_pillar replaces
 
 
 @pytest.fixture
-def gather(new_run, minions, node_status, master_opts, tmp_path):
+def gather(new_run, minions, node_status, master_opts, tmp_path, monkeypatch):
     """Return a function: survey a controller that got ``PILLAR``, while the master's files have this text."""
     places = {"pillar_roots": {"base": [str(tmp_path / "pillar")]}, "pki_dir": str(tmp_path / "keys")}
     master_opts.update({**salt.config.master_config(None), **master_opts, **places})
+    monkeypatch.setattr(Declaration, "of_minion", OF_MINION)
     (tmp_path / "pillar").mkdir()
     (tmp_path / "pillar/top.sls").write_text("base: {'*': [declared]}")
     minions.functions["grains.items"] = lambda node: {"release": "1.37.2"}

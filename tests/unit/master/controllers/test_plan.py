@@ -62,7 +62,7 @@ def surveyed(new_run, minions, node_status, monkeypatch):
 
 @pytest.fixture
 def planned(surveyed):
-    return lambda scheduled=False, **cluster: plan.rollout(*surveyed(**cluster), scheduled)
+    return lambda is_renewal=False, **cluster: plan.rollout(*surveyed(**cluster), is_renewal)
 
 
 @pytest.fixture
@@ -192,20 +192,18 @@ def test_new_cluster_is_set_up_at_once(planned, state_runs):
     assert [(step.machines, step.sls) for step in state_runs(**empty)] == [(NODES, [])]
 
 
-@pytest.mark.parametrize(
-    ("declared_mode", "scheduled", "mode"),
-    [("manual", True, "renewals"), ("manual", False, "automatic"), ("automatic", True, "automatic")],
-)
-def test_scheduled_run_in_manual_mode_only_renews(planned, declared_mode, scheduled, mode):
-    rollout = planned(scheduled, rollout={"mode": declared_mode}, state=STATE, controllers={"controller-3": None})
+@pytest.mark.parametrize("declared_mode", ["manual", "automatic"])
+@pytest.mark.parametrize(("is_renewal", "mode"), [(True, "renewals"), (False, "automatic")])
+def test_renewal_only_renews_in_any_mode(planned, declared_mode, is_renewal, mode):
+    rollout = planned(is_renewal, rollout={"mode": declared_mode}, state=STATE, controllers={"controller-3": None})
     assert (rollout.mode, bool(rollout.membership.leaving)) == (mode, mode == "automatic")
 
 
-def test_only_the_operator_removes_members_in_manual_mode(surveyed):
-    cluster = surveyed(rollout={"mode": "manual"}, state=STATE, controllers={"controller-3": None}, changes=[REMOVE, RELEASE])
-    manual, scheduled = plan.rollout(*cluster).membership, plan.rollout(*cluster, scheduled=True).membership
-    assert (manual.remove_first, manual.remove_last) == (True, True)
-    assert (scheduled.remove_first, scheduled.remove_last, scheduled.vacated, scheduled.refusal) == (False, False, [], "")
+def test_renewal_removes_no_member(surveyed):
+    cluster = surveyed(state=STATE, controllers={"controller-3": None}, changes=[REMOVE, RELEASE])
+    deploy, renewal = plan.rollout(*cluster).membership, plan.rollout(*cluster, is_renewal=True).membership
+    assert (deploy.remove_first, deploy.remove_last) == (True, True)
+    assert (renewal.remove_first, renewal.remove_last, renewal.vacated, renewal.refusal) == (False, False, [], "")
 
 
 @pytest.mark.parametrize(

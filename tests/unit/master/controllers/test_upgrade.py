@@ -89,7 +89,7 @@ def test_refusal_comes_before_any_change(cluster, test):
     cluster.declare(release="1.37.2")
     cluster.responses["k8s_upgrade.usage"] = used(apis={BETA: "1.37"})
     trace = cluster.run("deploy", test=test)
-    assert (trace.outcome, kinds(trace)) == (Outcome.FAILED, ["Survey", "CheckUpgrade"])
+    assert (trace.outcome, kinds(trace)) == (Outcome.FAILED, ["Survey", "CheckPlan", "CheckUpgrade"])
     assert all(fact in trace.errors[0][0] for fact in (BETA, "c1, c2, c3", "removed-apis"))
 
 
@@ -100,6 +100,7 @@ def test_resumed_upgrade_is_checked(cluster):
 
 
 def test_silent_api_server_only_warns(cluster):
+    cluster.name = "east"
     cluster.declare(release="1.37.2")
     cluster.responses["k8s_upgrade.usage"] = "ERROR: it is not ready"
     trace = cluster.run("deploy", cluster="east")
@@ -108,12 +109,10 @@ def test_silent_api_server_only_warns(cluster):
     assert "\n  salt-run k8s_rollout.migrate cluster=east" in trace.results[-1].summary
 
 
-@pytest.mark.parametrize(
-    ("pillar", "scheduled"), [({"release": "1.36.4"}, False), ({"release": "1.37.2", "rollout": {"mode": "manual"}}, True)]
-)
-def test_same_minor_is_not_checked(cluster, pillar, scheduled):
-    cluster.declare(**pillar)
-    trace = cluster.run("deploy", scheduled=scheduled)
+@pytest.mark.parametrize(("workflow", "release"), [("deploy", "1.36.4"), ("renew", "1.37.2")])
+def test_run_that_keeps_the_minor_is_not_checked(cluster, workflow, release):
+    cluster.declare(release=release)
+    trace = cluster.run(workflow)
     assert (trace.outcome, "CheckUpgrade" in kinds(trace)) == (Outcome.OK, False)
     assert not any("migrate" in result.summary for result in trace.results)
 

@@ -71,7 +71,7 @@ DECLARED = {
 
 
 @pytest.fixture
-def site(master_pillar, minions, helpers, monkeypatch):
+def site(master_pillar, minions, helpers, monkeypatch, tmp_path):
     """``journal`` is what each unit has logged, and ``responses`` what the controllers returned."""
     master_pillar.update(helpers.over(master_pillar, DECLARED))
     stored = {"kubernetes_controller": master_pillar, "mine": {"webhook": f"user:\n  a: {PLANTED['pillar']}\n"}}
@@ -89,7 +89,7 @@ def site(master_pillar, minions, helpers, monkeypatch):
 
     monkeypatch.setattr(Declaration, "stored", property(lambda _: stored))
     monkeypatch.setattr(salt_minion, "refresh", lambda job: site.pillar)
-    site.job = Job({}, {}, {}, {}, {"cp.get_file_str": lambda path, saltenv: defaults})
+    site.job = Job({"root_dir": str(tmp_path)}, {}, {}, {}, {"cp.get_file_str": lambda path, saltenv: defaults})
     monkeypatch.setattr(run, "program", program)
     monkeypatch.setattr(support.ShowStatus, "execute", lambda self, run: site.status)
     minions.functions["k8s_support.collect"] = collect

@@ -163,20 +163,20 @@ def test_new_master_refuses_keys_from_before_an_eviction(cluster):
     assert "does not have the keys that the controllers use" in message
 
 
-def test_repair_names_and_backs_up_a_pending_release(cluster):
-    cluster.lacks_rbac = True
-    cluster.declare(release="1.37.3", scheduler={"settings": {"v": 3}})
-    for confirm in (False, True):
-        text = cluster.run("repair", confirm=confirm).text
-        assert ("from 1.37.2 to 1.37.3" in text, "kube-scheduler (flag v)" in text, cluster.backups) == (True, True, confirm)
-
-
-@pytest.mark.parametrize("workflow", ["rotate_service_account", "rotate_issuer", "rotate_encryption"])
-@pytest.mark.parametrize("change", [{"release": "1.37.3"}, {"nodes": NODES[:2]}], ids=str)
-def test_rotation_refuses_a_pending_release_or_member(cluster, workflow, change):
-    cluster.declare(**change)
-    before = tree(cluster.directory)
-    assert (next_commands(cluster.run(workflow).text), tree(cluster.directory)) == (["salt-run k8s_rollout.deploy"], before)
+@pytest.mark.parametrize(
+    ("workflow", "arguments"),
+    [
+        *((name, {}) for name in ("rotate_service_account", "rotate_issuer", "rotate_encryption")),
+        ("rotate_ca", {"authority": "all", "overlap": False, "confirm": True}),
+    ],
+    ids=str,
+)
+def test_rotation_refuses_an_unfinished_change_of_members(cluster, workflow, arguments):
+    cluster.declare([*NODES, "c4"])
+    cluster.run("deploy", Interruption("kill", "CheckHealth"))
+    os.unlink(cluster.state / "operation.json")  # the cluster mark alone tells
+    before, trace = tree(cluster.directory), cluster.run(workflow, **arguments)
+    assert (next_commands(trace.text), tree(cluster.directory)) == (["salt-run k8s_rollout.deploy"], before)
 
 
 @pytest.mark.parametrize(("until", "outcome"), [("trust", Outcome.OK), ("sign", Outcome.FAILED)])
@@ -200,23 +200,20 @@ def test_restore_with_new_controllers_ends_the_way_back_and_says_so_first(cluste
     assert "A restore has changed the controllers" in cluster.run("abandon", confirm=True).errors[0][0]
 
 
-@pytest.mark.parametrize("mistake", operator_machine.MISTAKES)
-def test_mistake_is_refused_before_a_restore_or_repair(cluster, mistake):
+@pytest.mark.parametrize("mistake", [name for name, edit in operator_machine.MISTAKES.items() if edit])
+def test_mistake_in_the_pillar_holds_up_no_repair_or_restore(cluster, mistake):
     cluster.machines["c3"].damaged = True
     cluster.machines["c3"].running.discard("etcd")
-    token = preview(cluster)
     with operator_machine.mistaken(cluster, mistake):
-        before = cluster.snapshot()
-        traces = [cluster.run("restore", source=OWN, token=token) for token in (None, token)] + [
-            cluster.run("repair", confirm=True)
-        ]
-        assert ({trace.outcome for trace in traces}, cluster.snapshot()) == ({Outcome.FAILED}, before)
+        assert cluster.run("repair", confirm=True).errors == []
+        assert cluster.run("restore", source=OWN, token=preview(cluster)).errors == []
+        assert cluster.run("deploy").outcome is Outcome.FAILED
 
 
-def test_check_of_pending_changes_that_cannot_run_is_named(cluster):
-    cluster.declare(scheduler={"settings": {"v": 3}})
+def test_check_of_the_closing_rollout_that_cannot_run_is_named(cluster):
+    cluster.machines["c3"] = Machine()
     cluster.responses["k8s_controller.refusals"] = "ERROR: No space left on device"
-    assert "may still refuse them:\nc1, c2, c3: No space left on device" in cluster.run("restore", source=OWN).text
+    assert "may still be refused:\nc3: No space left on device" in cluster.run("restore", source=OWN).text
 
 
 def test_open_directory_is_refused_before_a_repair(cluster):

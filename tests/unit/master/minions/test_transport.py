@@ -11,6 +11,7 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions import transport as transports
 from k8s_core.master.minions.transport import BUSY_S, Transport
 from k8s_core.model.controllers.status import PROGRESS
+from k8s_core.model.runs.view import DEPLOYED, VIEW
 
 FIND_JOB = "saltutil.find_job"
 
@@ -213,10 +214,35 @@ def test_environments_reach_state_runs_and_the_formulas_functions(salt):
     transport.call(["a"], "k8s_controller.pods", 1, two=2)
     transport.call(["a"], "test.ping")
     assert [(job.function, job.arguments, job.keywords) for job in salt.jobs] == [
-        ("state.sls", ["x,y"], {"pillar": {"key": 1}, "test": True, "queue": transports.QUEUE, **environment}),
+        ("state.sls", ["x,y"], {"pillar": {"key": 1, VIEW: DEPLOYED}, "test": True, "queue": transports.QUEUE, **environment}),
         ("k8s_controller.call", [], {"function": "k8s_controller.pods", "args": [1], "kwargs": {"two": 2}, **environment}),
         ("test.ping", [], {}),
     ]
+
+
+def test_view_reaches_the_formulas_jobs_on_controllers(salt):
+    view = {"source": "pillar", "run": "a"}
+    salt.minions, transport = {"a": salt.working()}, Transport({"conf_file": "master"}, view=view)
+    for function in ("k8s_controller.pods", "k8s_node.manifests", "k8s_node.survey", "test.ping"):
+        transport.call(["a"], function)
+    transport.apply(["a"], ["x"], {}, test=False)
+    assert [job.keywords.get("view") for job in salt.jobs[:-1]] == [view, view, None, None]
+    assert salt.jobs[-1].keywords["pillar"] == {VIEW: view}
+
+
+@pytest.mark.parametrize(
+    ("view", "sls", "is_forced"),
+    [
+        (DEPLOYED, "kubernetes_controller.etcd", True),
+        ({"source": "pillar", "run": "a"}, "kubernetes_controller", True),
+        ({"source": "pillar"}, "kubernetes_controller", False),
+        (DEPLOYED, "site.patches", False),
+    ],
+)
+def test_only_states_with_a_stored_copy_run_while_the_pillar_does_not_render(salt, view, sls, is_forced):
+    salt.minions = {"a": salt.working()}
+    Transport({"conf_file": "master"}, view=view).apply(["a"], [sls], {}, test=False)
+    assert salt.jobs[0].keywords.get("force", False) is is_forced
 
 
 def test_stopped_master_is_an_error(salt, transport):

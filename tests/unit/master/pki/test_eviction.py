@@ -27,7 +27,7 @@ LEFT = {node: address for node, address in NODES.items() if node != "controller-
             "controller-2",
             {**LEFT, "controller-4": "10.8.0.104"},
             True,
-            "kubernetes_controller:controllers is not as in the last ",
+            "kubernetes_controller:controllers has an unfinished change (controller-4)",
         ),
         ("controller-0", NODES, True, ""),  # it left before, and was found to be taken over since
     ],

@@ -12,6 +12,7 @@ from k8s_core.master.commands import history as command
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine.reporter import Reporter
 from k8s_core.master.engine.step import Step
+from k8s_core.master.minions import declaration
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import history, store, summary
 from k8s_core.master.report.record import Recorder
@@ -254,7 +255,7 @@ def test_pillar_that_does_not_render(runner, tmp_path, monkeypatch, cluster):
         raise rendering.Unrendered(["a.sls, line 1: no YAML"])
 
     monkeypatch.setattr(Declaration, "stored", property(unrendered))
-    monkeypatch.setattr(command, "RECORD_DIR", str(tmp_path / "None"))
+    monkeypatch.setattr(declaration, "RECORD_DIR", str(tmp_path / "None"))
     monkeypatch.setitem(command.clusters.PLACES, "rollout", {"record_dir": f"{tmp_path}/{{name}}"})
     keep(tmp_path / str(cluster), rows=[ROW])
     answer = runner.history(cluster=cluster)

@@ -192,7 +192,7 @@ def test_unresolvable_endpoint_ends_before_any_change(cluster, monkeypatch):
     monkeypatch.setattr(kubeconfig, "dns_error", lambda server: "no such name")
     cluster.declare(endpoint={"host": "k8s.example.com"})
     trace = cluster.run("deploy")
-    assert [describe(step, cluster.config) for step in trace.steps] == ["Survey", "Report"]
+    assert [describe(step, cluster.config) for step in trace.steps] == ["Survey", "CheckPlan", "Report"]
     assert "k8s.example.com" in trace.errors[0][0]
 
 

@@ -8,14 +8,18 @@
 # A step is a subclass of Step, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
 parts:
   - &certificates [Survey, IssueCertificates, AwaitCertificates]
+  - &planned [Survey, CheckPlan, IssueCertificates, AwaitCertificates]
+  - &record [WriteKubeconfig, RecordConfiguration]
+  - &record-edits [WriteKubeconfig, KeepOnControllers, RecordConfiguration]
   - &rehearsal [rehearsal on c1 c2 c3, KeepCertificates]
   - &rehearsal-and-backup [rehearsal on c1 c2 c3, BackUpFirst required, KeepCertificates]
   - &etcd [etcd on c1, etcd on c2, etcd on c3]
   - &apiservers [apiserver on c1, apiserver on c2, apiserver on c3]
   - &clients [clients on c1, clients on c2, clients on c3]
   - &health health on c1 c2 c3 (repaired)
-  - &rollout [*certificates, *rehearsal, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
-  - &idle-rollout [*certificates, *rehearsal, *apiservers, *health, WriteKubeconfig]
+  - &rollout [*certificates, *rehearsal, *etcd, *apiservers, *clients, *health, *record]
+  - &idle-rollout [*certificates, *rehearsal, *apiservers, *health, *record]
+  - &deploy-of-a-flag [*planned, *rehearsal, *apiservers, *health, *record-edits, Report]
   - &trust [Begin, AdvanceRotation trust, *rollout]
   - &sign [AdvanceRotation sign, *rollout]
   - &drop [AdvanceRotation drop, *rollout, AdvanceRotation end]
@@ -32,82 +36,82 @@ parts:
 deploy:
   first rollout:
     founded: []
-    steps: [*certificates, KeepCertificates, everything on c1 c2 c3, RecordCluster, WriteKubeconfig]
+    steps: [*planned, KeepCertificates, everything on c1 c2 c3, RecordCluster, *record-edits]
   nothing to do:
-    steps: [*certificates, KeepCertificates, Report, WriteKubeconfig]
+    steps: [*planned, KeepCertificates, Report, *record]
   upgrade:
     pillar: *upgrade
-    steps: [*certificates, *rehearsal-and-backup, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
+    steps: [*planned, *rehearsal-and-backup, *etcd, *apiservers, *clients, *health, *record-edits, Report]
   upgrade, failed backup:
     pillar: *upgrade
     backup_error: disk full
     outcome: failed
-    steps: [*certificates, rehearsal on c1 c2 c3, BackUpFirst required]
+    steps: [*planned, rehearsal on c1 c2 c3, BackUpFirst required]
   upgrade, scheduled backups:
     pillar: {<<: [*upgrade, *scheduled]}
     steps:
-      - [*certificates, *rehearsal-and-backup, RefreshBackupKeys keys_only, *etcd, *apiservers, *clients, *health]
-      - [WriteKubeconfig, RefreshBackupKeys]
+      - [*planned, *rehearsal-and-backup, RefreshBackupKeys keys_only, *etcd, *apiservers, *clients, *health]
+      - [*record-edits, RefreshBackupKeys, RefreshBackupKeys, Report]
   first rollout, scheduled backups:
     founded: []
     pillar: *scheduled
-    steps: [*certificates, KeepCertificates, everything on c1 c2 c3, RecordCluster, WriteKubeconfig, RefreshBackupKeys]
+    steps: [*planned, KeepCertificates, everything on c1 c2 c3, RecordCluster, *record-edits, RefreshBackupKeys]
   nothing to do, scheduled backups:
-    pillar: *scheduled
-    steps: [*certificates, KeepCertificates, Report, WriteKubeconfig, RefreshBackupKeys]
+    before: *scheduled
+    steps: [*planned, KeepCertificates, Report, *record, RefreshBackupKeys]
   scheduled backups without recipients:
     pillar: {<<: *flag, backups: {schedule: daily}}
-    steps: *idle-rollout
+    steps: *deploy-of-a-flag
   one flag:
     pillar: *flag
-    steps: *idle-rollout
+    steps: *deploy-of-a-flag
   dry run:
     pillar: *flag
     arguments: {test: true}
-    steps: *idle-rollout
+    steps: [*planned, *rehearsal, *apiservers, *health, *record, Report]
   etcd leader last:
     pillar: *upgrade
     leader: c1
     steps:
-      - [*certificates, *rehearsal-and-backup, etcd on c2, etcd on c3, etcd on c1]
-      - [*apiservers, *clients, *health, WriteKubeconfig]
+      - [*planned, *rehearsal-and-backup, etcd on c2, etcd on c3, etcd on c1]
+      - [*apiservers, *clients, *health, *record-edits, Report]
   repair first:
     pillar: *upgrade
     leader: c1
     stopped: {c3: [etcd, kube-apiserver]}
     steps:
-      - [*certificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
+      - [*planned, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
       - [etcd on c3, etcd on c2, etcd on c1, apiserver on c3, apiserver on c1, apiserver on c2]
-      - [clients on c3, clients on c1, clients on c2, *health, WriteKubeconfig]
+      - [clients on c3, clients on c1, clients on c2, *health, *record-edits, Report]
   patch downgrade:
     pillar: {release: 1.37.1}
-    steps: [*certificates, *rehearsal-and-backup, *apiservers, *clients, *health, WriteKubeconfig]
+    steps: [*planned, *rehearsal-and-backup, *apiservers, *clients, *health, *record-edits, Report]
   minor downgrade:
     pillar: {release: 1.36.3}
     steps:
-      - [Survey, CheckUpgrade, IssueCertificates, AwaitCertificates]
-      - [*rehearsal-and-backup, *clients, *apiservers, *health, WriteKubeconfig, Report]
+      - [Survey, CheckPlan, CheckUpgrade, IssueCertificates, AwaitCertificates]
+      - [*rehearsal-and-backup, *clients, *apiservers, *health, *record-edits, Report, Report]
   minor downgrade with a stopped API server:
     pillar: {release: 1.36.3}
     stopped: {c1: [kube-apiserver]}
     steps:
-      - [Survey, CheckUpgrade, IssueCertificates, AwaitCertificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
-      - [*apiservers, *clients, *health, WriteKubeconfig, Report]
+      - [Survey, CheckPlan, CheckUpgrade, IssueCertificates, AwaitCertificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
+      - [*apiservers, *clients, *health, *record-edits, Report, Report]
   no API server runs:
     stopped: {c1: [kube-apiserver], c2: [kube-apiserver], c3: [kube-apiserver]}
-    steps: &all-at-once [*certificates, *rehearsal, everything on c1 c2 c3, WriteKubeconfig]
+    steps: &all-at-once [*planned, *rehearsal, everything on c1 c2 c3, *record]
   no quorum:
     stopped: {c1: [etcd], c2: [etcd]}
     steps: *all-at-once
   full etcd:
     etcd_full: true
     steps:
-      - [*certificates, *rehearsal, etcd on c1 (ignore=turn), etcd on c2 (ignore=turn), etcd on c3 (ignore=turn)]
-      - [*apiservers, *health, WriteKubeconfig]
+      - [*planned, *rehearsal, etcd on c1 (ignore=turn), etcd on c2 (ignore=turn), etcd on c3 (ignore=turn)]
+      - [*apiservers, *health, *record]
   external etcd:
     before: *external
     pillar: {release: 1.37.3}
-    steps: [*certificates, *rehearsal-and-backup, *apiservers, *clients, *health, WriteKubeconfig]
+    steps: [*planned, *rehearsal-and-backup, *apiservers, *clients, *health, *record-edits, Report]
   silent controller:
     silent: [c2]
     outcome: failed
@@ -116,76 +120,87 @@ deploy:
     founded: [c1, c2]
     before: *endpoint
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 c3 (replace=c3), BackUpFirst required, KeepCertificates, Begin]
+      - [*planned, Report, rehearsal on c1 c2 c3 (replace=c3), BackUpFirst required, KeepCertificates, Begin, RecordConfiguration]
       - etcd on c3 (replace=c3)
       - [apiserver on c3 (replace=c3), apiserver on c1 (replace=c3), apiserver on c2 (replace=c3), clients on c3 (replace=c3)]
-      - [endpoint on c3 (replace=c3 introduced), health on c1 c2 c3 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
-      - End
+      - [endpoint on c3 (replace=c3 introduced), health on c1 c2 c3 (replace=c3 repaired), RecordCluster, *record-edits]
+      - [End, Report]
   stopped member starts before another joins:
     founded: [c1, c2, c4]
     nodes: [c1, c2, c3, c4]
     stopped: {c4: [etcd]}
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 c3 c4 (replace=c3), BackUpFirst, KeepCertificates, Begin]
+      - [*planned, Report, rehearsal on c1 c2 c3 c4 (replace=c3), BackUpFirst, KeepCertificates, Begin, RecordConfiguration]
       - [etcd on c4 (replace=c3), etcd on c3 (replace=c3), apiserver on c3 (replace=c3), apiserver on c1 (replace=c3)]
       - [apiserver on c2 (replace=c3), apiserver on c4 (replace=c3), clients on c3 (replace=c3)]
-      - [health on c1 c2 c3 c4 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
-      - End
+      - [health on c1 c2 c3 c4 (replace=c3 repaired), RecordCluster, *record-edits]
+      - [End, Report]
   lost controller:
     lost: [c1]
     steps:
-      - [*certificates, Report, Report, rehearsal on c1 c2 c3 (replace=c1), BackUpFirst, KeepCertificates, Begin]
+      - [*planned, Report, Report, rehearsal on c1 c2 c3 (replace=c1), BackUpFirst, KeepCertificates, Begin]
       - members on c2 (replace=c1)
       - [etcd on c1 (replace=c1), apiserver on c1 (replace=c1), apiserver on c2 (replace=c1), apiserver on c3 (replace=c1)]
-      - [clients on c1 (replace=c1), health on c1 c2 c3 (replace=c1 repaired), RecordCluster, WriteKubeconfig]
+      - [clients on c1 (replace=c1), health on c1 c2 c3 (replace=c1 repaired), RecordCluster, *record-edits]
       - End
   leaving controller:
     before: *endpoint
     nodes: [c1, c2]
     arguments: {remove: [c3]}
     steps:
-      - [Survey, SurveyNodes, IssueCertificates, AwaitCertificates, Report]
-      - [rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates, Begin]
+      - [Survey, CheckPlan, SurveyNodes, IssueCertificates, AwaitCertificates, Report]
+      - [rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates, Begin, RecordConfiguration]
       - handover on c3 (vacated=c3)
       - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
-      - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
-      - End
+      - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, *record-edits]
+      - [End, Report]
   omitted controller:
     nodes: [c1, c2]
     outcome: failed
-    steps: [Survey, Report]
+    steps: [Survey, CheckPlan, Report]
   dead controller leaves:
     nodes: [c1, c2]
     arguments: {remove: [c3]}
     silent: [c3]
     stopped: {c3: [etcd, kube-apiserver]}
     steps:
-      - [*certificates, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates, Begin]
+      - [*planned, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates, Begin, RecordConfiguration]
       - [members on c1, apiserver on c1, apiserver on c2]
-      - [members on c1 (remove_members), health on c1 c2 (repaired), Report, RecordCluster, WriteKubeconfig]
-      - End
+      - [members on c1 (remove_members), health on c1 c2 (repaired), Report, RecordCluster, *record-edits]
+      - [End, Report]
   workers depend on the leaving controller:
     workers: [w1]
     nodes: [c2, c3]
     arguments: {remove: [c1]}
     outcome: failed
-    steps: [Survey, SurveyNodes, Report]
+    steps: [Survey, CheckPlan, SurveyNodes, Report]
   workers:
     workers: [w1, w2]
     pillar: *flag
-    steps: [*certificates, SurveyNodes, *rehearsal, *apiservers, *health, WriteKubeconfig, SurveyNodes, RenewWorkers, IssueNodeFiles]
+    steps:
+      - [*planned, SurveyNodes, *rehearsal, *apiservers, *health, *record-edits]
+      - [SurveyNodes, RenewWorkers, IssueNodeFiles, Report]
   no kubeconfig:
     pillar: {admin: {kubeconfig: ""}}
-    steps: [*certificates, KeepCertificates, Report]
+    steps: [*planned, KeepCertificates, Report, KeepOnControllers, RecordConfiguration, Report]
 
 renew:
   forced:
     arguments: {force: true}
-    steps: [Survey, IssueCertificates force, AwaitCertificates, *rehearsal, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
-  manual mode, by the operator:
-    before: {rollout: {mode: manual}}
-    pillar: *flag
-    steps: *idle-rollout
+    steps:
+      - [Survey, IssueCertificates force, AwaitCertificates, rehearsal on c1 c2 c3 (mode=renewals), KeepCertificates]
+      - [etcd on c1 (mode=renewals), etcd on c2 (mode=renewals), etcd on c3 (mode=renewals)]
+      - [apiserver on c1 (mode=renewals), apiserver on c2 (mode=renewals), apiserver on c3 (mode=renewals)]
+      - [clients on c1 (mode=renewals), clients on c2 (mode=renewals), clients on c3 (mode=renewals)]
+      - [health on c1 c2 c3 (mode=renewals repaired), WriteKubeconfig]
+  pending edits:
+    nodes: [c1, c2]
+    pillar: *upgrade
+    steps: [*certificates, KeepCertificates, Report, WriteKubeconfig]
+  before the first deploy:
+    founded: []
+    outcome: failed
+    steps: [Survey, Report]
 
 controllers:
   survey:
@@ -205,13 +220,13 @@ rotate_ca:
     outcome: failed
     steps: *begin
   scheduled backups:
-    pillar: *scheduled
+    before: *scheduled
     arguments: {authority: etcd}
     steps:
       - [*begin, Begin, AdvanceRotation trust]
       - &refreshing-rollout
         - [*certificates, *rehearsal, RefreshBackupKeys keys_only, *etcd, *apiservers, *clients, *health]
-        - [WriteKubeconfig, RefreshBackupKeys]
+        - [*record, RefreshBackupKeys]
       - [AdvanceRotation sign, *refreshing-rollout, AdvanceRotation drop, *refreshing-rollout]
       - [AdvanceRotation end, RefreshBackupKeys]
   pods before drop:
@@ -281,7 +296,7 @@ rotate_ca:
         - [switch on c1 c2 c3 (ignore=confirmed together), StartAll, everything on c1 c2 c3 (ignore=confirmed together)]
         - [*certificates, rehearsal on c1 c2 c3 (ignore=holders), KeepCertificates]
         - [apiserver on c1 (ignore=holders), apiserver on c2 (ignore=holders), apiserver on c3 (ignore=holders)]
-        - [health on c1 c2 c3 (ignore=holders repaired), WriteKubeconfig, SurveyNodes]
+        - [health on c1 c2 c3 (ignore=holders repaired), *record, SurveyNodes]
       - [AnnounceWaves, PassGate, CheckReconnected, ReportCutOff, AdvanceRotation end, health on c1 c2 c3, End]
   without overlap, unconfirmed:
     arguments: {authority: signer, overlap: false}
@@ -291,11 +306,6 @@ rotate_ca:
     arguments: {authority: signer, overlap: false, confirm: true, test: true}
     outcome: unconfirmed
     steps: [Survey, Report]
-  without overlap, other controllers:
-    founded: [c1, c2]
-    arguments: {authority: all, overlap: false, confirm: true}
-    outcome: failed
-    steps: [Report]
 
 rotate_service_account:
   pods before drop:
@@ -306,13 +316,14 @@ evict:
     nodes: [c1, c2]
     arguments: {evict: c3, confirm: true}
     steps:
-      - [Begin, RejectMinion c3, Survey, BackUpFirst, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
+      - [Report, Begin, RejectMinion c3, RecordConfiguration, Survey]
+      - [BackUpFirst, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
       - [ReplaceKeys kubernetes signer etcd front-proxy service-account, IssueCertificates, AwaitCertificates]
       - [rehearsal on c1 c2 (ignore=confirmed together), switch on c1 c2 (ignore=confirmed together), StartAll]
       - [everything on c1 c2 (ignore=confirmed together), *certificates]
       - [rehearsal on c1 c2 (ignore=holders vacated=c3), KeepCertificates, apiserver on c1 (ignore=holders vacated=c3)]
       - [apiserver on c2 (ignore=holders vacated=c3), members on c1 (ignore=holders vacated=c3 remove_members)]
-      - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, WriteKubeconfig]
+      - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, *record]
       - [ReportCutOff, AdvanceRotation end, ListAccess]
   worker:
     workers: [w1, w2]
@@ -331,7 +342,7 @@ evict:
     nodes: [c1, c2]
     arguments: {evict: c3}
     outcome: unconfirmed
-    steps: [Survey, Report]
+    steps: [Report, Survey, Report]
   still declared:
     arguments: {evict: c3, confirm: true}
     outcome: failed
@@ -343,15 +354,15 @@ rotate_issuer:
     responses: {k8s_controller.issuers: ["https://former"]}
     steps:
       - &issuer-trusted
-        - [*certificates, BackUpFirst required, Begin, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
+        - [Report, *certificates, BackUpFirst required, Begin, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
         - apiserver alone on c1 (issuers=https://former,https://new)
         - apiserver alone on c2 (issuers=https://former,https://new)
         - apiserver alone on c3 (issuers=https://former,https://new)
-      - [*idle-rollout, Report]
+      - &issuer-signs [*certificates, *rehearsal, *apiservers, *health, *record-edits, Report]
   resumed:
     pillar: *issuers
     responses: {k8s_controller.issuers: ["https://former", "https://new"]}
-    steps: [*certificates, *idle-rollout, Report]
+    steps: [Report, *certificates, *issuer-signs]
   dry run:
     pillar: *issuers
     responses: {k8s_controller.issuers: ["https://former"]}
@@ -364,29 +375,28 @@ rotate_encryption:
     pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
     responses: &live {k8s_encryption.live: {serves: true, providers: {secrets: [[secretbox, old], [identity, ""]]}}}
     steps:
-      - [Survey, BackUpFirst required, Begin, IssueCertificates, AwaitCertificates]
+      - [Report, Survey, BackUpFirst required, Begin, RecordConfiguration, IssueCertificates, AwaitCertificates]
       - ["rehearsal on c1 c2 c3 (keys=old,new)", "apiserver alone on c1 (keys=old,new)"]
       - ["apiserver alone on c2 (keys=old,new)", "apiserver alone on c3 (keys=old,new)"]
       - ["rehearsal on c1 c2 c3 (keys=new,old)", "apiserver alone on c1 (keys=new,old)"]
       - ["apiserver alone on c2 (keys=new,old)", "apiserver alone on c3 (keys=new,old)", encryption on c1]
       - [rehearsal on c1 c2 c3 (drop_encryption_keys), apiserver alone on c1 (drop_encryption_keys)]
       - [apiserver alone on c2 (drop_encryption_keys), apiserver alone on c3 (drop_encryption_keys)]
-      - [IssueCertificates dropped, Report]
+      - [IssueCertificates dropped, Report, KeepOnControllers, RecordConfiguration]
   as declared:
     before: *old-key
     responses: *live
-    steps: [*certificates, IssueCertificates dropped, Report]
+    steps: [*certificates, IssueCertificates dropped, Report, RecordConfiguration]
   scheduled backups:
-    before: *old-key
-    pillar: *scheduled
+    before: {<<: [*old-key, *scheduled]}
     responses: *live
-    steps: [*certificates, RefreshBackupKeys, IssueCertificates dropped, RefreshBackupKeys, Report]
+    steps: [*certificates, RefreshBackupKeys, IssueCertificates dropped, RefreshBackupKeys, Report, RecordConfiguration]
   cannot be checked:
     before: *old-key
     pillar: {encryption: [{resources: ["*."], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
     responses: *live
     outcome: failed
-    steps: [Survey, Report]
+    steps: [Report, Survey, Report]
   an API server does not serve:
     responses: {k8s_encryption.live: {serves: false}}
     outcome: failed
@@ -484,7 +494,7 @@ restore:
     steps:
       - [CheckConfirmation, Survey, BeginRestore, Begin, AdoptKeys, IssueCertificates, AwaitCertificates, PrepareData]
       - [StopControlPlane, ExchangeData, StartControlPlane, FinishRestore]
-      - [*certificates, *rehearsal, *apiservers, *health, RecordCluster, WriteKubeconfig]
+      - [*certificates, *rehearsal, *apiservers, *health, RecordCluster, *record]
   no source:
     outcome: failed
     steps: [Report]
