@@ -51,9 +51,12 @@ MISTAKES = {  # which a deploy refuses; the last is on a machine, so every rollo
     "no way back from an adoption": {"worker": {"on_controllers": True}},
     "open directory": {},
 }
-EDITS = st.lists(st.sampled_from(pending_edits.KINDS), min_size=1, max_size=5, unique=True)
+# Most edits are made at once, as each costs little beside a command. Drawing the syntax error adds it, and any other leaves it out.
+EDITS = st.sets(st.sampled_from(pending_edits.KINDS[::-1])).map(
+    lambda drawn: [kind for kind in pending_edits.KINDS if (kind in drawn) is (kind == "syntax error")]
+)
 COMMANDS = (  # that are no deploy, and end with a rollout or store the pillar
-    *("timer", "renew", "restore", "repair", "backup", "rotate_ca", "rotate_encryption", "rotate_issuer"),
+    *("restore", "backup", "timer", "renew", "repair", "rotate_ca", "rotate_encryption", "rotate_issuer"),
     *("replace keys", "evict", "reboot", "abandon", "defragment"),
 )
 OWN_KEYS = {"rotate_encryption": "encryption", "rotate_issuer": f"apiserver:settings:{pending_edits.ISSUER}"}
