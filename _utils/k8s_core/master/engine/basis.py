@@ -186,7 +186,8 @@ def _needed(request: Request, present: Declaration, deployed: PillarCopy, transp
     if request.workflow is Workflow.RESTORE:
         with suppress(ConfigError):
             paths += _of_old_data(request, present, deployed, edited)
-    return edited.edits(paths)
+    order = deployed.taking(edited, paths).edits([CONTROLLERS]) if pillar_copy.overlaps(CONTROLLERS, paths) else []
+    return [*edited.edits(paths), *order]
 
 
 def _of_old_data(request: Request, present: Declaration, deployed: PillarCopy, edited: PillarCopy) -> list[Path]:

@@ -68,8 +68,13 @@ class PillarCopy:
         return [_edit(self.pillar, path) for path in paths]
 
     def taking(self, other: "PillarCopy", paths: Iterable[Path]) -> "PillarCopy":
-        """Return this copy with the other one's values of some keys."""
-        return self.edited(other.edits(paths))
+        """Return this copy with the other one's values of some keys. New entries get their place in its order."""
+        result = self.edited(other.edits(paths))
+        for section in ORDERED:
+            before, after, theirs = (value_at(copy.pillar, *section) for copy in (self, result, other))
+            if _is_reordered(after, theirs) and after.keys() == theirs.keys() and not _is_reordered(before, theirs):
+                result = result.edited([{"path": [*section], "value": {entry: after[entry] for entry in theirs}}])
+        return result
 
     def with_keys_of(self, other: "PillarCopy", paths: Iterable[Path]) -> "PillarCopy":
         """Return the result of ``taking``, with the values that those keys refer to."""
