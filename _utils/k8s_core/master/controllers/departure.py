@@ -54,7 +54,7 @@ def named(run: Run) -> list[str]:
 def begin(run: Run) -> Step:
     """Return the step that records a change of members, with the names that the command to resume it needs."""
     names = named(run)
-    resume = command(run.request, "deploy", remove=",".join(names))
+    resume = command(run.request, "deploy", plan=run.request.plan, remove=",".join(names))
     leaving = [name for name in dict.fromkeys([*missing(run), *_begun(run)]) if name in names]
     return operations.begin(OperationKind.MEMBERS, "change of members", resume, data={"names": leaving} if leaving else None)
 

@@ -288,6 +288,7 @@ def verdict(run: Run) -> Iterator[Step]:
     """Fail a deploy or a renewal for what it could not do on single nodes."""
     yield from renewal.verdict(run)
     request, leaving = run.request, [node.id for node in removal.confirmed(run)] if run.set_aside and not run.test else []
-    arguments = {"remove": ",".join(leaving), "skip": ",".join(request.skip), "batch_size": request.batch_size or None}
-    yield from aside.verdict(run, command(request, "deploy", **arguments))
+    names = request.remove if request.plan else leaving  # the ID of a plan covers them
+    arguments = {"remove": ",".join(names), "skip": ",".join(request.skip), "batch_size": request.batch_size or None}
+    yield from aside.verdict(run, command(request, "deploy", plan=request.plan, **arguments))
     yield from gaps.verdict(run)
