@@ -51,7 +51,7 @@ MISTAKES = {  # which a deploy refuses; the last is on a machine, so every rollo
     "no way back from an adoption": {"worker": {"on_controllers": True}},
     "open directory": {},
 }
-# Most edits are made at once, as each costs little beside a command. Drawing the syntax error adds it, and any other leaves it out.
+# Most edits are made at once, as each costs little. To draw the syntax error adds it; to draw another kind leaves that out.
 EDITS = st.sets(st.sampled_from(pending_edits.KINDS[::-1])).map(
     lambda drawn: [kind for kind in pending_edits.KINDS if (kind in drawn) is (kind == "syntax error")]
 )

@@ -55,6 +55,12 @@ class Pillar(declaration.Declaration):
     def reload(self):
         return Pillar(self.cluster)
 
+    def unchecked(self, cluster):
+        """The simulation's directories stand for the default ones, which the master knows without a pillar."""
+        if not self.cluster.is_unrendered:
+            return super().unchecked(cluster)
+        return {"pki": {"directory": str(self.cluster.directory)}, "backups": {"sets": str(self.cluster.state / "sets")}}
+
     def directory(self, cluster):
         return str(self.cluster.directory)
 
