@@ -527,7 +527,9 @@ class Operator(RuleBasedStateMachine):
         if not self._settle():
             return
         with self._pending(kinds):
-            assert self.run("status", test=True).results[-1].fields["problems"] == [], "a pending edit counts as a problem"
+            status = self.run("status", test=True)
+            assert status.errors == [], "a pending edit has failed the status"
+            assert status.results[-1].fields["problems"] == [], "a pending edit counts as a problem"
             for command in commands:
                 trace = self._command(command)
                 is_excused = command in OWN_KEYS and self.cluster.is_unrendered

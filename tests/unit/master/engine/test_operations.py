@@ -176,7 +176,8 @@ def test_rotation_refuses_an_unfinished_change_of_members(cluster, workflow, arg
     cluster.run("deploy", Interruption("kill", "CheckHealth"))
     os.unlink(cluster.state / "operation.json")  # the cluster mark alone tells
     before, trace = tree(cluster.directory), cluster.run(workflow, **arguments)
-    assert (next_commands(trace.text), tree(cluster.directory)) == (["salt-run k8s_rollout.deploy"], before)
+    assert "has an unfinished change (c4)" in trace.text and "Next: `salt-run k8s_rollout.deploy`" in trace.text
+    assert (trace.outcome, tree(cluster.directory)) == (Outcome.FAILED, before)
 
 
 @pytest.mark.parametrize(("until", "outcome"), [("trust", Outcome.OK), ("sign", Outcome.FAILED)])
