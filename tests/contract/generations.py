@@ -1,7 +1,8 @@
 """
 Build the generations of pillars with the code of one checkout. Two versions of the core cannot share a process.
 
-Usage: PYTHONPATH=ROOT/_utils generations.py, with a pickle of (defaults, {name: pillar}) on standard input. Writes JSON.
+Usage: PYTHONPATH=ROOT/_utils generations.py [--stored], with a pickle of (defaults, {name: pillar}) on standard input. Writes
+JSON. With --stored, each pillar is first stored and read back as a deployed configuration.
 """
 
 import base64
@@ -40,6 +41,16 @@ def material(reference):
     return builder.sign(key, None).public_bytes(PEM).decode()
 
 
+def stored(defaults, pillar):
+    """Return defaults and pillar as a controller reads them from its stored copy. Releases up to 1.3.0 have none."""
+    from k8s_core.model.config import pillar_copy
+    from k8s_core.model.config.sections import TABLE
+
+    text = pillar_copy.dumps(pillar_copy.of({"kubernetes_controller": pillar}, TABLE.completed(defaults)))
+    copy = pillar_copy.stored(pillar_copy.loads(text))
+    return copy.present_defaults, copy.declared
+
+
 def main():
     model, node = ("k8s_core.model", "k8s_core.node") if importlib.util.find_spec("k8s_core.model") else ("k8s_core",) * 2
     node = "k8s_core.machine" if importlib.util.find_spec("k8s_core.machine") else node  # after 1.2.1
@@ -49,7 +60,7 @@ def main():
     if hasattr(build, "coming"):  # until 1.0.0, the core read Salt's loader globals
         build.__opts__ = build.coming.__opts__ = {}
 
-    def generations(pillar):
+    def generations(defaults, pillar):
         controllers = resolve(defaults, pillar)["controllers"]
         minion = next(iter(controllers))
         node = {"id": minion, "arch": "amd64", "interfaces": {pillar.get("interface", "tap0"): [controllers[minion]]}}
@@ -64,7 +75,8 @@ def main():
     results = {}
     for name, pillar in pillars.items():
         try:
-            results[name] = {"files": generations(pillar)}
+            inputs = stored(defaults, pillar) if "--stored" in sys.argv else (defaults, pillar)
+            results[name] = {"files": generations(*inputs)}
         except Exception as exc:
             results[name] = {"error": f"{type(exc).__name__}: {exc}"}
     json.dump(results, sys.stdout)

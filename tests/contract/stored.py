@@ -74,6 +74,7 @@ SITUATIONS: dict[str, Callable[[Cluster], None]] = {"open trial": open_trial, "r
 
 def task_log(directory: Path) -> TaskLog:
     declaration = SimpleNamespace(record_dir=lambda cluster: str(directory), opts={}, unchecked=lambda cluster: {})
+    declaration.in_force = lambda cluster: declaration
     return TaskLog(declaration, Request(Workflow.RENEW))
 
 

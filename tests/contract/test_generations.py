@@ -75,22 +75,24 @@ def release(request, tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def built():
-    """The results so far, by checkout and pillar. The releases have most of their pillars in common."""
-    return {}
+def run():
+    """Return a function: {name: result} of a checkout for some pillars. It builds each once, as releases share most of them."""
+    built = {}
+
+    def run_(root, defaults, pillars, *options):
+        results = built.setdefault((root, options), {})
+        if missing := {repr(pillar): pillar for pillar in pillars.values() if repr(pillar) not in results}:
+            command = ["env", f"PYTHONPATH={root}/_utils", sys.executable, HERE / "generations.py", *options]
+            results |= json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, missing))))
+        return {name: results[repr(pillar)] for name, pillar in pillars.items()}
+
+    return run_
 
 
 @pytest.fixture(scope="module")
-def build(release, defaults_yaml, declared, helpers, built):
+def build(release, defaults_yaml, declared, helpers, run):
     """Return a function: {name: (result of the release, result of this checkout)} for layers over the declared pillar."""
     old_defaults = with_intended_changes(yaml.safe_load((release / DEFAULTS).read_text()))
-
-    def run(root, defaults, pillars):
-        results = built.setdefault(root, {})
-        if missing := {repr(pillar): pillar for pillar in pillars.values() if repr(pillar) not in results}:
-            command = ["env", f"PYTHONPATH={root}/_utils", sys.executable, HERE / "generations.py"]
-            results |= json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, missing))))
-        return {name: results[repr(pillar)] for name, pillar in pillars.items()}
 
     def build_(layers):
         pillars = {name: helpers.over(declared, layer) for name, layer in layers.items() if isinstance(layer, dict)}
@@ -132,6 +134,18 @@ def test_example_of_the_release_keeps_its_generations(build, release):
     example = salt.utils.yaml.safe_load((release / "pillar.example").read_text())[KEY]
     example["etcd"]["managed"] = True  # it repeats the defaults, which name no controllers and no etcd
     assert_same("pillar.example", *build({"example": example})["example"])
+
+
+def test_stored_copy_of_a_pillar_gives_the_same_generations(run, release, defaults_yaml, declared, helpers):
+    example = salt.utils.yaml.safe_load((release / "pillar.example").read_text())[KEY]
+    layers = {**SPELLINGS, **dict(documented(release)), **dict(in_tables(release))}
+    layers["pillar.example"] = helpers.over(example, {"etcd": {"managed": True}})
+    pillars = {name: helpers.over(declared, layer) for name, layer in layers.items() if isinstance(layer, dict)}
+    direct, stored = run(ROOT, defaults_yaml, pillars), run(ROOT, defaults_yaml, pillars, "--stored")
+    accepted = [name for name in pillars if "files" in direct[name]]
+    assert len(accepted) >= len(SPELLINGS) + 50
+    for name in accepted:
+        assert_same(name, direct[name], stored[name])
 
 
 def test_a_changed_flag_shows_in_one_start_script(build):
