@@ -23,7 +23,7 @@ from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
 from k8s_core.master.workflows import deploy
 from k8s_core.model.runs.request import Request, Workflow
-from tests.support.simulated import simulation
+from tests.support.simulated import simulated_pillar, simulation
 
 
 def bootstrap(directory, count):
@@ -52,7 +52,9 @@ def roll_out(cluster, responses, ending="Nothing to do."):
             self._client = SimpleNamespace(opts={"timeout": 5, "gather_job_timeout": 10}, destroy=lambda: None)
 
         def _publish(self, nodes, function, arguments, keywords):
-            jid = str(len(jobs))
+            if function == "k8s_controller.call":
+                function, arguments, keywords = keywords["function"], keywords["args"], keywords["kwargs"]
+            jid, cluster.view = str(len(jobs)), self.view
             jobs.append(function)
             if jid not in responses:
                 began = time.process_time()
@@ -66,14 +68,7 @@ def roll_out(cluster, responses, ending="Nothing to do."):
             tag, data = events.popleft()
             return tag, json.loads(data)
 
-    declaration = SimpleNamespace(
-        formula=simulation.FORMULA,
-        opts={"id": "master", "cachedir": str(cluster.state)},
-        record_dir=lambda name: str(cluster.state),
-        declared=lambda *_: None,
-        resolve=lambda _: cluster.declare() or cluster.config,
-    )
-    request = Request(Workflow.DEPLOY)
+    declaration, request = simulated_pillar.Pillar(cluster), Request(Workflow.DEPLOY)
     reporter = Reporter("1", "rollout", request, lambda line: None, print)
     began, written = time.process_time(), bytes_written()
     with mock.patch.object(loop, "Transport", Simulated), mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys):

@@ -7,7 +7,6 @@ controller about the cluster: those functions of ``k8s_node`` are the real ones,
 
 import collections
 import concurrent.futures
-import copy
 import itertools
 import queue
 import threading
@@ -27,7 +26,7 @@ from k8s_core.model.config.schema import API
 from tests.support.minion import Minion
 from tests.support.nodes.cluster import HOMES
 from tests.support.nodes.large.api import PORT, enter
-from tests.support.simulated import simulated_nodes, simulation
+from tests.support.simulated import simulated_nodes, simulated_pillar
 
 SHUTDOWN_S, BOOT_S = 1, 5
 THREADS = 256  # all nodes of a wave reboot at the same time
@@ -51,28 +50,20 @@ class Minions:
         self._controller, home = Minion(directory), HOMES[API]
         machine = kubelets.controller
         api = {"name": API, "address": machine.address, "port": PORT, "home": f"{machine.root}{home}", "stands_for": home}
-        self._controller.fake("k8s_config.load", return_value={"components": {API: api}})
+        self._controller.fake("k8s_config.in_force", return_value={"components": {API: api}})
 
     def run(self, request):
         """Run a workflow, and print its lines. Return its record, and the text with which it ends."""
         cluster, workflow = self.cluster, WORKFLOWS[request.workflow]
-        declaration = SimpleNamespace(
-            formula=simulation.FORMULA,
-            opts={"id": "master", "cachedir": str(cluster.state)},
-            record_dir=lambda name: str(cluster.state),
-            stored={"kubernetes_controller": cluster.pillar},
-            declared=lambda *_: cluster.pillar,
-            unchecked=lambda *_: cluster.pillar,
-            resolve=lambda _: copy.deepcopy(cluster.config),
-        )
         reporter = Reporter(time.strftime("%Y%m%d%H%M%S"), workflow.noun, request, print, print)
         self._threads = concurrent.futures.ThreadPoolExecutor(THREADS, initializer=enter, initargs=[self.kubelets.api.lab.netns])
         with (
             self._threads,
             mock.patch.object(loop, "Transport", lambda *arguments, **keywords: Transport(self, *arguments, **keywords)),
             mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys),
+            mock.patch.object(cluster, "view", cluster.view),  # each job sets it
         ):
-            loop.run(workflow.phases, request, declaration, reporter)
+            loop.run(workflow.phases, request, simulated_pillar.Pillar(cluster), reporter)
         text = summary.summary(reporter.record)
         print(text)
         for job in self._jobs:
@@ -90,6 +81,8 @@ class Minions:
             return self.cluster.apply(minions, sls, pillar, test)
 
     def call(self, minion, function, arguments, keywords):
+        if function == "k8s_controller.call":
+            return self.call(minion, keywords["function"], keywords["args"], keywords["kwargs"])
         module, _, name = function.partition(".")
         if module == "k8s_node" and name not in simulated_nodes.ON_NODES and minion in self.cluster.nodes:
             return self._ask_api(function, arguments, keywords)
@@ -153,10 +146,11 @@ class Transport(transport.Transport):
         self._client = SimpleNamespace(opts={"timeout": 5, "gather_job_timeout": 10}, destroy=lambda: None)
 
     def apply(self, minions, sls, pillar, test):
+        self._minions.cluster.view = self.view
         return self._minions.apply(minions, sls, pillar, test)
 
     def _publish(self, minions, function, arguments, keywords):
-        jid = str(next(self._jids))
+        jid, self._minions.cluster.view = str(next(self._jids)), self.view
         for minion in filter(self._minions.responds, minions):
             self._running.add((jid, minion))
             self._events.put((f"salt/job/{jid}/start/{minion}", {"id": minion, "jid": jid}))
