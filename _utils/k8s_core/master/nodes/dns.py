@@ -64,7 +64,7 @@ class DnsWork:
 
 
 def is_deployed(run: Run) -> bool:
-    """Tell whether this run changes CoreDNS. The rule is that for kubelets."""
+    """Tell whether this run changes CoreDNS."""
     return run.config["coredns"]["managed"]
 
 

@@ -73,6 +73,6 @@ def verdict(run: Run) -> Iterator[Step]:
     """
     errors = {node.name: node.failures.get(node_health.DECLARED_ADDRESS) for node in run.nodes}
     lines = by_reason({name: f"{error}." for name, error in errors.items() if error})
-    if lines and run.request.workflow is Workflow.DEPLOY and not run.request.scheduled:
+    if lines and run.request.workflow is Workflow.DEPLOY:
         advice = f"{findings.ADDRESS_ADVICE} This holds up nothing else."
         yield Report(TITLE, Result("\n".join([*lines, advice]), Outcome.FAILED, is_final=True))
