@@ -232,15 +232,23 @@ def test_stale_modules_are_synced_once(rendering, declared, sls):
         (None, "Pillar has no key `kubernetes_controller` for "),
     ],
 )
-@pytest.mark.parametrize(("sls", "test"), [*((sls, False) for sls in CONFIGURED), (SLS[0], True)])
+@pytest.mark.parametrize(("sls", "test"), [*((sls, False) for sls in CONFIGURED if sls not in ORCHESTRATE), (SLS[0], True)])
 def test_a_broken_pillar_is_one_failing_state_that_says_why(rendering, sls, layer, says, test):
     pillar = {"other": "key"} if layer is None else None
-    _, high = rendering(layer, pillar=pillar, test=test, master="orchestrate" in sls).render(sls)
+    _, high = rendering(layer, pillar=pillar, test=test).render(sls)
     ((state_id, body),) = high.items()
     assert_well_formed(sls, high)
     ((function, arguments),) = body.items()
     assert function == "test.configurable_test_state"
     assert says in next(argument["comment"] for argument in arguments if "comment" in argument)
+
+
+@pytest.mark.parametrize("pillar", [{"kubernetes_controller": {"nonsense": 1}}, {"other": "key"}], ids=["invalid", "missing"])
+@pytest.mark.parametrize("sls", ORCHESTRATE)
+def test_orchestration_leaves_a_broken_pillar_to_its_workflow(rendering, sls, pillar):
+    """Most workflows work from the deployed configuration, so a pending edit must not keep them from starting."""
+    _, high = rendering(pillar=pillar, master=True).render(sls)
+    assert [[*body] for body in high.values()] == [["k8s_workflow.run"]]
 
 
 def test_a_broken_pillar_fails_the_whole_node_once_per_sls_without_clashes(rendering):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from k8s_core.master.engine import hold
 from k8s_core.master.nodes import dns
 from k8s_core.model.nodes import dns_objects
 from k8s_core.model.nodes.dns_change import BUDGET, DEPLOYMENT
@@ -143,15 +142,13 @@ def test_bad_change_of_dns_holds_up_no_node(cluster):
     trace = cluster.run("deploy")
     assert len(trace.errors) == 1 and "ImagePullBackOff" in failure(trace)
     assert all("maxPods: 200" in of_kubelets(cluster, "good")[name]["kubelet.yaml"] for name in WORKERS)
-    assert hold.read(trace.runs[0]) == {}
 
 
-@pytest.mark.parametrize("scheduled", [False, True])
 @pytest.mark.parametrize(("image", "attempts"), [("missing", 2), ("deaf", 1)])
-def test_only_a_change_that_got_no_query_is_tried_again_after_the_nodes(cluster, image, attempts, scheduled):
+def test_only_a_change_that_got_no_query_is_tried_again_after_the_nodes(cluster, image, attempts):
     use(cluster, image)
     configure(cluster, maxPods=200)
-    trace = cluster.run("renew", scheduled=scheduled)
+    trace = cluster.run("deploy")
     assert len(trace.errors) == 1 and [type(step) for step in trace.steps].count(dns.UpdateDns) == attempts
 
 
@@ -161,6 +158,7 @@ def test_status_leads_to_the_key_or_to_a_deploy(cluster):
     cluster.dns = cluster.dns | {"name": ""}
     assert [problem["next"] for problem in problems(cluster)] == ["salt-run k8s_rollout.deploy"]
     cluster.declare(coredns={"managed": False})
+    cluster.run("deploy")
     assert "set kubernetes_controller:coredns:managed" in cluster.run("status", test=True).text
 
 
@@ -170,16 +168,13 @@ def test_roll_that_stops_neither_holds_up_nor_hides_a_change_of_dns(cluster, ima
     configure(cluster, podLogsDir="/no-sandbox")
     trace = cluster.run("deploy")
     assert ("ImagePullBackOff" in failure(trace), tag(cluster.coredns.serving)) == ((False, "2") if image == "2" else (True, "1"))
-    assert hold.read(trace.runs[0])
 
 
-def test_timer_follows_the_mode_and_does_not_repeat_an_undone_change(cluster):
+def test_timer_neither_makes_a_change_nor_repeats_an_undone_one(cluster):
     use(cluster, "deaf")
-    cluster.declare(rollout={"mode": "manual"})
     assert jobs(cluster, "renew", scheduled=True) == []
-    cluster.declare(rollout={"mode": "automatic"})
-    assert "The change was undone." in failure(cluster.run("renew", scheduled=True))
-    assert jobs(cluster, "renew", scheduled=True) == ["dns_survey"] and "not tried again" in cluster.trace.text
+    assert "The change was undone." in failure(cluster.run("deploy"))
+    assert jobs(cluster, "renew", scheduled=True) == [] and tag(cluster.coredns.serving) == "1"
 
 
 def test_other_commands_leave_dns_alone(cluster):

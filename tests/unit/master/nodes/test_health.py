@@ -131,9 +131,12 @@ def test_lost_address_fails_a_deploy_last_and_holds_up_nothing(cluster):
     cluster.declare(scheduler={"settings": {"v": 4}})
     for trace in (cluster.run("deploy", test=True), cluster.run("deploy")):
         assert f"w2: kubernetes_controller:workers: {address('w2')} is not an address of this machine" in trace.errors[0][0]
-    assert (cluster.pending("c1"), (cluster.state / "hold.json").exists()) == ({}, False)
+    assert cluster.pending("c1") == {}
     assert cluster.run("renew", scheduled=True).errors == []
     cluster.declare(workers={"w2": "10.8.9.9"})
+    assert advice(cluster) == [("w2", "NodeAddressMissing", "salt w2 cmd.run 'ip -brief address'")]
+    assert "workers:w2" in cluster.run("status", test=True).results[-1].summary
+    assert cluster.run("deploy", skip=["w2"]).errors == []
     assert advice(cluster) == [("w2", "NodeAddressMissing", "salt-run k8s_rollout.deploy")]
 
 

@@ -27,7 +27,8 @@ def is_rolled_out(cluster):
 
 
 def test_plan_shows_the_difference_and_a_second_deploy_needs_one_job(cluster):
-    (result,) = [result for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
+    result, edits = [result for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
+    assert edits.message == "Would deploy the edits of objects:add-on."
     assert result.message == "Objects of add-on: 1 would be changed.\n  ~ Widget one\n      + size: 1"
     assert "size" not in masking.without_diffs(result.message)
     assert cluster.add_on.applied == 0 and cluster.run("deploy").errors == [] and cluster.add_on.applied == 1
@@ -69,14 +70,14 @@ def test_unreadable_file_does_not_block_a_repair(cluster):
     assert "has no kind" in cluster.run("deploy").errors[0][0] and is_rolled_out(cluster)
 
 
-@pytest.mark.parametrize("trouble", TROUBLES)
-def test_failing_file_fails_the_run_only_at_its_end_and_leaves_no_hold(cluster, trouble):
+@pytest.mark.parametrize("trouble", [trouble for trouble in TROUBLES if trouble != "fault"])  # which is refused beforehand
+def test_failing_file_fails_the_run_only_at_its_end(cluster, trouble):
     cluster.add_on.trouble = trouble
     cluster.declare(scheduler=FLAG)
-    trace = cluster.run("deploy", scheduled=trouble == "fault")
+    trace = cluster.run("deploy")
     ((message, _),) = trace.errors
     assert "document 2" in message and message.endswith("Next: salt-run k8s_rollout.deploy")
-    assert is_rolled_out(cluster) and not (cluster.state / "hold.json").exists()
+    assert is_rolled_out(cluster)
 
 
 def test_failure_of_a_file_is_reported_beside_that_of_a_node(cluster):
@@ -119,7 +120,8 @@ def test_deploy_waits_for_the_pod_network_of_a_file_and_fails_without(
 
 
 def test_one_node_without_a_network_delays_and_fails_no_later_deploy(cluster, monkeypatch):
-    cluster.add_on.is_network, cluster.add_on.applied = True, 1
+    cluster.add_on.is_network = True
+    assert cluster.run("deploy").errors == []
     lose_network(cluster, monkeypatch, 1000, ["w2"])
     trace = cluster.run("deploy")
     assert trace.errors == [] and not trace.runs[0].has_reached_machines and "w2: NotReady" in trace.text

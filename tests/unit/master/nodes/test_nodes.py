@@ -52,7 +52,7 @@ def test_dry_run_changes_nothing(cluster):
     cluster.machines["w5"] = Machine()
     before = {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()}, cluster.snapshot()
     trace = cluster.run("deploy", test=True, confirm=True)
-    assert batches(trace)[:2] == [["w5"], ["w1"]] and trace.results[-1].message == "w4 would be drained and removed."
+    assert batches(trace)[:2] == [["w5"], ["w1"]] and "w4 would be drained and removed." in [own.message for own in trace.results]
     assert before == (
         {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()},
         cluster.snapshot(),
@@ -82,15 +82,7 @@ def test_failed_change_reaches_no_further_node(cluster):
     assert batches(trace) == [["w1"], ["w2", "w3"]] and "w3: kubelet keeps exiting. It was rolled back." in trace.text
     assert {*of_kubelets(cluster, "cordon").values()} == {""}
     assert batches(cluster.run("deploy")) == [["w3"]]
-    trace = cluster.run("deploy", scheduled=True)
-    assert batches(trace) == [] and "scheduled runs only renew certificates" in trace.text
-
-
-def test_timer_does_not_repeat_its_own_failed_change(cluster):
-    cluster.machines["w1"].kubelet.fails = True
-    cluster.declare(worker=MORE_PODS)
-    traces = [cluster.run("renew", scheduled=True) for _ in range(2)]
-    assert [(trace.outcome, batches(trace)) for trace in traces] == [(Outcome.FAILED, [["w1"]]), (Outcome.FAILED, [])]
+    assert batches(cluster.run("renew", scheduled=True)) == []
 
 
 @pytest.mark.slow
@@ -104,23 +96,10 @@ def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
         trace = cluster.run("renew", scheduled=True)
         assert (trace.errors, cluster.snapshot()) == ([], before)
         assert not {"objects", "backups"} & {sls for step in trace.steps for sls in getattr(step, "sls", ())}
-    assert "Next: `salt-run k8s_rollout.deploy`" in trace.text
     credentials = of_kubelets(cluster, "credentials")
     assert cluster.run("renew", scheduled=True, force=True).errors == []
     assert all(renewed != credentials[name] for name, renewed in of_kubelets(cluster, "credentials").items())
-    assert cluster.run("deploy").errors == []
-    cluster.declare(scheduler={"settings": {"v": 4}})
-    assert (cluster.run("renew", scheduled=True).errors, cluster.pending("c1")) == ([], {})
-
-
-@pytest.mark.parametrize(
-    ("workflow", "arguments"), [("rotate_ca", {"authority": "service-account"}), ("abandon", {"confirm": True})]
-)
-def test_timer_rolls_out_again_once_a_rotation_has_ended(cluster, workflow, arguments):
-    cluster.run("rotate_service_account", Interruption("stop", "AdvanceRotation"))
-    assert cluster.run(workflow, **arguments).errors == []
-    cluster.declare(scheduler={"settings": {"v": 4}})
-    assert (cluster.run("renew", scheduled=True).errors, cluster.pending("c1")) == ([], {})
+    assert (cluster.run("deploy").errors, cluster.pending("c1")) == ([], {})
 
 
 def test_timer_adds_no_controller_after_a_stop(cluster):
@@ -131,11 +110,11 @@ def test_timer_adds_no_controller_after_a_stop(cluster):
     assert cluster.run("deploy").errors == []
 
 
-def test_timer_drains_no_node(cluster):
+def test_timer_upgrades_and_drains_no_node(cluster):
     cluster.declare(release=NEW)
     trace = cluster.run("renew", scheduled=True)
     assert (trace.errors, batches(trace), "k8s_node.evict" in cluster.jobs) == ([], [], False)
-    assert "not updated, as a scheduled run drains no node" in trace.text
+    assert {*of_kubelets(cluster, "release").values()} == {OLD}
 
 
 @pytest.mark.parametrize(
@@ -294,15 +273,14 @@ def test_rotation_does_not_cut_off_a_kubelet_whose_minion_is_silent(cluster):
     ("workflow", "arguments"), [("rotate_ca", {"authority": "signer"}), ("renew", {"scheduled": True, "confirm": True})]
 )
 def test_other_commands_change_no_kubelet(cluster, workflow, arguments):
-    cluster.declare(worker=MORE_PODS, workers={"w4": None}, rollout={"mode": "manual"})
+    cluster.declare(worker=MORE_PODS, workers={"w4": None})
     trace = cluster.run(workflow, **arguments)
     assert (trace.errors, batches(trace), bool(cluster.machines["w4"].kubelet.files)) == ([], [], True)
 
 
 def test_removal_needs_a_confirmation_by_hand(cluster):
     cluster.declare(workers={"w4": None})
-    for arguments in ({}, {"scheduled": True, "confirm": True}):
-        assert "w4: no longer declared" in cluster.run("deploy", **arguments).text
+    assert "w4: no longer declared" in cluster.run("deploy").text
     assert cluster.run("worker", worker=WorkerArguments("w4", address("w4"))).outcome is Outcome.FAILED
     assert cluster.run("deploy", confirm=True).errors == []
     own = cluster.machines["w4"].kubelet

@@ -104,6 +104,7 @@ def test_interrupted_reboot_continues_the_next_day_with_a_new_worker(cluster, st
 def test_unmet_condition_of_the_site_stops_the_roll_before_the_next_wave(cluster):
     condition = {"api_version": "v1", "resource": "nodes", "field": "a", "one_of": ["b"], "timeout_s": 60}
     cluster.declare(worker={"between_waves": {"storage": condition}})
+    assert cluster.run("deploy").errors == []
     cluster.responses["k8s_node.unmet"] = {"reasons": ["pvc-1 is degraded"]}
     assert ("pvc-1 is degraded" in reboot(cluster).errors[0][0], rebooted(cluster)) == (True, [])
     cluster.responses["k8s_node.unmet"] = {"reasons": []}
@@ -271,11 +272,10 @@ def test_harm_that_the_gate_has_to_look_for_reaches_one_node_although_the_first_
 
 
 @pytest.mark.parametrize("harm", LATE_HARMS)
-@pytest.mark.parametrize("scheduled", [False, True])
-def test_late_damage_stops_the_roll_and_is_rolled_back_everywhere(cluster, harm, scheduled):
+def test_late_damage_stops_the_roll_and_is_rolled_back_everywhere(cluster, harm):
     cluster.update_s = 30
     configure(cluster, harm=harm)
-    trace = cluster.run("renew", scheduled=scheduled)
+    trace = cluster.run("deploy")
     assert (trace.outcome, having(cluster, harm), "some time after its update" in trace.text) == (Outcome.FAILED, [], True)
     cluster.wait(10 * LATE_S)
     assert len(batches(trace)) <= 3 and all(map(cluster.kubelets.works, NAMES))
@@ -423,6 +423,7 @@ def test_machines_that_are_switched_off_stop_the_roll_and_undo_nothing(cluster, 
 
 def test_rotation_stops_if_one_node_of_a_wave_misses_the_new_ca(cluster):
     cluster.declare(worker={"batch_size": 4})
+    assert cluster.run("deploy").errors == []
     trace = cluster.run("rotate_ca", Interruption("silence", "PassGate", "w3"), authority="kubernetes")
     assert ("w3: the minion did not respond" in trace.errors[0][0], len(trace.runs[0].rolls)) == (True, 1)
 
@@ -459,12 +460,11 @@ def test_several_trials_of_release_1_2_become_one_with_the_oldest_baseline(clust
 
 
 @pytest.mark.parametrize("pool", [{"labels": {"ingress": None, "ingres": "true"}}, {"taints": ["edge:NoExecute"]}])
-@pytest.mark.parametrize("scheduled", [False, True])
-def test_marks_that_would_take_a_daemon_set_off_its_nodes_are_refused(cluster, pool, scheduled):
+def test_marks_that_would_take_a_daemon_set_off_its_nodes_are_refused(cluster, pool):
     for name in EDGE:
         cluster.machines[name].kubelet.pods = objects.replicas("ingress", [name], **INGRESS)
     cluster.declare(pools={"edge": pool})
-    before, trace = of_kubelets(cluster, "marks"), cluster.run("renew", scheduled=scheduled)
+    before, trace = of_kubelets(cluster, "marks"), cluster.run("deploy")
     assert ("the DaemonSet shop/ingress" in trace.errors[0][0], of_kubelets(cluster, "marks")) == (True, before)
     cluster.declare(rollout={"ignore": re.search(r"ignore=(\S+)\.", trace.text)[1].split(",")})
     trace = cluster.run("deploy")
@@ -477,7 +477,7 @@ def test_label_after_which_a_pod_fails_is_rolled_back_on_the_first_node(cluster,
 
     monkeypatch.setattr(Nodes, "_pods", pods)
     cluster.declare(pools={"edge": {"labels": {"driver": "new"}}})
-    before, trace = of_kubelets(cluster, "marks"), cluster.run("renew", scheduled=True)
+    before, trace = of_kubelets(cluster, "marks"), cluster.run("deploy")
     assert ("It was rolled back" in trace.text, waves(trace), of_kubelets(cluster, "marks")) == (True, [["w6"]], before)
     assert waves(cluster.run("renew", scheduled=True)) == []
 

@@ -86,7 +86,6 @@ def test_node_at_which_a_rotation_has_stopped_holds_up_no_certificate(cluster):
 def test_renewal_that_misses_a_running_kubelet_fails_after_all_others(cluster, kind):
     trace = cluster.run("renew", Interruption(kind, "RenewNodes", "w1"), force=True)
     assert (trace.outcome, unrenewed(trace), {*outdated(cluster)} <= {"w1"}) == (Outcome.FAILED, ["w1"], True)
-    assert not (cluster.state / "hold.json").exists()
     assert "It has missed its new certificate" in cluster.run("status", test=True).text
     cluster.machines["w1"].responds = True
     assert (cluster.run("renew").errors, problems(cluster)) == ([], [])
@@ -131,14 +130,13 @@ def test_refused_change_of_the_nodes_holds_up_no_certificate_of_the_former_insta
     simulated_leftovers.adopted_by_an_earlier_release(cluster, days=300)
     cluster.run("renew_leftovers", token=re.search(r"confirm=(\w+)", cluster.run("renew_leftovers").text)[1])
     configure(cluster, harm="no-sandbox")
-    cluster.run("renew", scheduled=True)
+    assert cluster.run("deploy").outcome is Outcome.FAILED
     simulated_leftovers.leave(cluster, "c1", days=5)
     before = cluster.snapshot()["c1"].leftovers
-    assert (cluster.run("renew", scheduled=True).outcome, cluster.machines["c1"].leftovers != before) == (Outcome.FAILED, True)
+    assert (cluster.run("renew", scheduled=True).errors, cluster.machines["c1"].leftovers != before) == ([], True)
 
 
 def test_renewal_fails_for_a_skipped_node_if_it_cannot_list_the_nodes(cluster):
-    cluster.declare(rollout={"mode": "manual"})
     cluster.responses["k8s_node.listed"] = "ERROR: the API server returned 500"
     cluster.machines["w2"].kubelet.facts = {"test": True}
     trace = cluster.run("renew", scheduled=True, force=True)

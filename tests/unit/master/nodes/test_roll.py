@@ -88,11 +88,11 @@ def test_damage_of_an_interrupted_change_is_no_baseline(cluster, is_master_lost)
     assert (cluster.run("deploy").outcome, restarted(cluster), working(cluster)) == (Outcome.FAILED, ["w1"], WORKERS)
 
 
-def test_timer_remembers_the_rollback_of_a_node_that_has_fallen_silent(cluster):
+def test_timer_brings_no_other_node_a_change_that_a_silent_one_has_rolled_back(cluster):
     configure(cluster, harm="idle-proxy")
-    cluster.run("renew", scheduled=True)
+    cluster.run("deploy")
     cluster.machines["w1"].responds = False
-    assert (cluster.run("renew", scheduled=True).outcome, restarted(cluster)) == (Outcome.FAILED, ["w1"])
+    assert (cluster.run("renew", scheduled=True).errors, restarted(cluster)) == ([], ["w1"])
 
 
 def test_silent_node_that_release_1_1_has_changed_holds_the_others(cluster):

@@ -204,11 +204,10 @@ def edited(cluster):
 
 
 @pytest.mark.parametrize("scheduled", [True, False])
-def test_renewal_leaves_an_edited_file_alone_and_updates_the_other_nodes(cluster, edited, scheduled):
+def test_renewal_brings_credentials_and_leaves_an_edited_file_alone(cluster, edited, scheduled):
     configure(cluster, maxPods=200)
     credentials, trace = edited.credentials, cluster.run("renew", scheduled=scheduled, force=True)
-    assert (trace.errors, batches(trace), edited.credentials != credentials) == ([], [["w1"], ["w3", "w4"]], True)
-    assert "w2: not updated, as a renewal does not replace /etc/containerd/config.toml" in trace.text
+    assert (trace.errors, batches(trace), edited.credentials != credentials) == ([], [], True)
     assert "/etc/containerd/config.toml was edited" in problems(cluster)[0]["message"]
 
 
@@ -225,7 +224,7 @@ def test_deploy_drops_no_runtime_that_a_pod_uses(cluster, edited):
     assert (cluster.run("deploy").errors, problems(cluster)) == ([], [])
     cri["containerd"]["runtimes"]["gpu"] = None
     cluster.declare(worker={"containerd": {"plugins": {"io.containerd.grpc.v1.cri": cri}}})
-    assert (cluster.run("renew", scheduled=True).outcome, of_kubelets(cluster, "restarts")[WORKERS[0]]) == (Outcome.FAILED, 2)
+    assert (cluster.run("deploy").outcome, of_kubelets(cluster, "restarts")[WORKERS[0]]) == (Outcome.FAILED, 2)
 
 
 def test_edit_that_the_pillar_has_got_is_no_problem_after_one_deploy(cluster):
@@ -241,7 +240,7 @@ def test_deploy_drains_before_it_replaces_an_edit_of_how_containers_run(cluster)
     assert (cluster.run("deploy").errors, kubelet.edits, cluster.violations) == ([], {}, [])
 
 
-def test_postponed_node_gets_no_certificate_for_a_mistyped_address(cluster, edited):
+def test_renewal_issues_no_certificate_for_a_mistyped_address(cluster, edited):
     cluster.declare(workers={"w2": "10.8.9.9"})
     credentials = edited.credentials
     assert (cluster.run("renew", scheduled=True).errors, edited.credentials) == ([], credentials)
