@@ -280,21 +280,23 @@ def test_a_master_without_a_checkout_gets_the_runner_by_the_command_of_the_docs(
 
 
 def test_stored_pillar_keys_steer_nothing_but_passed_ones_do(synced, helpers):
-    renew = ["kubernetes_controller.orchestrate.renew", "test=True"]
     synced.orchestrate(PKI)
     stored = {"kubernetes_controller": synced.declared, "force": True, "confirm": True, "overlap": "never", "rollout": {}}
     (synced.directory / "pillar/declared.sls").write_text(f"#!yaml\n{yaml.safe_dump(stored)}")
-
-    def renewed(*arguments):  # the permission to bootstrap in cluster.json is renewed by the clock
-        states, _ = synced.orchestrate(*renew, *arguments)
-        assert CERTIFICATES in states, said(states)
-        return [path for path in states[CERTIFICATES]["changes"] if path.endswith(".crt")]
-
-    assert not renewed()
-    assert renewed("pillar={force: true}")
+    states, status = synced.orchestrate(PKI, "test=True")
+    assert status == 0, said(states)
+    states, status = synced.orchestrate(PKI, "test=True", "pillar={overlap: sometimes}")
+    assert (status, "overlap: " in said(states)) == (1, True), said(states)
     before = helpers.tree(synced.pki)
     states, status = synced.orchestrate("kubernetes_controller.orchestrate.rotate_ca", "pillar={authority: etcd, overlap: false}")
     assert (status, "confirm=True" in said(states)) == (1, True)
+    assert helpers.tree(synced.pki) == before
+
+
+def test_renewal_before_the_first_deploy_is_refused_and_issues_nothing(synced, helpers):
+    before = helpers.tree(synced.pki)
+    states, status = synced.orchestrate("kubernetes_controller.orchestrate.renew", "pillar={force: true}")
+    assert (status, "There is no cluster to renew yet" in said(states)) == (1, True), said(states)
     assert helpers.tree(synced.pki) == before
 
 

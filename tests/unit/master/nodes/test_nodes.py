@@ -331,7 +331,7 @@ def test_leaving_nodes_get_no_evicted_pods(cluster, kind, cordoned):
 def test_newer_kubelets_are_refused_before_anything_is_touched(cluster):
     cluster.declare(worker={"release": NEW}, scheduler={"settings": {"v": 2}})
     trace = cluster.run("deploy")
-    assert [step.title for step in trace.steps] == ["Survey the controllers", "Check the nodes"]
+    assert [step.title for step in trace.steps] == ["Survey the controllers", "Compare with the plan", "Check the nodes"]
     assert f"worker:release: {NEW} is newer than the API servers of {OLD}" in trace.text
 
 
