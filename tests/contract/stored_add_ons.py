@@ -68,7 +68,8 @@ def found(directory: Path, **pillar: Any) -> Cluster:
 def apply_files(cluster: Cluster, api: Api, files: dict[str, list[Any]]) -> dict[str, Any]:
     """Apply these contents of OBJECTS with a controller's real code, and return the reports."""
     cluster.declare(objects=OBJECTS)
-    job = SimpleNamespace(pillar={name: yaml.safe_dump_all(documents) for name, documents in files.items()})
+    pillar = {name: yaml.safe_dump_all(documents) for name, documents in files.items()}
+    job = SimpleNamespace(pillar=pillar, context={}, is_function=False)
     with mock.patch.object(manifests, "Client", lambda *_, **__: api):
         return manifests.converge(job, None, cluster.config, "apply")
 

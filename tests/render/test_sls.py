@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from k8s_core.machine.generation import cluster_mark
 from k8s_core.model.runs.request import RUNNER_ONLY, Options, Workflow
+from k8s_core.model.runs.view import VIEW
 from k8s_core.system import synced
 from tests.support import ROOT
 
@@ -454,7 +455,7 @@ def test_names_and_directories_of_the_pillar_stay_text(rendering):
 )
 def test_files_of_manifests_are_left_to_the_deploy_in_its_state_runs(rendering, resolve, rollout, of_master, is_applied):
     minion, config = rendering(), resolve({"objects": {"add-on": "salt://a.yaml"}, "rollout": rollout})
-    minion.reset({"kubernetes_controller_overrides" if of_master else "site": {"rollout": {}}})
+    minion.reset({VIEW if of_master else "site": {"source": "pillar"}})
     minion.fake("k8s_config.load", return_value=config)
     assert ("The files of manifests are applied" in minion.render("kubernetes_controller.objects")[1]) is is_applied
 

@@ -1,5 +1,7 @@
 """Bootstraps a simulated cluster with workers, and lists what a run did to their kubelets."""
 
+from dataclasses import replace
+
 from k8s_core.master.nodes.update import KubeletUpdate
 from k8s_core.master.nodes.wave import PassGate
 from tests.support.simulated.simulation import Cluster, Machine, address
@@ -19,6 +21,11 @@ def founded(directory, names=WORKERS, **pillar):
 
 def of_kubelets(cluster, field):
     return {name: getattr(machine.kubelet, field) for name, machine in cluster.machines.items()}
+
+
+def running_state(cluster):
+    """Return the machines without their stored copies of the pillar, which a deploy renews before it turns to the nodes."""
+    return {name: replace(machine, deployed={}) for name, machine in cluster.snapshot().items()}
 
 
 def batches(trace, action=KubeletUpdate):

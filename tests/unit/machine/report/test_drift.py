@@ -5,7 +5,11 @@ import pytest
 from k8s_core.errors import FormulaError
 from k8s_core.machine.report import drift
 
-CONFIG = {"components": {"kube-apiserver": {"name": "kube-apiserver"}}, "objects": {"widget": {"metadata": {"name": "widget"}}}}
+CONFIG = {
+    "holds_edits": False,
+    "components": {"kube-apiserver": {"name": "kube-apiserver"}},
+    "objects": {"widget": {"metadata": {"name": "widget"}}},
+}
 
 
 @pytest.mark.parametrize("is_known", [True, False])

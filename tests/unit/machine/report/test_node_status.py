@@ -6,6 +6,7 @@ import yaml
 from k8s_core.machine.report import health, inspection
 from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.controllers import causes
+from k8s_core.model.runs.view import VIEW
 from k8s_core.system import pillar as system_pillar
 from k8s_core.system import processes, salt_minion
 from k8s_core.system.processes import Process
@@ -34,9 +35,10 @@ def test_files_are_reported_as_fingerprints(survey, node, declared, material, re
 
 def test_invalid_pillar_is_reported_alone(survey, node):
     node.fake(system_pillar.load, return_value={"errors": ["kubernetes_controller:a: no such key."]})
+    node.opts["pillar"][VIEW] = {"source": "pillar"}
     status = survey()
-    assert status["errors"] == ["kubernetes_controller:a: no such key."]
-    assert status.keys() == {"formula", "code", "saltenv", "errors", "pillar"}
+    assert (status["errors"], status["unrendered"]) == (["kubernetes_controller:a: no such key."], False)
+    assert status.keys() == {"formula", "code", "saltenv", "errors", "pillar", "unrendered"}
 
 
 def test_unrendered_pillar_is_marked(survey, node):

@@ -64,7 +64,8 @@ def test_first_deploy_ends_with_names_and_the_second_only_asks_once(cluster):
 def test_plan_shows_the_difference_and_changes_nothing(cluster):
     cluster.declare(coredns={"image": "lab.local/coredns:2", "replicas": 3, "forwarders": [NEGATIVE]})
     assert jobs(cluster, test=True) == ["dns_survey"]
-    (result,) = (result for result in cluster.trace.results if result.outcome is Outcome.PLANNED)
+    result, edits = (result for result in cluster.trace.results if result.outcome is Outcome.PLANNED)
+    assert edits.message.startswith("Would deploy the edits of coredns:")
     lines = [" ".join(line.split()) for line in result.message.splitlines()]
     assert {"+ image: lab.local/coredns:2", "- replicas: 2", f"- forward . {GOOD} {{", f"+ forward . {NEGATIVE} {{"} <= {*lines}
 

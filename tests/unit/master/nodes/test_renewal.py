@@ -110,7 +110,8 @@ def test_worker_that_is_no_minion_is_recorded_as_left_out(cluster):
 def test_certificates_do_not_wait_for_the_api(cluster, function):
     configure(cluster, maxPods=200)
     cluster.responses[f"k8s_node.{function}"] = "ERROR: the API server returned 500"
-    assert (cluster.run("renew", scheduled=True, force=True).outcome, outdated(cluster)) == (Outcome.FAILED, [])
+    trace = cluster.run("renew", scheduled=True, force=True)
+    assert (trace.errors, [name for batch in renewed(trace) for name in batch], outdated(cluster)) == ([], WORKERS, [])
 
 
 def test_silent_controller_holds_up_no_other_certificate(cluster):

@@ -11,6 +11,7 @@ from k8s_core.master.pki import workers as shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
+from tests.support.simulated.kubelets import running_state
 from tests.support.simulated.simulated_nodes import HARMS
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
 
@@ -196,8 +197,7 @@ def test_last_working_worker_is_not_drained(cluster):
     for name in WORKERS[1:]:
         cluster.machines[name].kubelet.is_crashing = True
     assert "w1: it is the last worker that can run ReplicaSet shop/web" in cluster.run("reboot").errors[0][0]
-    cluster.declare(rollout={"ignore": ["last-worker"]})
-    assert reboot(cluster, nodes=("w1",)).errors == []
+    assert cluster.run("reboot", ignore=["last-worker"], confirm=True, reboot=RebootArguments(nodes=("w1",))).errors == []
 
 
 def test_cordoned_node_is_no_canary(cluster):
@@ -215,8 +215,8 @@ def test_cordoned_node_is_no_canary(cluster):
 )
 def test_setting_that_pushes_pods_out_is_refused_or_drained(cluster, pillar):
     cluster.declare(**pillar)
-    before, trace = cluster.snapshot(), cluster.run("deploy")
-    assert ("ignore=displaced-pods:w1" in trace.text, cluster.snapshot()) == (True, before)
+    before, trace = running_state(cluster), cluster.run("deploy")
+    assert ("ignore=displaced-pods:w1" in trace.text, running_state(cluster)) == (True, before)
     cluster.declare(rollout={"ignore": ["displaced-pods"]})
     trace = cluster.run("deploy")
     assert trace.errors == [] and "Drain w1" in [step.title for step in trace.steps]
@@ -362,8 +362,9 @@ def test_rollback_is_forgotten_once_an_eviction_has_made_the_change(cluster):
     assert "It was rolled back" in cluster.run("deploy").text
     cluster.declare(["c2", "c3"])
     assert cluster.run("evict", evict="c1", confirm=True).errors == cluster.run("deploy").errors == []
+    assert problems(cluster) == []
     cluster.machines["w2"].kubelet.is_crashing = True
-    assert cluster.run("renew", scheduled=True).errors == []
+    assert cluster.run("deploy").errors == []
     assert working(cluster) == WORKERS
 
 

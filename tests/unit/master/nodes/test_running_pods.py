@@ -8,7 +8,7 @@ import pytest
 from k8s_core.model.config import node_schema
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
-from tests.support.simulated.kubelets import NEW, WORKERS, batches, configure, founded, of_kubelets, problems
+from tests.support.simulated.kubelets import NEW, WORKERS, batches, configure, founded, of_kubelets, problems, running_state
 from tests.support.simulated.simulated_nodes import WORKLOAD, Nodes
 from tests.support.simulated.simulation import Interruption, Machine, address
 
@@ -108,8 +108,8 @@ def test_removal_that_strands_a_volume_is_refused_before_the_drain(cluster):
     cluster.machines["w4"].kubelet.claims = ["shop/data-db-0"]
     cluster.declare(workers={"w4": None})
     assert "w4: its removal will be refused: no other node can reach" in cluster.run("deploy", test=True).text
-    before, trace = cluster.snapshot(), cluster.run("deploy", remove=["w4"])
-    assert ("claim shop/data-db-0" in trace.errors[0][0], cluster.snapshot()) == (True, before)
+    before, trace = running_state(cluster), cluster.run("deploy", remove=["w4"])
+    assert ("claim shop/data-db-0" in trace.errors[0][0], running_state(cluster)) == (True, before)
     cluster.declare(rollout={"ignore": ["local-volumes"]})
     assert (cluster.run("deploy", remove=["w4"]).errors, cluster.machines["w4"].kubelet.marks) == ([], None)
 
@@ -170,8 +170,7 @@ def test_refused_test_pod_stops_a_run_before_its_first_change(cluster, workflow)
     cluster.declare(scheduler={"settings": {"v": 4}})
     before, trace = cluster.snapshot(), cluster.run(workflow, **arguments)
     assert ("ignore=test-pod" in trace.errors[0][0], cluster.snapshot()) == (True, before)
-    cluster.declare(rollout={"ignore": ["test-pod"]})
-    trace = cluster.run(workflow, **arguments)
+    trace = cluster.run(workflow, ignore=["test-pod"], **arguments)
     assert (trace.errors, "not checked: new pod (the API refuses the test pod" in trace.text) == ([], True)
 
 
