@@ -308,7 +308,7 @@ def test_renewal_brings_certificates_and_no_pending_edit(controller, authorities
 )
 def test_survey_names_the_pending_keys_without_their_values(controller, edit, pending):
     EDITS[edit](controller)
-    assert controller.survey(DEPLOYED)["edits"] == {"pending": pending, "applied": [], "has_own": True}
+    assert controller.survey(DEPLOYED)["edits"] == {"pending": pending, "applied": [], "keys": [], "has_own": True}
 
 
 @pytest.mark.parametrize(("name", "is_taken"), [("own.example", True), ("other.example", False)])

@@ -28,6 +28,7 @@ from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
 from k8s_core.model.etcd import bootstrap
+from k8s_core.model.runs import view as views
 from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
@@ -95,9 +96,7 @@ def outdated_errors(job: Job) -> list[str]:
 def referenced(job: Job, key: str, component: str = API) -> Any:
     """Return the value of a pillar key that a component refers to; None if there is none."""
     copies = _copies(job, job.pillar)
-    stored = salt.utils.data.traverse_dict_and_list(copies[component].pillar, key) if component in copies else None
-    # A copy lacks a key whose name begins with a placeholder.
-    return salt.utils.data.traverse_dict_and_list(dict(job.pillar), key) if stored is None else stored
+    return salt.utils.data.traverse_dict_and_list(copies[component].pillar if component in copies else dict(job.pillar), key)
 
 
 def is_assumed(job: Job, component: str) -> bool:
@@ -300,12 +299,23 @@ def _copies(job: Job, pillar: Mapping[str, Any]) -> Copies:
     """Return the stored copies that this job is to use in place of the pillar, by component. Raises ConfigError."""
     view = deployed.view(job)
     if view["source"] == "deployed":
-        return {name: copy.edited(view.get("edits", ())) for name, copy in deployed.copies(job, pillar).items()}
+        return {name: _edited(job, copy, pillar) for name, copy in deployed.copies(job, pillar).items()}
     if "run" not in view:
         return {}
     if not (pinned := deployed.pinned(job)):
         raise ConfigError([deployed.NOT_PINNED])
     return dict.fromkeys(ORDER, pillar_copy.stored(pinned))
+
+
+def _edited(job: Job, copy: PillarCopy, pillar: Mapping[str, Any]) -> PillarCopy:
+    """Return a deployed configuration with the keys that this job's command needs. Raises ConfigError."""
+
+    def present() -> PillarCopy:
+        if ERRORS in pillar:
+            raise ConfigError(rendering.faults(pillar, []))
+        return pillar_copy.of(pillar, {})
+
+    return views.edited(copy, deployed.view(job), present)
 
 
 def _used_copies(job: Job) -> Copies:
@@ -391,7 +401,7 @@ def _assumed(job: Job, pillar: Mapping[str, Any], name: str, facts: dict[str, An
         if isinstance(copy.declared, dict):
             for key, section in ((RELEASE, "apiserver" if name == "etcd" else _section(name)), (ETCD_RELEASE, "etcd")):
                 copy = assumed.with_release(copy, key, releases.running(defaults, copy.declared, [section], files.text))
-        copy = copy.edited(view.get("edits", ()))
+        copy = _edited(job, copy, pillar)
         if view.get("is_renewal"):
             resolve.resolve(defaults, copy.declared, facts)
         return copy

@@ -23,6 +23,7 @@ from k8s_core.model.config.schema import API, ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs import needs
+from k8s_core.model.runs import view as views
 from k8s_core.system import rendering
 from tests.support import ROOT
 
@@ -132,7 +133,7 @@ def known(cluster, node, component):
     common = of_master(cluster, node)
     if not (own := machine.deployed.get(component, common)):
         return None
-    return (own.taking(common, MACHINES) if common else own).edited(view.get("edits", ()))
+    return views.edited(own.taking(common, MACHINES) if common else own, view, lambda: present(cluster))
 
 
 def is_assumed(cluster, node, component):
@@ -147,7 +148,7 @@ def config(cluster, node, component):
         own = assumed.with_controllers(present(cluster), bootstrap.controllers(mark))
         for key, name in ((RELEASE, API if component == "etcd" else component), (ETCD_RELEASE, "etcd")):
             own = assumed.with_release(own, key, live[name].release if name in live else None)
-        return resolved(own.edited(cluster.view.get("edits", ())).declared)
+        return resolved(views.edited(own, cluster.view, lambda: present(cluster)).declared)
     except ConfigError:
         if not cluster.view.get("is_renewal"):
             raise

@@ -47,7 +47,7 @@ def are_outdated(run: Run) -> bool:
 def changes_minor(run: Run) -> bool:
     """Tell whether this rollout brings an API server to another minor release, also if others have it already."""
     target = minor(planning.target_releases(run.config, run.cluster)[API])
-    may_change = needs.uses_pillar(run.request) or RELEASE in run.basis.taken
+    may_change = needs.uses_pillar(run.request) or run.basis.sets(RELEASE)
     return may_change and any(minor(release) != target for release in upgrade.api_releases(run.cluster).values())
 
 

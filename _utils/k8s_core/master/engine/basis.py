@@ -5,6 +5,7 @@ A deploy works from the pillar. Every other command works from the deployed conf
 ``model.runs.needs`` names.
 """
 
+import functools
 import os
 import secrets
 from collections.abc import Collection, Iterable
@@ -27,6 +28,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import Edits
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs import needs
+from k8s_core.model.runs import view as views
 from k8s_core.model.runs.request import OVERRIDABLE, READ_ONLY, Request, Workflow
 from k8s_core.model.runs.view import View
 from k8s_core.system import pillar
@@ -67,11 +69,31 @@ def of_controller(run: Run, minion: str) -> PillarCopy:
     basis, common = run.basis, run.basis.copy
     assert common
     if basis.deployed and not needs.uses_pillar(run.request):
+        present = functools.partial(_present, run, minion)
         if stored := handout.read(run.config["pki"], minion):
-            return stored.edited(basis.edits)
-        return pillar_copy.of({**run.declaration.of_controller(minion), PILLAR: common.declared}, common.defaults)
+            return views.edited(stored, _view_of(run.request, basis), present).edited(_of_machines(basis))
+        return _of_new_controller(run, common, present())
     own = basis.pillars.get(minion) or run.declaration.of_controller(minion)
     return pillar_copy.of(own if own.get(PILLAR) else {PILLAR: common.declared}, common.defaults)
+
+
+def _present(run: Run, minion: str) -> PillarCopy:
+    """Return a controller's present pillar, or else the run's configuration."""
+    assert run.basis.copy
+    own = run.declaration.of_controller(minion)
+    return pillar_copy.of(own, {}) if own.get(PILLAR) else run.basis.copy
+
+
+def _of_new_controller(run: Run, common: PillarCopy, own: PillarCopy) -> PillarCopy:
+    """Return the run's configuration with what the pillar gives one machine alone, unless the others have deployed it alike."""
+    assert run.basis.deployed
+    with suppress(ConfigError):
+        common = common.taking(own, own.differences(run.declaration.present.copy(run.request.cluster)))
+    others = [copy for name in run.basis.deployed.declared["controllers"] if (copy := handout.read(run.config["pki"], name))]
+    if len(others) < 2:
+        return common
+    alike = set.intersection(*({*pillar_copy.leaves(copy.pillar).items()} for copy in others))
+    return common.taking(others[0], [path for path, _ in alike if path[0] != PILLAR])
 
 
 def catch_up(run: Run) -> bool:
@@ -87,7 +109,8 @@ def catch_up(run: Run) -> bool:
         return False
     with suppress(ConfigError):  # a later edit may have broken the pillar; the controllers keep what they run all the same
         present = run.declaration.present.copy(request.cluster)
-        if not (paths := [path for path in basis.deployed.differences(present) if path in applied]) or not basis.copy:
+        paths = [path for path in basis.deployed.differences(present) if path in applied and not _is_unprepared(run, path)]
+        if not paths or not basis.copy:
             return False
         deployed = basis.deployed.taking(present, paths)
         newer = Basis(deployed.edited(basis.edits), deployed, edits=basis.edits, taken=basis.taken)
@@ -107,7 +130,21 @@ def pending(run: Run, reports: Iterable[Edits]) -> list[Path]:
     except ConfigError:
         return [(PILLAR,)]
     applied = needs.applied(reports) if len(reports) == len(run.config["controllers"]) else set()
-    return [*dict.fromkeys([*(path for path in own if path not in applied), *paths])]
+    return [*dict.fromkeys([*(path for path in own if path not in applied or _is_unprepared(run, path)), *paths])]
+
+
+def omitted(run: Run) -> list[str]:
+    """Return the controllers of this run that the pillar no longer declares."""
+    with suppress(ConfigError):
+        if isinstance(declared := value_at(run.declaration.present.copy(run.request.cluster).pillar, *CONTROLLERS), dict):
+            return [minion for minion in run.config["controllers"] if minion not in declared]
+    return []
+
+
+def _is_unprepared(run: Run, path: Path) -> bool:
+    """Tell whether a key declares a controller that has no certificates yet, and which no ``state.apply`` has installed."""
+    pki = run.config["pki"]
+    return path[:-1] == CONTROLLERS and not os.path.isdir(os.path.join(pki["directory"], tree.HOSTS, path[-1], pki["pillar"]))
 
 
 def unused_settings(run: Run) -> list[Path]:
@@ -146,24 +183,38 @@ def _fixed(request: Request, present: Declaration, basis: Basis, transport: Tran
     declaration = present.fixed(request.cluster, basis.copy)
     config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
     # Each component keeps its release, also if a deploy has failed halfway.
-    config["unsaid"] = [pillar_copy.name(key) for key in PINS if key not in basis.taken]
+    config["unsaid"] = [pillar_copy.name(key) for key in PINS if not basis.sets(key)]
     changes_machines = any(pillar_copy.overlaps(key, basis.taken) for key in (CONTROLLERS, (*needs.ETCD, "managed")))
     if basis.is_assumed and request.workflow is Workflow.RENEW:
         config["pki"] = issued.only_issued(config["pki"])
     elif not changes_machines and request.workflow not in READ_ONLY:
         config["pki"] = issued.as_issued(config["pki"])
-    view: View = {"source": "deployed"}
-    edits = [edit for edit in basis.edits if not pillar_copy.overlaps(tuple(edit["path"]), pillar_copy.MACHINES)]
+    view = _view_of(request, basis)
     mark = cluster_state.read(config["pki"]["directory"]) if basis.is_assumed else {}
     is_known = not basis.is_assumed or bootstrap.controllers(mark) == config["controllers"] or request.workflow in READ_ONLY
-    if len(edits) < len(basis.edits) or is_newer or not is_known:
-        edits += basis.copy.edits(pillar_copy.MACHINES[:2])
-    if edits:
-        view["edits"] = edits
+    if _of_machines(basis) or is_newer or not is_known:
+        view["edits"] = [*view.get("edits", ()), *basis.copy.edits(pillar_copy.MACHINES[:2])]
     if request.workflow is Workflow.RENEW and basis.is_assumed:
         view["is_renewal"] = True
     transport.view = view
     return Choice(declaration, config, basis)
+
+
+def _view_of(request: Request, basis: Basis) -> View:
+    """Return the view that gives controllers the keys that a command needs, except those of machines."""
+    view: View = {"source": "deployed"}
+    edits = [edit for edit in basis.edits if not pillar_copy.overlaps(tuple(edit["path"]), pillar_copy.MACHINES)]
+    if shared := [edit for edit in edits if tuple(edit["path"]) in needs.SHARED]:
+        view["edits"] = shared
+    if own := [edit["path"] for edit in edits if edit not in shared]:
+        view["own_keys"] = own
+    if request.workflow is Workflow.EVICT:
+        view["replaces_keys"] = True
+    return view
+
+
+def _of_machines(basis: Basis) -> list[Edit]:
+    return [edit for edit in basis.edits if pillar_copy.overlaps(tuple(edit["path"]), pillar_copy.MACHINES)]
 
 
 def _needed(request: Request, present: Declaration, deployed: PillarCopy, transport: Transport) -> list[Edit]:
@@ -183,23 +234,22 @@ def _needed(request: Request, present: Declaration, deployed: PillarCopy, transp
     if request.workflow is Workflow.EVICT:  # which refuses a machine that the pillar still declares
         return [edit for edit in edited.edits(needs.of_machines([request.evict])) if "value" not in edit]
     paths = needs.of_lost_controllers(deployed, edited, silent)
+    of_data = list[Edit]()
     if request.workflow is Workflow.RESTORE:
         with suppress(ConfigError):
-            paths += _of_old_data(request, present, deployed, edited)
+            of_data = _of_old_data(request, present, deployed, edited)
     order = deployed.taking(edited, paths).edits([CONTROLLERS]) if pillar_copy.overlaps(CONTROLLERS, paths) else []
-    return [*edited.edits(paths), *order]
+    return [*edited.edits(paths), *of_data, *order]
 
 
-def _of_old_data(request: Request, present: Declaration, deployed: PillarCopy, edited: PillarCopy) -> list[Path]:
-    """Return the keys with which a restore reads older data. Raises ConfigError if they are invalid."""
+def _of_old_data(request: Request, present: Declaration, deployed: PillarCopy, edited: PillarCopy) -> list[Edit]:
+    """Return the edits with which a restore reads older data. Raises ConfigError if they are invalid."""
     is_external = value_at(deployed.declared, "etcd", "managed") is not True
     keys = [needs.ENCRYPTION, *PINS, *([needs.ETCD] if is_external else [])]
     candidate = deployed.taking(edited, keys if edited.declared else [])
-    if candidate == deployed:
-        return []
     declarations = [present.fixed(request.cluster, copy) for copy in (deployed, candidate)]
     before, after = (own.resolve(own.declared(request.cluster, request.pillar)) for own in declarations)
-    return needs.of_old_data(before, after)
+    return [*edited.edits(needs.of_old_data(before, after)), *needs.of_stopped_upgrade((deployed, candidate), before, after)]
 
 
 def _assumed(request: Request, present: Declaration) -> PillarCopy:

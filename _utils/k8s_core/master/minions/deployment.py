@@ -36,6 +36,10 @@ class Basis:
     manifests: dict[str, str] = field(default_factory=dict)  # in a deploy: the SHA-256 of each file, by its entry in ``objects``
     recorded: list[str] = field(default_factory=list)  # the keys that this run has put into force
 
+    def sets(self, key: Path) -> bool:
+        """Tell whether the command brings all controllers to its value of a key, which may be the deployed one."""
+        return any(tuple(edit["path"]) == key for edit in self.edits)
+
 
 def read(directory: str) -> PillarCopy | None:
     """Return the configuration in a ``pki:directory``; None if there is none. Raises FormulaError if it cannot be read."""

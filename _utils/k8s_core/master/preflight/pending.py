@@ -10,6 +10,7 @@ from k8s_core.master.engine.step import Phase, Run, Step, error_of, phase, refus
 from k8s_core.master.pki import eviction, material, shared
 from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
+from k8s_core.model.config import pillar_copy
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.pillar_copy import ETCD_RELEASE, RELEASE
 from k8s_core.model.config.schema import API
@@ -38,13 +39,16 @@ def steps(run: Run, is_rotation: bool = False, own: Collection[str] = (), leavin
     statuses, expected = run.cluster.controllers, [*own, *(MEMBER_FLAGS if leaving else ())]
     if run.basis.is_assumed:
         yield from _refuse_edits(run, expected)
+    replaced = {pillar_copy.name(path) for status in statuses.values() for path in status.get("edits", {}).get("keys", ())}
+    if replaced and run.transport.view.get("replaces_keys"):
+        yield warning(TITLE, f"This command also takes these keys and CAs from the pillar: {', '.join(sorted(replaced))}.")
     yield from refusals.of_rollout(run)
     if errors := messages.grouped({name: status.get("untrusted", []) for name, status in statuses.items()}):
         yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
     changing = [
         name
         for name, status in statuses.items()
-        if RELEASE in run.basis.taken or _settings(status.get("pending", {}), expected) or not status["live"]
+        if run.basis.sets(RELEASE) or _settings(status.get("pending", {}), expected) or not status["live"]
     ]
     yield from _preflight(run, changing, is_rotation)
 

@@ -14,7 +14,7 @@ from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.rotation import AdvanceRotation, RejectMinion, ReplaceKeys
 from k8s_core.master.controllers.steps import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
-from k8s_core.master.engine import operations
+from k8s_core.master.engine import basis, operations
 from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import inventory, manual, unreached
 from k8s_core.master.nodes.wording import some
@@ -173,6 +173,12 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
         error = f"kubernetes_controller:workers:{minion} is declared. Remove it from the pillar first, then run this again."
     if run.foreign([minion]):
         error = f"{minion} belongs to another cluster of this master. Name that cluster, and evict the machine there first."
+    if not error and (omitted := basis.omitted(run)):
+        error = (
+            f"kubernetes_controller:controllers also lacks {', '.join(omitted)}, which would get the new keys. If that is a "
+            "mistake, declare it again. Otherwise remove all of them from the cluster first, and then evict each.\n"
+            f"  Next: {command(run.request, 'deploy', remove=','.join([*omitted, minion]))}"
+        )
     if not error and run.transport.opts.get("open_mode"):
         error = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
     if error:

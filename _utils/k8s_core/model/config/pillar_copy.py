@@ -6,6 +6,7 @@ A deploy stores such copies, and they are the cluster's deployed configuration. 
 
 import base64
 import json
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypedDict
@@ -91,8 +92,8 @@ class PillarCopy:
 def of(pillar: Mapping[str, Any], defaults: Mapping[str, Any]) -> PillarCopy:
     """Return the copy of a whole pillar, which need not be valid. Raises ConfigError if it is too large."""
     declared, values = normalise.form(pillar.get(PILLAR)), dict[str, Any]()
-    for path in pillar_parts.references(declared):
-        if path[0] not in (PILLAR, share(declared)):  # certificates change without a deploy
+    for path in (path for reference in pillar_parts.references(declared) for path in _matching(pillar, reference)):
+        if path[0] not in (PILLAR, SHARE, share(declared)):  # certificates change without a deploy
             values = with_overrides(values, _referenced(pillar, path))
     return PillarCopy(loads(dumps({PILLAR: declared, **values})), dict(defaults))
 
@@ -144,6 +145,18 @@ def _is_reordered(first: object, second: object) -> bool:
     if not (isinstance(first, Mapping) and isinstance(second, Mapping)):
         return False
     return [key for key in first if key in second] != [key for key in second if key in first]
+
+
+def _matching(tree: object, path: list[str]) -> Iterator[list[str]]:
+    """Yield the path of a reference. If it begins with a placeholder, yield each path of the pillar that it may stand for."""
+    if not any("{" in part for part in path):
+        yield path
+        return
+    first, *rest = ":".join(path).split(":")
+    pattern = ".+".join(map(re.escape, re.split(r"{\w+}", first)))
+    for key, value in tree.items() if isinstance(tree, Mapping) else ():
+        if re.fullmatch(pattern, str(key)):
+            yield from ([str(key), *below] for below in _matching(value, rest))
 
 
 def _referenced(pillar: Mapping[str, Any], path: list[str]) -> dict[str, Any]:

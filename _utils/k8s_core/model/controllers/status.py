@@ -61,6 +61,7 @@ class Edits(TypedDict):
 
     pending: list[list[str]]  # not deployed there; only the formula's own key if the pillar cannot be read
     applied: list[list[str]]  # newer than the master's last deploy, and deployed there all the same, as by ``state.apply``
+    keys: list[list[str]]  # the pending ones that have another certificate, CA or key
     has_own: bool  # it has stored a configuration of its own
 
 

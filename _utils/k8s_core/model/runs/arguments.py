@@ -302,7 +302,9 @@ def bind(
         words = dict(zip(parameters, typed.positional, strict=False))
         for name, word in {**words, **typed.keywords}.items():
             is_left_out = values.get(name) is None and name not in required and (word == "None" or name in [*words][:-1])
-            if name in annotations and not is_left_out:
+            if parsers.get(name) is plan:  # a pipeline that has lost its ID may well say null
+                values[name] = word
+            elif name in annotations and not is_left_out:
                 values[name] = _as_typed(values.get(name), word, annotations[name])
     values = {name: value for name, value in values.items() if name not in defaults or not _is_unset(value, defaults[name])}
     if missing := [name for name in required if name not in values]:

@@ -4,9 +4,10 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
+from k8s_core.model.config import reissued
 from k8s_core.model.config.derive import releases
 from k8s_core.model.config.parse.fields import value_at
-from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, Path, PillarCopy, leaves, overlaps
+from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, Edit, Path, PillarCopy, leaves, overlaps
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import Edits
@@ -17,7 +18,9 @@ ISSUER: Path = (PILLAR, "apiserver", "settings", "service-account-issuer")
 ENCRYPTION: Path = (PILLAR, "encryption")
 ETCD: Path = (PILLAR, "etcd")
 BACKUPS: Path = (PILLAR, "backups")
+DOWNLOADS: list[Path] = [(PILLAR, "binaries", "mirror"), (PILLAR, "binaries", "ca"), (*ETCD, "mirror")]
 OWN_KEYS = {Workflow.ROTATE_ISSUER: ISSUER, Workflow.ROTATE_ENCRYPTION: ENCRYPTION}
+SHARED = {ISSUER, ENCRYPTION, *PINS, *PINS.values()}  # the keys whose values are no secret, and the same on all machines
 OF_NODES: list[Path] = [(PILLAR, key) for key in ("workers", "pools", "worker", "flannel", "coredns")]
 Silent = Callable[[Collection[str]], Collection[str]]  # returns those of some minions that do not respond
 
@@ -32,13 +35,14 @@ def edits(present: PillarCopy | None, own: list[PillarCopy], of_master: PillarCo
     """Compare a controller's pillar, or None if that cannot be read, with its own copies and with that of the last deploy."""
     known = [copy for number, copy in enumerate(own) if copy not in own[:number]] or [*filter(None, [of_master])]
     if not present:
-        return {"pending": [[PILLAR]] if known else [], "applied": [], "has_own": bool(own)}
+        return {"pending": [[PILLAR]] if known else [], "applied": [], "keys": [], "has_own": bool(own)}
     pending = [*dict.fromkeys(path for copy in known for path in copy.differences(present))]
     newer = of_master.differences(present) if of_master else []
     return {
         # `state.apply pillar=…` sets overrides in `rollout`.
         "pending": [[*path] for path in pending if path[:2] != (PILLAR, "rollout")],
         "applied": [[*path] for path in newer if not overlaps(path, pending)],
+        "keys": [[*path] for copy in known for path in reissued.replaced(copy, present.pillar)],
         "has_own": bool(own),
     }
 
@@ -65,8 +69,10 @@ def of_lost_controllers(deployed: PillarCopy, present: PillarCopy, silent: Silen
     gone = omitted if len(omitted) == len(before) else [*silent(omitted)] if omitted else []
     placed = [minion for minion in after if after[minion] != before.get(minion) and (gone or minion in before)]
     paths = of_machines(gone) + [(*CONTROLLERS, minion) for minion in placed]
-    if placed:  # the machines may be in another network now
-        paths += [(PILLAR, "interface"), (PILLAR, "endpoint")]
+    if placed:  # the machines may be in another network now, and of another architecture
+        paths += [(PILLAR, "interface"), (PILLAR, "endpoint"), *DOWNLOADS]
+        edited = deployed.differences(present)
+        paths += [pins for key, pins in PINS.items() if overlaps(pins, edited) and key not in edited]
         paths += [(PILLAR, "workers", name, "address") for name in _section(deployed, "workers") if _is_worker(present, name)]
         paths += _naming(deployed, [before[minion] for minion in before if minion in gone or minion in placed])
     return paths
@@ -86,6 +92,20 @@ def of_old_data(deployed: Config, present: Config) -> list[Path]:
         if after < before:
             paths += [path, pins]
     return paths
+
+
+def of_stopped_upgrade(copies: tuple[PillarCopy, PillarCopy], deployed: Config, present: Config) -> list[Edit]:
+    """
+    Return the edits with which an overridden downgrade takes back an upgrade that has stopped before the master recorded it.
+
+    ``copies`` are the sources of both configurations.
+    """
+    edits = list[Edit]()
+    for path, pins in PINS.items() if "downgrade" in deployed["rollout"]["ignore"] else ():
+        source = next((copy for copy in copies if value_at(copy.pillar, *path)), None)
+        if source and releases.minor(value_at(deployed, *path[1:])) == releases.minor(value_at(present, *path[1:])):
+            edits += source.edits([path, pins])
+    return edits
 
 
 def _naming(copy: PillarCopy, addresses: Collection[object]) -> list[Path]:

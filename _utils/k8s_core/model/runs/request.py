@@ -203,7 +203,7 @@ class Options:
 
 def parse_arguments(pillar: Mapping[str, Any], **explicit: Any) -> dict[str, Any]:
     """Parse the ARGUMENTS in ``pillar={...}``, and merge them with the command's ``explicit`` arguments. Raises ConfigError."""
-    given = {name: value for name, value in pillar.items() if name in ARGUMENTS and value is not None}
+    given = {name: value for name, value in pillar.items() if name in ARGUMENTS and (value is not None or name == "plan")}
     values = arguments.parse(ARGUMENTS, given)
     if conflicts := [name for name in values if explicit.get(name, values[name]) != values[name]]:
         raise ConfigError([f"pillar: {name} is an argument of this command. Pass it as {name}=…" for name in conflicts])

@@ -467,3 +467,8 @@ def test_advice_shows_no_secret(salt_run, capsys, words):
 def test_fleet_names_the_matches_of_a_glob(salt_run, monkeypatch):
     monkeypatch.setattr(clusters, "names", lambda pillar: ["test", "prod-eu", "prod-us"])
     assert salt_run("fleet 'prod-*'")["error"].endswith("names=prod-eu,prod-us")
+
+
+@pytest.mark.parametrize("word", ["plan=", "plan=null", "plan=None", "plan=~", "'pillar={plan: }'"])
+def test_deploy_refuses_a_plan_that_a_pipeline_has_lost(salt_run, word):
+    assert "plan: expected the ID that k8s_rollout.plan prints" in str(salt_run(f"deploy {word}"))

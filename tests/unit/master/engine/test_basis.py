@@ -7,11 +7,12 @@ import shutil
 import pytest
 
 from k8s_core.master.minions import deployment
-from k8s_core.model.config.schema import API, PILLAR
+from k8s_core.model.config.schema import API, ORDER, PILLAR
 from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import RebootArguments
 from k8s_core.model.runs.result import Outcome
-from tests.support.simulated import pending_edits
+from tests.support.authority import Authority
+from tests.support.simulated import pending_edits, simulated_pillar
 from tests.support.simulated.operator_machine import NODES, next_commands, tree
 from tests.support.simulated.pending_edits import ISSUER, KINDS, deployed, differences, effects, in_backup
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
@@ -219,12 +220,52 @@ def test_rotation_that_exists_for_an_edit_needs_a_pillar_that_renders(cluster, w
 def test_eviction_takes_only_the_omission_of_its_machine(cluster, name, key, kinds):
     before, former = effects(cluster.machines), deployed(cluster)
     edit(cluster, *kinds)
-    cluster.declare(["c1"])
+    cluster.declare([node for node in NODES if node != name])
     preview = cluster.run("evict", evict=name)
     assert (preview.outcome, taken(preview)) == (Outcome.UNCONFIRMED, {key})
     assert cluster.run("evict", evict=name, confirm=True).errors == []
     assert (differences(former, deployed(cluster)), effects(cluster.machines)) == ({key}, before)
     assert [*cluster.members] == [node for node in NODES if node != name]
+
+
+def test_eviction_gives_no_new_key_to_another_controller_that_the_pillar_lacks(cluster):
+    cluster.declare(["c1"])
+    before, trace = tree(cluster.directory), cluster.run("evict", evict="c3", confirm=True)
+    assert (next_commands(trace.text), tree(cluster.directory)) == (["salt-run k8s_rollout.deploy remove=c2,c3"], before)
+
+
+def test_eviction_takes_a_key_that_was_replaced_in_the_pillar(cluster):
+    cluster.declare(apiserver={"files": {name: {"pillar": f"site:{name}"} for name in ("ca", "text")}})
+    cluster.whole_pillar["site"] = {"ca": Authority("stolen").crt, "text": "deployed"}
+    assert cluster.run("deploy").errors == []
+    cluster.declare(["c1", "c2"])
+    site = cluster.whole_pillar["site"] = {"ca": Authority("new").crt, "text": "pending"}
+    assert "also takes these keys and CAs from the pillar: site:ca." in cluster.run("evict", evict="c3").text
+    assert cluster.run("evict", evict="c3", confirm=True).errors == []
+    assert cluster.machines["c1"].deployed[API].pillar["site"] == {**site, "text": "deployed"}
+
+
+def test_restore_takes_what_a_new_site_needs_and_sends_no_password(cluster):
+    remote = {"type": "sftp", "host": address("c3"), "pass": "sesame"}
+    cluster.declare(backups={"remotes": {"own": remote}}, apiserver={"files": {"text": {"pillar": "site:text"}}})
+    cluster.whole_pillar["site"] = {"text": "deployed"}
+    assert cluster.run("deploy").errors == []
+    cluster.machines["c3"] = Machine(responds=False, is_on=False)
+    cluster.declare(["c1", "c2", "c4"], backups={"remotes": {"own": {"host": address("c4")}}}, binaries={"mirror": "https://new"})
+    cluster.whole_pillar["site"] = {"text": "pending"}
+    trace = restore(cluster, {"from": "c1"})
+    assert (trace.errors, taken(trace)) == ([], {"controllers:c3", "controllers:c4", "backups:remotes", "binaries:mirror"})
+    assert "sesame" not in json.dumps(cluster.view)
+    for copy in (cluster.machines[node].deployed[API] for node in cluster.members):
+        assert (copy.pillar["site"], copy.declared["binaries"]["mirror"]) == ({"text": "deployed"}, "https://new")
+
+
+def test_restore_with_a_downgrade_takes_back_half_an_upgrade(cluster):
+    cluster.declare(release="1.38.0", rollout={"ignore": ["nodes"]})
+    deploy_until(cluster, "Update the API server on c2")
+    assert releases(cluster) == ["1.38.0", "1.37.2", "1.37.2"]
+    cluster.declare(release="1.37.2")
+    assert (restore(cluster, {"from": "c2"}, ignore=["downgrade"]).errors, releases(cluster)) == ([], ["1.37.2"] * 3)
 
 
 def test_restore_on_new_machines_takes_their_addresses_and_no_upgrade(cluster):
@@ -320,6 +361,15 @@ def test_first_deploy_records_the_configuration_and_restarts_nothing(unrecorded)
 
 
 # -- state.apply
+
+
+def test_highstate_does_not_deploy_a_controller_that_was_never_installed(cluster):
+    cluster.declare([*NODES, "c4"])
+    cluster.view = {"source": "pillar"}
+    for node in NODES:
+        simulated_pillar.keep(cluster, node, ORDER)
+    assert (run(cluster, "renew").errors, [*deployed(cluster)["controllers"]]) == ([], NODES)
+    assert pending(cluster) == ["controllers:c4"]
 
 
 @pytest.mark.parametrize("command", ["timer", "renew", "repair"])

@@ -98,3 +98,10 @@ def test_removal_leaves_no_empty_dictionary():
 @pytest.mark.parametrize(("path", "overlaps"), [(("a",), True), (("a", "b"), True), (("a", "b", "c"), True), (("a", "c"), False)])
 def test_key_overlaps_those_above_and_below_it(path, overlaps):
     assert pillar_copy.overlaps(path, [("a", "b")]) is overlaps
+
+
+@pytest.mark.parametrize(("reference", "key"), [("audit_{id}", "audit_c1"), ("{id}:audit", "c1"), ("site:{id}", "site")])
+def test_copy_has_the_values_of_a_reference_with_a_placeholder(reference, key):
+    declared = {"apiserver": {"files": {"audit.yaml": {"pillar": reference}}}}
+    pillar = {PILLAR: declared, "audit_c1": "text", "c1": {"audit": "text"}, "site": {"c1": "text"}, "other": {"key": "secret"}}
+    assert pillar_copy.of(pillar, {}).pillar == {PILLAR: declared, key: pillar[key]}

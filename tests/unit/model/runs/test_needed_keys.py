@@ -9,7 +9,7 @@ from k8s_core.model.runs import needs
 from k8s_core.model.runs.request import Request, Workflow
 
 CONTROLLERS = {"c1": "10.8.0.1", "c2": "10.8.0.2", "c3": "10.8.0.3"}
-NETWORK = {"interface", "endpoint"}
+NETWORK = {"interface", "endpoint", "binaries:mirror", "binaries:ca", "etcd:mirror"}
 LEVEL = [PILLAR, "scheduler", "settings", "v"]
 
 
@@ -48,17 +48,17 @@ def test_only_a_deploy_and_what_prepares_it_use_the_pillar():
     ids=["as deployed", "edited", "applied", "half applied", "taken back", "reinstalled", "override", "unreadable"],
 )
 def test_controller_tells_pending_edits_from_applied_ones(present, own, pending, applied):
-    assert needs.edits(present, own, with_level(1)) == {"pending": pending, "applied": applied, "has_own": bool(own)}
+    assert needs.edits(present, own, with_level(1)) == {"pending": pending, "applied": applied, "keys": [], "has_own": bool(own)}
 
 
 @pytest.mark.parametrize("present", [None, with_level(2)], ids=["unreadable", "edited"])
 def test_controller_without_any_copy_knows_no_edit(present):
-    assert needs.edits(present, [], None) == {"pending": [], "applied": [], "has_own": False}
+    assert needs.edits(present, [], None) == {"pending": [], "applied": [], "keys": [], "has_own": False}
 
 
 def test_key_counts_as_applied_once_all_installed_controllers_have_it():
     def report(*paths, has_own=True):
-        return {"pending": [], "applied": [*paths], "has_own": has_own}
+        return {"pending": [], "applied": [*paths], "keys": [], "has_own": has_own}
 
     untouched = [[PILLAR, "worker", "batch_size"], [PILLAR, "admin", "kubeconfig"]]
     reports = [report(LEVEL, [PILLAR, "release"], *untouched), report(LEVEL, *untouched), report(has_own=False)]
