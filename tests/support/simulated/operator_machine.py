@@ -256,7 +256,7 @@ class Operator(RuleBasedStateMachine):
     def _check_claim(self, request, trace, machines):
         cluster, workflow = self.cluster, request.workflow
         if workflow in ("deploy", "renew", "restore", "evict", "rotate_ca", "rotate_service_account") and not request.until:
-            self._assert_healthy()
+            self._assert_healthy(request.is_renewal)
         if workflow == "restore":
             assert cluster.etcd.restore == request.token, "the restored data do not serve"
         if workflow == "evict":
@@ -290,11 +290,13 @@ class Operator(RuleBasedStateMachine):
         if is_old and len({times[node] for node in earlier}) > 1 and not wanted.if_required:
             assert "without any later update" in trace.text, "an old reboot was continued without a warning"
 
-    def _assert_healthy(self):
+    def _assert_healthy(self, is_renewal=False):
+        """A renewal installs nothing, so it leaves a new controller as an interrupted deploy has left it."""
         cluster = self.cluster
-        assert all(machine.running >= {*ORDER} for machine in self._declared()), "a component is stopped"
-        assert all(cluster.etcds[machine.data] is cluster.etcd for machine in self._declared()), "the members have other data"
-        assert not any(restore.is_held(machine.note) for machine in self._declared()), "a restore is open"
+        machines = [machine for machine in self._declared() if not is_renewal or machine.live.keys() >= {*ORDER}]
+        assert all(machine.running >= {*ORDER} for machine in machines), "a component is stopped"
+        assert all(cluster.etcds[machine.data] is cluster.etcd for machine in machines), "the members have other data"
+        assert not any(restore.is_held(machine.note) for machine in machines), "a restore is open"
 
     def _check_writes(self):
         """A write is lost only by a restore, and only if it is not much younger than its preview."""
@@ -530,7 +532,7 @@ class Operator(RuleBasedStateMachine):
             status = self.run("status", test=True)
             assert status.errors == [], "a pending edit has failed the status"
             assert status.results[-1].fields["problems"] == [], "a pending edit counts as a problem"
-            for command in commands:
+            for command in ("backup", *commands):  # which costs little, and shows the pillar that it stores
                 trace = self._command(command)
                 is_excused = command in OWN_KEYS and self.cluster.is_unrendered
                 assert is_excused or not trace or "Validate the pillar" not in [step.title for step in trace.steps], (

@@ -173,6 +173,15 @@ def test_half_a_deploy_is_neither_finished_nor_undone(cluster, command, kind):
     assert (cluster.run("deploy").errors, releases(cluster), pending(cluster)) == ([], ["1.37.9"] * 3, [])
 
 
+@pytest.mark.xfail(reason="a renewal installs the components that a controller with an API server still lacks", strict=True)
+def test_renewal_does_not_complete_a_half_installed_controller(cluster):
+    edit(cluster, "controller", "flag")
+    deploy_until(cluster, "Update the controller manager and the scheduler on c9")
+    before = effects(cluster.machines)
+    run(cluster, "timer")
+    assert effects(cluster.machines) == before
+
+
 def test_edit_that_arrives_during_a_deploy_is_no_part_of_it(cluster, monkeypatch):
     def edit_and_apply(*arguments, apply=cluster.apply):
         cluster.declare(scheduler={"settings": {"v": 5}}, release="1.37.5", worker={"files": {"kubelet.yaml": {"maxPods": 5}}})
