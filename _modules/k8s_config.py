@@ -7,7 +7,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.machine.probe import vip
-from k8s_core.system import pillar
+from k8s_core.system import pillar, pillar_cache
 from k8s_core.system.loader import CALL, JOB
 
 
@@ -42,7 +42,7 @@ def in_force() -> dict[str, Any]:
 
 def orchestration() -> dict[str, Any]:
     """Internal. Return ``errors`` if the master has given an orchestration an outdated pillar, and otherwise ``is_current``."""
-    return {"errors": errors} if (errors := pillar.outdated_errors(JOB)) else {"is_current": True}
+    return {"errors": errors} if (errors := pillar_cache.outdated_errors(JOB)) else {"is_current": True}
 
 
 def leaving() -> dict[str, Any]:

@@ -1,14 +1,9 @@
-"""
-Load the configuration of this minion or master: from its pillar, or from the copies that ``deployed`` keeps.
-
-With ``pillar_cache: True``, Salt may hand out an outdated pillar. ``forget`` prevents that for minions, and ``used`` lets the
-master verify it. ``outdated`` finds it on a machine that compiles its own pillar.
-"""
+"""Load the configuration of this minion or master: from its pillar, or from the copies that ``deployed`` keeps."""
 
 import contextlib
 import json
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
 import salt.cache
@@ -29,20 +24,15 @@ from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs import view as views
-from k8s_core.model.runs.request import ARGUMENTS, OVERRIDES
+from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import deployed, files, rendering, salt_minion
+from k8s_core.system import deployed, files, pillar_cache, rendering, salt_minion
 from k8s_core.system.deployed import Copies
 from k8s_core.system.salt_minion import ERRORS
 
 NOT_SERVED = salt_minion.DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
 KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
-OWN_BANK = (3008, 7)  # from this Salt on, the bank "pillar" has what targeting reads, and not the compiled pillars
-OUTDATED = (
-    "this {machine} caches pillars (pillar_cache: True), and gave this run an outdated pillar of {id}. That copy is deleted "
-    "now: run this again."
-)
 SECTIONS = ("objects", "backups")  # the keys that an SLS of their own puts into force, with or without the components
 LOADED, DEFAULTS = "k8s_config", "k8s_defaults"  # in the context
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
@@ -80,17 +70,12 @@ def load(
     declared = [json.dumps([pillar.get(key) for key in keys], skipkeys=True, default=str), deployed.view(job), copies]
     known = job.context.get(LOADED, {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
-        stale = [] if len(copies) == len(ORDER) else outdated_errors(job)
+        stale = [] if len(copies) == len(ORDER) else pillar_cache.outdated_errors(job)
         cfg = {"errors": stale} if stale else _load(job, defaults, pillar, copies)
         known = {"declared": declared, "cfg": cfg}
         if stale or "errors" not in cfg:  # the copy is deleted now, but this run still has it
             job.context[LOADED] = known
     return cast(dict[str, Any], known["cfg"])
-
-
-def outdated_errors(job: Job) -> list[str]:
-    machine = "salt-master" if job.opts.get("__role") == "master" else "minion"
-    return [OUTDATED.format(machine=machine, id=job.minion)] if outdated(job) else []
 
 
 def referenced(job: Job, key: str, component: str = API) -> Any:
@@ -248,42 +233,6 @@ def used(job: Job, present: Mapping[str, Any]) -> UsedPillar:
     }
 
 
-def forget(opts: Mapping[str, Any], minions: Collection[str]) -> bool:
-    """
-    Empty the master's pillar cache for minions, if it has one (``pillar_cache: True``), and return whether it has.
-
-    minions
-        Minion ids (list); the master's own id is one, too.
-
-    What the master hands out is part of the pillar: from such a cache nobody would get it before an hour has passed. If Salt
-    moves its cache again, the survey notices the outdated pillars (see ``used``).
-    """
-    if not opts.get("pillar_cache"):
-        return False
-    # Salt's runner pillar.clear_pillar_cache needs each minion's pillarenv, and loads all modules again for each minion.
-    cache = salt.cache.factory(opts, driver=opts.get("pillar.cache_driver"))
-    bank = "pillar_compile" if tuple(salt.version.__version_info__[:2]) >= OWN_BANK else "pillar"
-    for key in cache.list(bank):
-        if key in minions or key.rpartition(":")[0] in minions:  # MINION or MINION:PILLARENV
-            cache.flush(bank, key)
-    return True
-
-
-def outdated(job: Job) -> bool:
-    """
-    Tell whether this run got an outdated pillar from this machine's own cache: on the master, or on a masterless minion.
-
-    An outdated copy is deleted, so that the next run has the present pillar.
-    """
-    if not job.opts.get("pillar_cache") or (job.has_master and job.opts.get("__role") != "master"):
-        return False
-    with salt_minion.compiler(job) as cache, salt_minion.compiler(job, pillar_cache=False) as compiler:
-        cached, present = _steering(cache.compile_pillar()), _steering(compiler.compile_pillar())
-        if cached != present:
-            cache.clear_pillar()
-    return cached != present
-
-
 @contextlib.contextmanager
 def understood() -> Iterator[None]:
     """Turn what resolving a pillar did not expect into a ConfigError: a fault of ours, or modules older than the defaults."""
@@ -432,9 +381,3 @@ def _some_address(job: Job, interface: object) -> str:
     others = [address for name in interfaces if name != "lo" for address in interfaces[name]]
     addresses = [*interfaces.get(str(interface), []), *others]
     return next((address for address in addresses if not address.startswith(("fe80:", "169.254."))), "127.0.0.1")
-
-
-def _steering(pillar: Mapping[str, Any]) -> dict[str, Any]:
-    """Return all of a pillar that can decide what a run of the formula does."""
-    own = {key: value for key, value in pillar.items() if str(key).startswith(PILLAR) or key in ARGUMENTS}
-    return pillar_parts.declared(pillar) | own

@@ -10,7 +10,7 @@ import salt.pillar
 import yaml
 
 from k8s_core.model.util.job import Job
-from k8s_core.system import loader, pillar, salt_minion
+from k8s_core.system import loader, pillar_cache, salt_minion
 
 DECLARED = {"kubernetes_controller": {"release": "1", "files": {"a": {"pillar": "site:token"}}}, "site": {"token": "a"}}
 
@@ -34,7 +34,7 @@ def test_only_the_named_minions_get_a_new_pillar(opts, tmp_path, settings):
     requests = [("controller-1", None), ("controller-1", "base"), ("controller-10", None)]
     assert [served(opts, *request) for request in requests] == [DECLARED] * 3
     (tmp_path / "declared.sls").write_text("new: 1")
-    assert pillar.forget(opts, ["controller-1"]) is True
+    assert pillar_cache.forget(opts, ["controller-1"]) is True
     assert [served(opts, *request) for request in requests] == [{"new": 1}, {"new": 1}, DECLARED]
 
 
@@ -42,7 +42,7 @@ def test_targeting_by_pillar_keeps_its_data(opts):
     cache = salt.cache.factory(opts)
     cache.store("pillar", "controller-1", {"role": "controller"})
     is_shared = served(opts, "controller-1") == {"role": "controller"}  # earlier releases of Salt have one bank for both
-    pillar.forget(opts, ["controller-1"])
+    pillar_cache.forget(opts, ["controller-1"])
     assert is_shared or cache.fetch("pillar", "controller-1") == {"role": "controller"}
 
 
@@ -60,13 +60,13 @@ def test_own_outdated_pillar_is_noticed_and_replaced(opts, tmp_path, role, chang
     opts["__role"] = role
     job = Job({**opts, "pillar": served(opts, opts["id"]) | {"kubernetes_controller_cluster": "typed"}}, {}, {}, {}, {})
     (tmp_path / "declared.sls").write_text(yaml.safe_dump(DECLARED | change))
-    assert pillar.outdated(job) is is_outdated
+    assert pillar_cache.outdated(job) is is_outdated
     assert not is_outdated or served(opts, opts["id"]) == DECLARED | change
 
 
 def test_master_without_a_cache_is_left_alone(monkeypatch):
     monkeypatch.delattr("salt.cache.factory")
-    assert (pillar.forget({}, ["controller-1"]), pillar.outdated(Job({}, {}, {}, {}, {}))) == (False, False)
+    assert (pillar_cache.forget({}, ["controller-1"]), pillar_cache.outdated(Job({}, {}, {}, {}, {}))) == (False, False)
 
 
 def test_salt_gets_options_and_grains_that_another_thread_can_read(node, monkeypatch):

@@ -17,7 +17,7 @@ from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
-from k8s_core.system import files, pillar
+from k8s_core.system import files, pillar_cache
 
 MAX_NAMES = 12  # of files in a message
 
@@ -136,7 +136,7 @@ class WithdrawShares(Step):
         for path in removed:
             os.unlink(path)
         handout.withdraw(pki)
-        pillar.forget(run.transport.opts, run.config["controllers"])
+        pillar_cache.forget(run.transport.opts, run.config["controllers"])
         return Result(f"{len(removed)} files were removed.", changes=dict.fromkeys(removed, "removed"))
 
 

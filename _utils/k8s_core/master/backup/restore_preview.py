@@ -24,7 +24,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.runs import request
 from k8s_core.model.runs.order import Order
 from k8s_core.model.runs.result import Outcome, Result
-from k8s_core.system import archives, files, pillar
+from k8s_core.system import archives, files, pillar_cache
 
 UNTOUCHED = "Nothing was stopped, and no data were changed."
 
@@ -141,7 +141,7 @@ class TrySnapshot(PreviewStep):
             _refuse_unreadable(config, contents, adopts)
         if any(states[controller]["joins"] for controller in able):
             run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
-            pillar.forget(transport.opts, able)
+            pillar_cache.forget(transport.opts, able)
         for controller in able:
             results = orders.ask(transport, able, "rehearse", {**order, "member_down": controller in down})
             facts |= cast(RestorePlan, results[controller])

@@ -18,7 +18,7 @@ from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
-from k8s_core.system import pillar, waiting
+from k8s_core.system import pillar_cache, waiting
 from k8s_core.system.pki import fingerprints, kubeconfig
 
 DELIVERY_S, RETRY_S = 30, 2
@@ -125,7 +125,7 @@ class TakeBackCertificates(PkiStep):
 
     def execute(self, run: Run) -> Result:
         archive.undo(run.config["pki"]["directory"], list(self.files.values()))
-        pillar.forget(run.transport.opts, {path.split("/")[-3] for path in self.files})  # hosts/MINION/KEY/FILE
+        pillar_cache.forget(run.transport.opts, {path.split("/")[-3] for path in self.files})  # hosts/MINION/KEY/FILE
         changes = {path: {"old": "as declared", "new": "as before"} for path in self.files}
         return Result(f"{len(changes)} files were reverted.", changes=changes)
 

@@ -19,7 +19,7 @@ from k8s_core.model.runs import needs
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 
 TITLE = "Record the deployed configuration"
 
@@ -38,7 +38,7 @@ class RecordConfiguration(Step):
         pairs = [(known.deployed, self.own), *((before[minion], self.controllers[minion]) for minion in before)]
         paths = [path for old, new in pairs if old and old != new for path in old.differences(new)]
         if not run.test:
-            pillar.forget(run.transport.opts, handout.store(pki, self.own, self.controllers))
+            pillar_cache.forget(run.transport.opts, handout.store(pki, self.own, self.controllers))
             with suppress(OSError):  # the pillar leads there, too
                 deployment.index(run.transport.opts, run.declaration.name(run.request.cluster), pki["directory"])
         known.deployed = self.own

@@ -16,7 +16,7 @@ from k8s_core.model.runs import result
 from k8s_core.model.runs.request import KEEP_EDITS, Options
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
-from k8s_core.system import pillar, synced
+from k8s_core.system import pillar_cache, synced
 
 FORMULA = "kubernetes_controller"
 
@@ -113,7 +113,7 @@ class Apply(Step):
             values[synced.COMPARED] = True
         if run.request.is_renewal:
             values[KEEP_EDITS] = True
-        pillar.forget(run.transport.opts, self.machines)
+        pillar_cache.forget(run.transport.opts, self.machines)
         responses = run.transport.apply(self.machines, [self.prefix + name for name in self.sls] or [FORMULA], values, run.test)
         if failed := [minion for minion, response in responses.items() if result.failed(response)]:
             return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
@@ -204,7 +204,7 @@ class RecordCluster(Step):
         reports = {minion: report for minion, report in responses.items() if isinstance(report, dict)}
         written = cluster.write(pki, cluster.after_rollout(state, controllers, reports))
         # Otherwise the controllers may bootstrap for as long as their former pillar is cached.
-        pillar.forget(run.transport.opts, controllers if written else ())
+        pillar_cache.forget(run.transport.opts, controllers if written else ())
         return Result(message, changes=dict.fromkeys(written, "the cluster exists"))
 
     def explain(self, error: Exception, run: Run) -> str:

@@ -15,7 +15,7 @@ from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, F
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.model.util.messages import grouped
-from k8s_core.system import pillar, synced, waiting
+from k8s_core.system import pillar_cache, synced, waiting
 from k8s_core.system.run import last_line
 
 RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
@@ -24,7 +24,7 @@ FORMER_S = 5  # how long to wait for a former controller, which may be gone for 
 
 def ask(run: Run, controllers: Sequence[str], **question: Any) -> dict[str, Any]:
     """Return the responses to ``k8s_controller.survey``: a ControllerStatus, or a string from a minion that cannot run it."""
-    pillar.forget(run.transport.opts, controllers)
+    pillar_cache.forget(run.transport.opts, controllers)
     responses = run.transport.call(controllers, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
     run.stop_if_requested()
     health.note(run, {controller: status.get("health") for controller, status in responses.items() if isinstance(status, dict)})

@@ -41,7 +41,7 @@ from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.record import Record
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
-from k8s_core.system import files, pillar
+from k8s_core.system import files, pillar_cache
 from k8s_core.system.run import last_line
 from k8s_core.system.waiting import Deadline
 
@@ -55,7 +55,7 @@ RETURN_SHARE = 0.2  # of the timeout, so that a longer one also helps a busy con
 def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
     """Diagnose all controllers in one job, and return their reports and the problems."""
     minions, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
-    pillar.forget(run.transport.opts, minions)
+    pillar_cache.forget(run.transport.opts, minions)
     checks_s = timeout_s and max(timeout_s - max(RETURN_S, RETURN_SHARE * timeout_s), 1)
     responses = run.transport.call(minions, "k8s_controller.diagnose", checks_s, give_up=give_up)
     reports = {minion: _readable(report) for minion, report in responses.items() if isinstance(report, dict)}

@@ -12,17 +12,17 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from k8s_core.errors import ConfigError, suppress
+from k8s_core.master.engine import assumption
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import deployment
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.deployment import Basis
 from k8s_core.master.minions.transport import Transport
-from k8s_core.master.pki import handout, issued, workers
+from k8s_core.master.pki import handout, issued
 from k8s_core.master.state import cluster as cluster_state
-from k8s_core.master.state import restoring
-from k8s_core.model.config import assumed, pillar_copy
+from k8s_core.model.config import pillar_copy
 from k8s_core.model.config.parse.fields import value_at
-from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, WORKERS, Edit, Path, PillarCopy
+from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, Edit, Path, PillarCopy
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import Edits
@@ -31,11 +31,10 @@ from k8s_core.model.runs import needs
 from k8s_core.model.runs import view as views
 from k8s_core.model.runs.request import OVERRIDABLE, READ_ONLY, Request, Workflow
 from k8s_core.model.runs.view import View
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 from k8s_core.system.pki import tree
 
 GONE_S = 5  # how long to wait for a controller that the pillar no longer declares
-PLACES = (("pki", "directory"), ("pki", "file_tree"), ("backups", "sets"), ("rollout", "record_dir"))  # on the master
 
 
 class Choice(NamedTuple):
@@ -160,16 +159,16 @@ def _store_applied(run: Run, deployed: PillarCopy, paths: list[Path]) -> None:
         own = pillar_copy.of(run.declaration.of_controller(minion), deployed.defaults)
         copies[minion] = (handout.read(pki, minion) or own).taking(own, paths)
     with suppress(OSError):  # the next run tries again
-        pillar.forget(run.transport.opts, handout.store(pki, deployed, copies))
+        pillar_cache.forget(run.transport.opts, handout.store(pki, deployed, copies))
 
 
 def _deployed(request: Request, present: Declaration, transport: Transport) -> Basis:
     """Return the deployed configuration, or else an assumed one, with the keys that the command needs."""
     deployed = present.deployed(request.cluster)
     try:
-        copy = deployed or _assumed(request, present)
+        copy = deployed or assumption.of_pillar(request, present)
     except ConfigError:
-        if request.workflow is Workflow.RENEW and (guessed := _guessed(request, present)):
+        if request.workflow is Workflow.RENEW and (guessed := assumption.guessed(request, present)):
             return Basis(guessed, is_assumed=True, is_guessed=True)
         raise
     edits = _needed(request, present, copy, transport)
@@ -250,34 +249,3 @@ def _of_old_data(request: Request, present: Declaration, deployed: PillarCopy, e
     declarations = [present.fixed(request.cluster, copy) for copy in (deployed, candidate)]
     before, after = (own.resolve(own.declared(request.cluster, request.pillar)) for own in declarations)
     return [*edited.edits(needs.of_old_data(before, after)), *needs.of_stopped_upgrade((deployed, candidate), before, after)]
-
-
-def _assumed(request: Request, present: Declaration) -> PillarCopy:
-    """Return the pillar with the machines that the cluster is known to have. Raises ConfigError."""
-    copy = present.copy(request.cluster, present.formula.defaults)
-    directory = present.directory(request.cluster)
-    if (mark := cluster_state.read(directory)).get("state") != bootstrap.FOUNDED or not isinstance(copy.declared, dict):
-        return copy
-    # A restore has confirmed other controllers, which the cluster mark gets only at its end.
-    plan = restoring.plan(str(value_at(copy.declared, "backups", "sets") or copy.defaults["backups"]["sets"]))
-    is_restoring = plan.get("state") == restoring.BEGUN or mark.get("members") == {}
-    copy = assumed.with_controllers(copy, plan.get("controllers", {}) if is_restoring else bootstrap.controllers(mark))
-    declared = value_at(copy.pillar, *WORKERS)
-    new = [name for name in declared if not _has_files(directory, name)] if isinstance(declared, dict) else []
-    copy = copy.edited([{"path": [*WORKERS, name]} for name in new])
-    present.resolve(copy.declared)
-    return copy
-
-
-def _has_files(directory: str, minion: str) -> bool:
-    return os.path.isdir(os.path.join(directory, tree.HOSTS, minion, workers.KEY))
-
-
-def _guessed(request: Request, present: Declaration) -> PillarCopy | None:
-    """Return the least configuration with which the certificates of an existing cluster can be renewed."""
-    mark, unchecked = cluster_state.read(present.directory(request.cluster)), present.unchecked(request.cluster)
-    if not bootstrap.controllers(mark):
-        return None
-    places = {path: value for path in PLACES if isinstance(value := value_at(unchecked, *path), str) and value.startswith("/")}
-    least = assumed.least(bootstrap.controllers(mark), bool(mark.get("members")), present.formula.defaults)
-    return least.edited([{"path": [PILLAR, *path], "value": value} for path, value in places.items()])

@@ -23,7 +23,7 @@ from k8s_core.model.nodes.node_reports import Machine, Update
 from k8s_core.model.runs.operation import ROTATIONS
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import SEE_WARNING, Result
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 
 RESCUES = (Workflow.RESTORE, Workflow.EVICT)
 
@@ -52,7 +52,7 @@ class CredentialUpdate(Action):
         pki, members = run.config["pki"], [task.node for task in batch]
         expected = {node.id: shares.credentials(pki, node.id) for node in members}
         servers = {node.id: self.servers[node.name] for node in members if node.name in self.servers}
-        pillar.forget(run.transport.opts, expected)
+        pillar_cache.forget(run.transport.opts, expected)
         responses = jobs.call(
             run, members, jobs.change_s(run), "renew", expected, run.config["worker"]["ready_timeout_s"], servers
         )

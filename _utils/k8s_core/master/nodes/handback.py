@@ -12,7 +12,7 @@ from k8s_core.master.pki import workers as shares
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.runs.result import Outcome, Result
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 
 
 def due(run: Run) -> list[Node]:
@@ -45,5 +45,5 @@ class HandBack(Step):
         else:
             address = shares.addresses(pki, [node.id])[node.id]
             shares.make_manual(pki, node.id, workers.texts(run.config, node.name, address, node.machine["server"]))
-        pillar.forget(run.transport.opts, [node.id])
+        pillar_cache.forget(run.transport.opts, [node.id])
         return Result(message, changes=changes)

@@ -17,7 +17,7 @@ from k8s_core.model.controllers.status import certificate_identity
 from k8s_core.model.runs.request import WorkerArguments
 from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.model.util import messages, net
-from k8s_core.system import files, pillar, waiting
+from k8s_core.system import files, pillar_cache, waiting
 from k8s_core.system.pki import issue, kubeconfig
 
 KUBELET_PORT = 10250
@@ -66,7 +66,7 @@ class PrepareWorker(WorkerStep):
     def execute(self, run: Run) -> Result:
         name, address, server = self.worker.name, self.worker.address, self.worker.server
         made = material.for_worker(run.config, name, address, server, dry_run=run.test)
-        pillar.forget(run.transport.opts, [name])
+        pillar_cache.forget(run.transport.opts, [name])
         guide = "" if run.test else workers.guide(run.config["pki"], name, address)
         if not made:
             message = f"The files of {name} are as declared."
@@ -156,7 +156,7 @@ def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]
 
 def _deliver(run: Run, names: list[str]) -> list[str]:
     """Send minions only their certificate and key. Return the minions whose kubelets then serve the new certificate."""
-    pillar.forget(run.transport.opts, names)
+    pillar_cache.forget(run.transport.opts, names)
     run.transport.apply(names, ["kubernetes_controller.worker"], ONLY_THE_PAIR, test=False)
     for _ in waiting.attempts(RELOAD_S, 1):
         outdated, silent = ask_kubelets(run, names)

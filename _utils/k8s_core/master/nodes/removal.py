@@ -19,7 +19,7 @@ from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import globs, messages
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 
 TITLE = "Remove the nodes that are no longer declared"
 
@@ -163,7 +163,7 @@ class RemoveNode(Step):
         node.notes = node_notes.empty()
         inventory.save(run, node)
         shares.withdraw(run.config["pki"], node.id)
-        pillar.forget(run.transport.opts, [node.id])
+        pillar_cache.forget(run.transport.opts, [node.id])
         del run.nodes.nodes[name]
         warning = f"{name} is removed from the cluster. Reboot it to clear the mounts and network of its pods."
         if self.successor:

@@ -20,7 +20,7 @@ from k8s_core.model.nodes.node_health import LOGS
 from k8s_core.model.runs.operation import ROLLOUTS
 from k8s_core.model.runs.request import Workflow, command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 
 TITLE = "Renew the nodes' certificates"
 MAX_LOSSES = 2  # batches in a row after which a kubelet is out of reach. A single one may be a node's own trouble
@@ -88,7 +88,7 @@ class RenewNodes(Step):
         """Install the certificates, and return the error of each node that has not confirmed that."""
         current = {node.id: shares.credentials(run.config["pki"], node.id) for node in self.members}
         expected = {minion: {name: digests[name] for name in node_schema.PAIR} for minion, digests in current.items()}
-        pillar.forget(run.transport.opts, expected)
+        pillar_cache.forget(run.transport.opts, expected)
         timeout_s = run.config["worker"]["ready_timeout_s"]
         responses = jobs.call(run, self.members, jobs.change_s(run), "renew", expected, timeout_s, {})
         for node in (node for node in self.members if responses[node.name] is True):

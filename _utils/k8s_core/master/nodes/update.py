@@ -24,7 +24,7 @@ from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote, Target
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
-from k8s_core.system import mirror, pillar
+from k8s_core.system import mirror, pillar_cache
 
 
 @dataclass
@@ -92,7 +92,7 @@ class KubeletUpdate(Action):
         }
         trials = [task.node.minion for task in batch if task.is_in_service and self.name in task.node.unverified]
         pulls = not all(ignores(run, "node-gate", node) for node in members)
-        pillar.forget(run.transport.opts, expected)
+        pillar_cache.forget(run.transport.opts, expected)
         return _call(run, members, "update", expected, trials=trials, pulls=pulls)
 
     def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
@@ -261,7 +261,7 @@ class IssueNodeFiles(PkiStep):
             texts |= {f"{shares.share(pki, node.id)}/{name}": node.target.texts[name] for name in names}
             addresses[node.id], node.has_files = node.target.node.addresses, True
         changes = material.for_nodes(pki, addresses, texts)
-        pillar.forget(run.transport.opts, addresses if changes else ())
+        pillar_cache.forget(run.transport.opts, addresses if changes else ())
         return Result(changes={"files": len(changes)} if changes else {})
 
 

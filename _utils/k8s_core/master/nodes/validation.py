@@ -16,7 +16,7 @@ from k8s_core.model.nodes.inventory import Node, Target
 from k8s_core.model.nodes.node_check import Complaint
 from k8s_core.model.nodes.node_reports import Machine
 from k8s_core.model.runs.result import Outcome, Result
-from k8s_core.system import pillar
+from k8s_core.system import pillar_cache
 
 TITLE = "Check the files of the nodes"
 LIMIT_S = 300
@@ -73,7 +73,7 @@ class CheckFiles(Step):
         expected = {
             node.minion: {} if self.is_preview else target.fingerprints(machine) for node, (target, machine) in targets.items()
         }
-        pillar.forget(run.transport.opts, () if self.is_preview else expected)
+        pillar_cache.forget(run.transport.opts, () if self.is_preview else expected)
         responses = jobs.call(run, self.members, LIMIT_S, "check", expected, previews)
         errors, warnings = list[tuple[str, str]](), list[tuple[str, str]]()
         is_lenient, can_override = "unknown-fields" in run.config["rollout"]["ignore"], True

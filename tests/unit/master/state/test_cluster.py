@@ -9,7 +9,7 @@ from k8s_core.machine.generation import cluster_mark
 from k8s_core.master.controllers.steps import RecordCluster
 from k8s_core.master.state import cluster
 from k8s_core.model.etcd import bootstrap
-from k8s_core.system import pillar
+from k8s_core.system import pillar, pillar_cache
 
 NOW = 1_800_000_000
 NODES = ["controller-1", "controller-2"]
@@ -114,7 +114,7 @@ def record_cluster(new_run, minions, tmp_path):
 
 def test_new_state_empties_the_pillar_cache(record_cluster, monkeypatch):
     forgotten = []
-    monkeypatch.setattr(pillar, "forget", lambda opts, nodes: forgotten.extend(nodes))
+    monkeypatch.setattr(pillar_cache, "forget", lambda opts, nodes: forgotten.extend(nodes))
     assert record_cluster({"kube_system": "a"}, None).changes
     assert not record_cluster({"kube_system": "a"}, None).changes
     assert forgotten == NODES
