@@ -61,7 +61,7 @@ def inherit(cluster, stored):
         script.SITUATIONS[situation](cluster)
         shutil.rmtree(cluster.state / "nodes.d")
         shutil.copytree(stored / situation / "nodes.d", cluster.state / "nodes.d")
-        (cluster.state / "hold.json").unlink(missing_ok=True)
+        cluster.forget_deployed()  # these releases stored none
         if situation == "hold":
             shutil.copy(stored / situation / "hold.json", cluster.state)
         for name in script.WORKERS:  # each simulation has its own certificates
@@ -130,17 +130,14 @@ def test_timer_does_not_repeat_a_rolled_back_change_while_its_node_is_silent(clu
     inherit("rollback")
     cluster.machines["w1"].responds, before = False, restarts(cluster)
     trace = cluster.run("renew", scheduled=True)
-    assert trace.outcome is Outcome.FAILED and "kube-proxy has written no rules" in trace.text
-    assert restarts(cluster) == before
+    assert (trace.errors, restarts(cluster)) == ([], before)
 
 
-def test_hold_keeps_the_timer_from_finishing_a_change_until_a_deploy_has(cluster, inherit, stored):
+def test_timer_leaves_a_held_change_to_a_deploy(cluster, inherit):
     inherit("hold")
-    (began,), before = json.loads((stored / "hold/hold.json").read_text()).values(), restarts(cluster)
-    assert f"`deploy` of {began} has not finished" in cluster.run("renew", scheduled=True).text
-    assert restarts(cluster) == before
+    before = restarts(cluster)
+    assert (cluster.run("renew", scheduled=True).errors, restarts(cluster)) == ([], before)
     assert cluster.run("deploy").errors == [] and restarts(cluster) != before
-    assert "has not finished" not in cluster.run("renew", scheduled=True).text
 
 
 def test_task_log_keeps_success_failure_and_deadline(stored):

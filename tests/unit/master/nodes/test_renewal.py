@@ -69,7 +69,8 @@ def test_open_trial_of_release_1_2_0_holds_up_no_other(cluster):
     cluster.machines["w1"].kubelet.damage = "idle-proxy"
     assert (cluster.run("renew", scheduled=True, force=True).errors, outdated(cluster)) == ([], [])
     cluster.machines["w1"].kubelet.damage = ""
-    assert (cluster.run("renew", scheduled=True).errors, problems(cluster)) == ([], [])
+    assert [problem["next"] for problem in problems(cluster)] == ["salt-run k8s_rollout.deploy"]
+    assert (cluster.run("deploy").errors, problems(cluster)) == ([], [])
 
 
 def test_node_at_which_a_rotation_has_stopped_holds_up_no_certificate(cluster):
