@@ -27,7 +27,7 @@ from k8s_core.model.config.derive import schedule
 from k8s_core.model.controllers.causes import Cause, Check
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.util.job import Job
-from k8s_core.system import pillar, processes, run, salt_minion, waiting
+from k8s_core.system import deployed, pillar, processes, run, salt_minion, waiting
 from k8s_core.system.pki import expiry
 from tests.support import TIMEOUT_S
 
@@ -217,11 +217,12 @@ def test_older_proof_does_not_replace_newer(controller, tmp_path):
 def test_backup_metrics(node, controller, recipients, proven, expected):
     controller.values |= {records.TAKEN: '{"at": 2000}', records.PROVEN: json.dumps({"at": proven}) if proven else ""}
     controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
-    node.fake(salt_minion.refresh)
+    node.fake(salt_minion.refresh, return_value={})
     node.fake(pillar.valid, return_value=controller.config(recipients=recipients))
     node.fake(health.run, return_value={})
     node.fake(controller_metrics._of_generations, return_value=[])
     node.fake(expiry.expiry, return_value={})
+    node.fake(deployed.edits, return_value={"pending": [], "applied": [], "has_own": True})
     values = {(metric.name, *metric.labels.values()): metric.value for metric in controller_metrics._collected(None)}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
     names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")

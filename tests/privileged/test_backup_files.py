@@ -33,6 +33,7 @@ from k8s_core.machine.backup import records, source, timer
 from k8s_core.machine.generation import keys as generation_keys
 from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.backups import backup
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.pki import pem
@@ -483,7 +484,9 @@ def test_collect(resolve, declared, master):
     own = {**declared, "pki": {"directory": master.config["pki"]["directory"]}, "apiserver": {"files": files}}
     hosts = {"controller-1": {"token": "one"}, "controller-2": {"token": "two"}}
     stored = {"kubernetes_controller": own, "site": {"audit": "policy", "other": 1}, "hosts": hosts, "unrelated": 1}
-    run = Run(Request(Workflow.BACKUP), resolve(own, node=None), SimpleNamespace(stored=stored), None)
+    declaration = Declaration({})
+    declaration.stored = stored
+    run = Run(Request(Workflow.BACKUP), resolve(own, node=None), declaration, None)
     collected = part.collect(run, {"kube-apiserver": "1.36.4", "etcd": "3.6.5"})
     pinned = {**own, "release": "1.36.4", "etcd": {"managed": True, "release": "3.6.5"}}
     assert yaml.safe_load(collected.pillar) == {"kubernetes_controller": pinned, "site": {"audit": "policy"}, "hosts": hosts}

@@ -73,7 +73,8 @@ def test_harm_behind_a_ready_node_is_rolled_back(cluster, harm):
     configure(cluster, harm=harm)
     assert "It was rolled back.\nNo other node" in cluster.run("deploy").text
     assert cluster.run("deploy").outcome is Outcome.FAILED
-    assert (restarted(cluster), working(cluster), problems(cluster)) == (["w1"], WORKERS, [("w1", "NodeChangeRolledBack")])
+    assert (restarted(cluster), working(cluster), problems(cluster)) == (["w1"], WORKERS, [])
+    assert "Pending edits: worker:files" in " ".join(cluster.run("status", test=True).results[-1].summary.split())
     configure(cluster, harm=None)
     assert (problems(cluster), batches(cluster.run("deploy"))) == ([], [])
 
