@@ -20,6 +20,7 @@ from k8s_core.machine.backup import transfer as node_transfer
 from k8s_core.machine.operations import orders as node_steps
 from k8s_core.master.backup import making, transfer
 from k8s_core.master.engine.step import Run, Stopped
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.backups import backup, sealed
 from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.controllers.status import ClusterStatus
@@ -30,6 +31,12 @@ from tests.support import TIMEOUT_S
 
 DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
 NODES = ["controller-1", "controller-2"]
+
+
+def declaration_of(pillar):
+    declaration = Declaration({})
+    declaration.stored = pillar
+    return declaration
 
 
 class Network:
@@ -122,7 +129,7 @@ def run(network, resolve, declared, tmp_path):
     config = resolve({"backups": {"sets": str(tmp_path / "master")}, "pki": {"directory": str(tmp_path / "pki")}}, node=None)
     status = {"live": {"kube-apiserver": "1.37.2"}, "runs": ["etcd"], "member": {}, "keys": {"encryption": {}, "trusted": {}}}
     cluster = ClusterStatus(controllers=dict.fromkeys(NODES, status))
-    declaration = SimpleNamespace(stored={"kubernetes_controller": declared})
+    declaration = declaration_of({"kubernetes_controller": declared})
     return Run(Request(Workflow.BACKUP), config, declaration, network, cluster=cluster)
 
 
