@@ -382,6 +382,7 @@ class Operator(RuleBasedStateMachine):
 
     @rule(encryption=st.booleans(), interruption=interruptions(["Apply", "IssueCertificates"]))
     def rotate_by_the_pillar(self, encryption, interruption):
+        self.edit_pillar("flag")  # which the rotation has to leave in the pillar, although it takes its own key from there
         self._rotate_by_the_pillar(encryption, interruption)
 
     def _rotate_by_the_pillar(self, encryption, interruption):
