@@ -630,6 +630,7 @@ class Cluster:
             **({"edits": simulated_pillar.edits(self, node)} if self.view["source"] == "deployed" else {}),
             "files": {name: file_fingerprint(text) for name, text in self.share(node).items()},
             "runs": [name for name in live if name in machine.running],
+            "missing": [name for name in due if name not in machine.live],
             "stopped": [name for name in machine.live if name not in machine.running],
             "live": live,
             "good": [*live],

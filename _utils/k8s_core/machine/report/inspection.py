@@ -169,6 +169,7 @@ def _components(config: ControllerConfig) -> ControllerStatus:
         "notes": config.get("notes", []),
         "controllers": config["controllers"],
         "runs": [name for name in homes if _is_active(name) or stages.get(name) == "pending"],
+        "missing": [name for name, component in components.items() if not disk.is_installed(component)],
         "stopped": [name for name, component in components.items() if disk.is_installed(component) and not _is_active(name)],
         "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
         "good": [name for name in homes if links[name]["good"]],

@@ -72,9 +72,15 @@ def _empty(cluster: ClusterStatus) -> list[str]:
     return [name for name, status in cluster.controllers.items() if API not in status["live"]]
 
 
+def _half_installed(run: Run) -> list[str]:
+    """Return the controllers that a stopped deploy has left with an API server, and without all components of the others."""
+    lacking = [name for name, status in run.cluster.controllers.items() if status.get("missing")]
+    return [name for name in lacking if name not in _empty(run.cluster)] if len(lacking) < len(run.cluster.controllers) else []
+
+
 def _taking_part(run: Run) -> list[str]:
     """Return the controllers that this rollout changes. A renewal installs none."""
-    waiting = _empty(run.cluster) if run.request.is_renewal else []
+    waiting = [*_empty(run.cluster), *_half_installed(run)] if run.request.is_renewal else []
     return [controller for controller in run.config["controllers"] if controller not in waiting]
 
 
@@ -139,6 +145,8 @@ def update(run: Run) -> list[Step]:
                 due = [NAMES[sls] for sls in group.sls if sls in NAMES and planning.needs(status, [sls])]
                 title = f"Update {' and '.join(due) or 'objects and host settings'} on {controller}"
                 steps.append(Apply(title, [controller], group.sls, for_etcd if group.sls == ["etcd"] else common))
+    for controller in _half_installed(run) if run.request.is_renewal else ():
+        steps.append(Apply(f"Renew the certificates on {controller}", [controller], ["renewal"], common))
     if plan.newcomers and len(controllers) == len(run.config["controllers"]):
         introduced = replace(common, introduced=True)
         steps.append(Apply("Add the new controllers to the shared address", plan.newcomers, ["endpoint"], introduced))

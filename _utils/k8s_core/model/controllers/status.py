@@ -83,6 +83,7 @@ class ControllerStatus(TypedDict, total=False):
     runs: list[str]  # which of the API server and etcd are running
     live: dict[str, str | None]  # the live releases of the API server and etcd
     good: list[str]  # which of the API server and etcd have a generation that has passed its gate
+    missing: list[str]  # of all components, those that are not installed
     stopped: list[str]  # of all components, those that are installed and do not run
     data: bool  # it has data of a managed etcd
     keys: InUse

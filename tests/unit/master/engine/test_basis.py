@@ -173,13 +173,12 @@ def test_half_a_deploy_is_neither_finished_nor_undone(cluster, command, kind):
     assert (cluster.run("deploy").errors, releases(cluster), pending(cluster)) == ([], ["1.37.9"] * 3, [])
 
 
-@pytest.mark.xfail(reason="a renewal installs the components that a controller with an API server still lacks", strict=True)
 def test_renewal_does_not_complete_a_half_installed_controller(cluster):
     edit(cluster, "controller", "flag")
     deploy_until(cluster, "Update the controller manager and the scheduler on c9")
     before = effects(cluster.machines)
-    run(cluster, "timer")
-    assert effects(cluster.machines) == before
+    cluster.reach_last_day()
+    assert (run(cluster, "timer").errors, effects(cluster.machines), cluster.time_left().days > 20) == ([], before, True)
 
 
 def test_edit_that_arrives_during_a_deploy_is_no_part_of_it(cluster, monkeypatch):
