@@ -162,7 +162,7 @@ def test_flanneld_that_exits_is_rolled_back_on_the_first_node(cluster):
     cluster.pillar({"flannel": {"flags": {"no-such-flag": True}}})
     output = run(cluster, "deploy", status=1)
     assert re.search(r"worker-1: flanneld keeps exiting. Its log: .*no-such-flag.* It was rolled back\.", output)
-    assert (started(cluster), problems(cluster)) == (before, {("worker-1", "NodeChangeRolledBack")})
+    assert (started(cluster), problems(cluster)) == (before, set())
     cluster.pillar()
     assert_connected(cluster)
 

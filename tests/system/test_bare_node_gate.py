@@ -62,7 +62,7 @@ def test_idle_kube_proxy_is_rolled_back(cluster):
     settings = {"clientConnection": {"kubeconfig": "/etc/kubernetes/proxy.kubeconfig"}}
     cluster.pillar({"worker": {"files": {"proxy.kubeconfig": kubeconfig.replace("6443", "6444"), "kube-proxy.yaml": settings}}})
     assert re.search(r"worker-1: kube-proxy has .* It was rolled back\.", run(cluster, "deploy", status=1))
-    assert (started(cluster), problems(cluster)) == (before, {("worker-1", "NodeChangeRolledBack")})
+    assert (started(cluster), problems(cluster)) == (before, set())
 
 
 def test_killed_run_does_not_take_its_damage_for_the_baseline(cluster):

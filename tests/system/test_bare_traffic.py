@@ -84,7 +84,7 @@ def assert_rolled_back_on_one_node(cluster, change, reason):
     output = run(cluster, "deploy", status=1)
     (name,) = {name for unit in before for name, pid in pids(cluster, NODES, unit).items() if pid != before[unit][name]}
     assert re.search(rf"{name}: .*{reason}.* It was rolled back\.", output.partition("FAILED")[2])
-    assert problems(cluster) == {(name, "NodeChangeRolledBack")}
+    assert problems(cluster) == set()
     cluster.pillar()
     assert "Nothing to do" in run(cluster, "deploy")
     webhook.spread(cluster)

@@ -145,7 +145,7 @@ def test_change_that_stops_kubelets_after_their_gates_is_rolled_back(cluster, re
             assert FUSE not in shell(cluster, name, "systemctl cat kubelet")
             assert_runs_a_pod(cluster, name)
         assert (uids(cluster, "web"), cordoned(cluster)) == (running, [])
-        assert {cause for _, cause in problems(cluster)} == {"NodeChangeRolledBack"}
+        assert problems(cluster) == set()
     finally:
         for name in WORKERS:
             shell(cluster, name, f"rm -f {FUSE}")
