@@ -282,7 +282,7 @@ def test_renewal_before_the_first_deploy_applies_no_pending_edit(old):
         "worker": {"files": {"kubelet.yaml": {"maxPods": 77}}},
     }
     cluster.pillar({**yaml.safe_load(text)["kubernetes_controller"], **edits})
-    (master.root / PKI[1:] / "hosts" / node.name / "kubernetes_controller_pki/scheduler-server.crt").unlink()
+    (master.root / PKI[1:] / "hosts" / node.name / "kubernetes_controller_pki/scheduler-server.key").unlink()
     try:
         salt_run(cluster, "k8s_rollout.scheduled", "renewal")
     finally:
