@@ -334,7 +334,8 @@ def test_output_keeps_its_fields(old, deploy):
     status, health = old.cluster.health(old.target)
     assert status == 0, health
     assert set(old.health) <= set(health["controller-1"])
-    assert set(old.deploy) - {"summary"} <= set(deploy)  # only a first rollout says how to use the cluster
+    # Only a first rollout says how to use the cluster, and only one that changes nodes has waves.
+    assert set(old.deploy) - {"summary", "rolls", "waves", "set_aside"} <= set(deploy)
     assert field_paths(old.deploy["steps"]) <= field_paths(deploy["steps"])
     assert old.metrics <= metric_labels(old.cluster)
 
