@@ -1,7 +1,8 @@
-"""Compare a deploy with nothing to do with that of a release, by runs that alternate. See tests/bench/README.md."""
+"""Compare `deploy`, `plan` and `status` with those of a release, by runs that alternate. See tests/bench/README.md."""
 
 import argparse
 import contextlib
+import itertools
 import statistics
 import sys
 
@@ -12,6 +13,7 @@ from kclab.shell import LabError
 from tests.bench import speed
 
 CONTENDERS = ("release", "tree")
+COMMANDS = ("deploy", "plan", "status")
 
 
 def pods_with_events(lab):
@@ -48,14 +50,19 @@ def main():
         benches = {contender: stack.enter_context(cluster(contender, options)) for contender in CONTENDERS}
         before = {contender: pods_with_events(bench.lab) for contender, bench in benches.items()}
         for number in range(options.pairs):
-            for contender in sorted(CONTENDERS, reverse=bool(number % 2)):
-                benches[contender].command(contender, "deploy")
+            for work, contender in itertools.product(COMMANDS, sorted(CONTENDERS, reverse=bool(number % 2))):
+                if work == "status":
+                    benches[contender].status(contender)
+                else:
+                    benches[contender].command(contender, work, function=work)
         for contender, bench in benches.items():
             speed.expect(f"Pods that {contender} has started", pods_with_events(bench.lab) - before[contender], set())
-    release, tree = ([sample["seconds"] for sample in bench.samples[name]["deploy"]] for name, bench in benches.items())
-    low, median, high = statistics.quantiles(new / old for old, new in zip(release, tree, strict=True))
-    print(f"release {statistics.median(release):.1f} s, tree {statistics.median(tree):.1f} s")
-    print(f"Ratio within a pair: {median:.2f} (quartiles {low:.2f} and {high:.2f}). No pod was started.")
+    for work in COMMANDS:
+        release, tree = ([sample["seconds"] for sample in bench.samples[name][work]] for name, bench in benches.items())
+        low, median, high = statistics.quantiles(new / old for old, new in zip(release, tree, strict=True))
+        print(f"{work}: release {statistics.median(release):.1f} s, tree {statistics.median(tree):.1f} s")
+        print(f"  Ratio within a pair: {median:.2f} (quartiles {low:.2f} and {high:.2f})")
+    print("No pod was started.")
 
 
 if __name__ == "__main__":
