@@ -17,7 +17,6 @@ from k8s_core.master.minions import orders
 from k8s_core.master.report import summary
 from k8s_core.master.state import task_log
 from k8s_core.master.state.task_log import TaskLog
-from k8s_core.model.config.parse import clusters
 from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.runs.request import Request, Workflow
@@ -78,7 +77,7 @@ def master(node, resolve, tmp_path, monkeypatch):
     declaration = SimpleNamespace(
         opts={"conf_file": str(tmp_path / "master")}, stored={}, resolve=lambda _: config, reload=lambda: declaration,
         declared=lambda cluster: {"controllers": {"c1": "", "c2": ""}, "backups": {"recipients": recipients[cluster]}},
-        record_dir=lambda cluster: str(tmp_path / cluster),
+        record_dir=lambda cluster: str(tmp_path / cluster), names=lambda: ["a", "b"], in_force=lambda _: declaration,
     )  # fmt: skip
     declaration.unchecked = declaration.declared
     results, requests, published = {"a": "ok", "b": "ok"}, Log(tmp_path / "requests"), Log(tmp_path / "published")
@@ -94,7 +93,6 @@ def master(node, resolve, tmp_path, monkeypatch):
 
     monkeypatch.setattr(execution, "run", run)
     node.fake(orders.ask_any, side_effect=ask_any)
-    node.fake(clusters.names, return_value=["a", "b"])
     node.fake(scheduled._wait_for_minions)
     node.fake(summary.failures, return_value="It\nbroke.")
     node.fake(summary.verdict, return_value="")
