@@ -50,7 +50,7 @@ TIMEOUT_S = 300
 # -- what the formula wants, from the formula itself ------------------------------------------------------------------
 
 
-class Marks:
+class Marks(dict):
     """A pillar in which every certificate is a mark that the node's script replaces by the real one."""
 
     def get(self, key):

@@ -12,6 +12,8 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+import salt.utils.data
+
 from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.model.config import pillar_copy, reissued
 from k8s_core.model.config.parse.fields import value_at
@@ -19,9 +21,10 @@ from k8s_core.model.config.pillar_copy import MACHINES, PillarCopy
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.controllers.status import Edits
 from k8s_core.model.runs import needs
+from k8s_core.model.runs import view as views
 from k8s_core.model.runs.view import DEPLOYED, VIEW, View
 from k8s_core.model.util.job import Job
-from k8s_core.system import files
+from k8s_core.system import files, rendering
 from k8s_core.system.salt_minion import ERRORS
 
 DIRECTORY = "var/lib/kubernetes-controller"  # below Salt's root_dir. No pillar key moves it, as it is read before any
@@ -66,6 +69,34 @@ def copies(job: Job, pillar: Mapping[str, Any]) -> Copies:
     if common := of_master(pillar):
         known = {name: copy.taking(common, MACHINES) for name, copy in (dict.fromkeys(ORDER, common) | known).items()}
     return {name: reissued.taken(copy, pillar) for name, copy in known.items()}
+
+
+def of_job(job: Job, pillar: Mapping[str, Any]) -> Copies:
+    """Return the stored copies that this job is to use in place of the pillar, by component. Raises ConfigError."""
+    if view(job)["source"] == "deployed":
+        return {name: edited(job, copy, pillar) for name, copy in copies(job, pillar).items()}
+    if "run" not in view(job):
+        return {}
+    if not (document := pinned(job)):
+        raise ConfigError([NOT_PINNED])
+    return dict.fromkeys(ORDER, pillar_copy.stored(document))
+
+
+def edited(job: Job, copy: PillarCopy, pillar: Mapping[str, Any]) -> PillarCopy:
+    """Return a deployed configuration with the keys that this job's command needs. Raises ConfigError."""
+
+    def present() -> PillarCopy:
+        if ERRORS in pillar:
+            raise ConfigError(rendering.faults(pillar, []))
+        return pillar_copy.of(pillar, {})
+
+    return views.edited(copy, view(job), present)
+
+
+def referenced(job: Job, key: str, component: str = API) -> Any:
+    """Return the value of a pillar key that a component refers to; None if there is none."""
+    known = of_job(job, job.pillar)
+    return salt.utils.data.traverse_dict_and_list(known[component].pillar if component in known else dict(job.pillar), key)
 
 
 def common(known: Copies) -> PillarCopy:

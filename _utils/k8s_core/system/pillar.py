@@ -23,7 +23,6 @@ from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
 from k8s_core.model.etcd import bootstrap
-from k8s_core.model.runs import view as views
 from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
@@ -60,7 +59,7 @@ def load(
     elif pillar is None:
         pillar = salt_minion.refresh(job) if fresh else job.pillar
     try:
-        copies = _copies(job, pillar)
+        copies = deployed.of_job(job, pillar)
         if len(copies) < len(ORDER) and not deployed.view(job).get("is_renewal"):
             limits.check(pillar.get(PILLAR), PILLAR)
     except ConfigError as exc:
@@ -78,15 +77,9 @@ def load(
     return cast(dict[str, Any], known["cfg"])
 
 
-def referenced(job: Job, key: str, component: str = API) -> Any:
-    """Return the value of a pillar key that a component refers to; None if there is none."""
-    copies = _copies(job, job.pillar)
-    return salt.utils.data.traverse_dict_and_list(copies[component].pillar if component in copies else dict(job.pillar), key)
-
-
 def is_assumed(job: Job, component: str) -> bool:
     """Tell whether this job is to use a component's deployed configuration, and has none."""
-    return deployed.view(job)["source"] == "deployed" and component not in _copies(job, job.pillar)
+    return deployed.view(job)["source"] == "deployed" and component not in deployed.of_job(job, job.pillar)
 
 
 def pin(job: Job, present: Mapping[str, Any], facts: UsedPillar) -> None:
@@ -143,7 +136,7 @@ def components(job: Job, fresh: bool = False) -> Components:
 
 def remotes(job: Job) -> dict[str, Any]:
     """Return ``backups:remotes`` with their credentials, which the configuration leaves out."""
-    copies = _copies(job, job.pillar)
+    copies = deployed.of_job(job, job.pillar)
     declared = _declared({**job.pillar, PILLAR: copies[API].declared} if API in copies else job.pillar)
     return {name: options for name, options in declared.get("backups", {}).get("remotes", {}).items() if options}
 
@@ -244,35 +237,12 @@ def understood() -> Iterator[None]:
         raise ConfigError([f"the pillar of {PILLAR} is not understood ({origin(exc)}); {OURS}"]) from exc
 
 
-def _copies(job: Job, pillar: Mapping[str, Any]) -> Copies:
-    """Return the stored copies that this job is to use in place of the pillar, by component. Raises ConfigError."""
-    view = deployed.view(job)
-    if view["source"] == "deployed":
-        return {name: _edited(job, copy, pillar) for name, copy in deployed.copies(job, pillar).items()}
-    if "run" not in view:
-        return {}
-    if not (pinned := deployed.pinned(job)):
-        raise ConfigError([deployed.NOT_PINNED])
-    return dict.fromkeys(ORDER, pillar_copy.stored(pinned))
-
-
-def _edited(job: Job, copy: PillarCopy, pillar: Mapping[str, Any]) -> PillarCopy:
-    """Return a deployed configuration with the keys that this job's command needs. Raises ConfigError."""
-
-    def present() -> PillarCopy:
-        if ERRORS in pillar:
-            raise ConfigError(rendering.faults(pillar, []))
-        return pillar_copy.of(pillar, {})
-
-    return views.edited(copy, deployed.view(job), present)
-
-
 def _used_copies(job: Job) -> Copies:
     """Return the configuration of each component in this job, without the overrides that apply to one run. None is assumed."""
     if deployed.view(job) == {"source": "pillar"}:
         copies: Copies = dict.fromkeys(ORDER, pillar_copy.of(job.pillar, _defaults(job)))
     else:
-        copies = _copies(job, job.pillar)
+        copies = deployed.of_job(job, job.pillar)
     # These are the stages of a rotation.
     stage = {key: value for key, value in normalise.form(job.pillar.get(OVERRIDES) or {}).items() if key != "rollout"}
     lasting = {PILLAR: stage} if stage else {}
@@ -350,7 +320,7 @@ def _assumed(job: Job, pillar: Mapping[str, Any], name: str, facts: dict[str, An
         if isinstance(copy.declared, dict):
             for key, section in ((RELEASE, "apiserver" if name == "etcd" else _section(name)), (ETCD_RELEASE, "etcd")):
                 copy = assumed.with_release(copy, key, releases.running(defaults, copy.declared, [section], files.text))
-        copy = _edited(job, copy, pillar)
+        copy = deployed.edited(job, copy, pillar)
         if view.get("is_renewal"):
             resolve.resolve(defaults, copy.declared, facts)
         return copy

@@ -23,7 +23,7 @@ from k8s_core.model.objects.documents import Manifest, Stage
 from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.model.util import clock, messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import pillar, salt_minion, waiting
+from k8s_core.system import deployed, salt_minion, waiting
 
 RECORDS = "/api/v1/namespaces/kube-system/configmaps"
 ESTABLISHED_S, RETRY_S = 30, 2
@@ -103,7 +103,7 @@ def progress(api: Instance, names: Sequence[str]) -> dict[str, DaemonProgress]:
 def _content(job: Job, entry: ManifestFile, digest: str | None) -> object:
     """Return a file as it is, because its ``{{ }}`` are not for Salt; None if it does not exist."""
     if "pillar" in entry:
-        return pillar.referenced(job, entry["pillar"])
+        return deployed.referenced(job, entry["pillar"])
     saltenv = salt_minion.saltenv(job)
     # The file server may have a newer file than the one that an earlier step of this deploy has fetched.
     path = digest and job.functions["cp.is_cached"](entry["source"], saltenv=saltenv)
