@@ -156,7 +156,8 @@ def unused_settings(run: Run) -> list[Path]:
 def _store_applied(run: Run, deployed: PillarCopy, paths: list[Path]) -> None:
     pki, copies = run.config["pki"], {}
     for minion in deployed.declared["controllers"]:
-        own = pillar_copy.of(run.declaration.of_controller(minion), deployed.defaults)
+        pillar = run.declaration.of_controller(minion)
+        own = pillar_copy.of(pillar, deployed.defaults) if pillar.get(PILLAR) else deployed
         copies[minion] = (handout.read(pki, minion) or own).taking(own, paths)
     with suppress(OSError):  # the next run tries again
         pillar_cache.forget(run.transport.opts, handout.store(pki, deployed, copies))

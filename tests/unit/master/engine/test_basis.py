@@ -371,6 +371,15 @@ def test_first_deploy_records_the_configuration_and_restarts_nothing(unrecorded)
 # -- state.apply
 
 
+def test_state_apply_is_recorded_if_the_master_cannot_render_a_controllers_pillar(cluster, monkeypatch):
+    edit(cluster, "flag")
+    cluster.apply_states(NODES)
+    monkeypatch.setattr(simulated_pillar.Pillar, "of_controller", lambda *_: {})
+    run(cluster, "backup")
+    assert simulated_pillar.of_master(cluster, "c1").declared == deployed(cluster)
+    assert deployed(cluster)["scheduler"]["settings"]["v"] == 9
+
+
 def test_highstate_does_not_deploy_a_controller_that_was_never_installed(cluster):
     cluster.declare([*NODES, "c4"])
     cluster.view = {"source": "pillar"}
