@@ -21,6 +21,7 @@ CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
 SLS = {path.relative_to(path.parents[1]).with_suffix("") for path in ROOT.glob("kubernetes_controller/*.sls")}
 SLS = sorted(str(name).replace("/", ".").removesuffix(".init") for name in SLS)
 ORCHESTRATE = [f"kubernetes_controller.orchestrate.{workflow.value}" for workflow in Workflow if workflow not in RUNNER_ONLY]
+FROM_DEPLOYED = [sls for sls in ORCHESTRATE if sls.rpartition(".")[2] not in ("deploy", "pki", "controllers")]
 CONFIGURED = [*(sls for sls in SLS if not sls.endswith((".worker", ".runtime", ".flush"))), *ORCHESTRATE]  # they have no cfg
 RESERVED = {"include", "extend"}
 
@@ -233,7 +234,7 @@ def test_stale_modules_are_synced_once(rendering, declared, sls):
         (None, "Pillar has no key `kubernetes_controller` for "),
     ],
 )
-@pytest.mark.parametrize(("sls", "test"), [*((sls, False) for sls in CONFIGURED if sls not in ORCHESTRATE), (SLS[0], True)])
+@pytest.mark.parametrize(("sls", "test"), [*((sls, False) for sls in CONFIGURED if sls not in FROM_DEPLOYED), (SLS[0], True)])
 def test_a_broken_pillar_is_one_failing_state_that_says_why(rendering, sls, layer, says, test):
     pillar = {"other": "key"} if layer is None else None
     _, high = rendering(layer, pillar=pillar, test=test).render(sls)
@@ -245,9 +246,9 @@ def test_a_broken_pillar_is_one_failing_state_that_says_why(rendering, sls, laye
 
 
 @pytest.mark.parametrize("pillar", [{"kubernetes_controller": {"nonsense": 1}}, {"other": "key"}], ids=["invalid", "missing"])
-@pytest.mark.parametrize("sls", ORCHESTRATE)
+@pytest.mark.parametrize("sls", FROM_DEPLOYED)
 def test_orchestration_leaves_a_broken_pillar_to_its_workflow(rendering, sls, pillar):
-    """Most workflows work from the deployed configuration, so a pending edit must not keep them from starting."""
+    """These workflows work from the deployed configuration, so a pending edit must not keep them from starting."""
     _, high = rendering(pillar=pillar, master=True).render(sls)
     assert [[*body] for body in high.values()] == [["k8s_workflow.run"]]
 
