@@ -7,6 +7,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import suppress
 from k8s_core.machine.generation import binaries
+from k8s_core.model.config.derive import pins
 from k8s_core.model.config.types import Download, Releases
 from k8s_core.system import mirror
 from k8s_core.system.loader import JOB, Outcome, state
@@ -32,7 +33,7 @@ def reachable(name: str, rows: list[Download]) -> Outcome:
             - name: kubernetes_controller:binaries:mirror
             - rows: [{name: kubectl, source: https://dl.k8s.io/…}]
     """
-    wanted = None
+    wanted, rows = None, [_held(row) for row in rows]
     with suppress(CommandExecutionError):  # the state of each download reports it
         wanted = next((entry for entry in rows if binaries.missing(entry, not JOB.test) and not mirror.at_hand(entry)), None)
     if wanted is None:
@@ -45,7 +46,8 @@ def reachable(name: str, rows: list[Download]) -> Outcome:
 @state()
 def installed(name: str, row: Download) -> Outcome:
     """
-    Ensure that the files of one download are in place, and match the pinned or published checksum.
+    Ensure that the files of one download are in place, and match the pillar's pin, or else the published checksum and the pin
+    that the master has recorded.
 
     name
         The file in the directory; only for display.
@@ -65,6 +67,15 @@ def installed(name: str, row: Download) -> Outcome:
             - name: /opt/kubernetes/1.37.2/bin/kubectl
             - row: {name: kubectl, directory: /opt/kubernetes/1.37.2/bin, source: https://dl.k8s.io/…}
     """
+    outcome = _install(_held(row))
+    return {**outcome, "installed": pins.installed(row, binaries.fetched(row))}  # from which the master records the pin
+
+
+def _held(row: Download) -> Download:
+    return pins.held(row, pins.of_pillar(JOB.pillar))
+
+
+def _install(row: Download) -> Outcome:
     if conflict := binaries.link_conflict(row) or binaries.untrusted(row):
         return {"result": False, "comment": conflict}
     reasons, permissions = binaries.missing(row, not JOB.test), binaries.wrong_permissions(row)

@@ -3,7 +3,6 @@
 import base64
 import datetime
 import hashlib
-import os
 import stat
 import sys
 
@@ -130,16 +129,6 @@ def test_a_release_of_etcd_that_the_pillar_leaves_open_is_not_pinned(node, clust
 def test_what_the_master_hands_out_is_not_pinned(node, cluster):
     cfg = cluster({"binaries": {"mirror": "salt://kubernetes"}})
     assert {pin.section for pin in node.run(commands_pins.collect, cfg, {"amd64"}, None)} == {"etcd"}
-
-
-def test_missing_pin_is_reported_only_before_the_installation(resolve, tmp_path):
-    cfg = resolve({"release_dir": f"{tmp_path}/kubernetes", "etcd": {"release_dir": f"{tmp_path}/etcd"}})
-    (said,) = downloads.notes(cfg, os.path.exists)
-    assert said.startswith("Not verified: kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, etcd. No checksum")
-    for row in cfg["downloads"]:
-        (tmp_path / row["directory"]).mkdir(parents=True, exist_ok=True)
-        (tmp_path / row["directory"] / row["name"]).touch()
-    assert downloads.notes(cfg, os.path.exists) == []
 
 
 def test_runtime_of_each_pool_is_pinned(node, cluster, mirror):

@@ -70,7 +70,7 @@ def test_generated_pins_cover_each_download_of_controllers_and_nodes(configure, 
     cfg = configure(yaml.safe_load(pins.text(pins.collect(Job, configure(), ["amd64"], None), "Pins")))
     rows = [*cfg["downloads"], *downloads.of_nodes(cfg, "amd64", cfg["release"])]
     assert {"etcd", "kube-apiserver", "kubelet", "flanneld"} <= {row["name"] for row in rows}
-    assert downloads.unverified(rows, cfg["release"]) + cfg["notes"] == []
+    assert [row["name"] for row in rows if not row["checksum"]] + cfg["notes"] == []
 
 
 def test_steps_schedule_renewals_and_drills():

@@ -13,7 +13,7 @@ import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import assumed, pillar_copy, resolve
-from k8s_core.model.config.derive import certificates, downloads, releases
+from k8s_core.model.config.derive import certificates, releases
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import with_overrides
@@ -284,7 +284,7 @@ def _load(
 
 def _resolve(job: Job, defaults: dict[str, Any], declared: Any, facts: dict[str, Any], is_sure: bool = True) -> ControllerConfig:
     cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, facts)
-    remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + cfg["notes"]
+    remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")
     return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists), "holds_edits": holds_edits}
 

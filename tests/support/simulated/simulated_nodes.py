@@ -280,6 +280,7 @@ class Nodes:
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
             "container_settings": node_reports.container_settings(own.live | own.edits, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
+            "checksums": {},
             "has_plugin_update": len({own.packaged_plugins, own.plugins, own.good_plugins}) > 1,
             "unprepared": ["kernel settings"] if own.facts.get("disabled") else [] if own.prepared else ["containerd"],
             "releases": [json.loads(texts[node_schema.MANIFEST])["release"] for texts in (own.live, own.good) if texts],

@@ -10,8 +10,9 @@ import tarfile
 import tempfile
 from collections.abc import Iterator
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.generation import disk, owners
+from k8s_core.model.config.derive import pins
 from k8s_core.model.config.types import Download, Releases
 from k8s_core.model.util.paths import SHARED, holds
 from k8s_core.system import checksums, files, mirror
@@ -37,6 +38,15 @@ def missing(download: Download, update_record: bool = True) -> dict[str, str]:
         if learned and update_record:
             _update_record(download["directory"], learned)
     return reasons
+
+
+def fetched(download: Download) -> str:
+    """Return the SHA-256 of the file or archive that is installed; "" if it would have to be fetched, or that is not known."""
+    with suppress(FormulaError):  # the installation reports it
+        if not missing(download, update_record=False):
+            name = next(iter(download["members"]), download["name"])
+            return checksums.record(download["directory"])[name]["source"].get("sha256", "")
+    return ""
 
 
 def directories(download: Download) -> list[str]:
@@ -210,7 +220,7 @@ def uninstall(downloads: list[Download]) -> None:
 def install(download: Download) -> list[str]:
     """
     Fetch a download, verify it against the pinned or else the published checksum, and rename it into place. Of a file
-    with neither, only the connection to its mirror is verified.
+    with neither, only the connection to its mirror is verified. A recorded pin has to match in addition.
 
     Returns the installed names. A FormulaError names the pillar key or the path, and leaves the existing files unchanged.
     """
@@ -230,6 +240,9 @@ def install(download: Download) -> list[str]:
                     f"{download['source']}: {algorithm} is {sums[algorithm]}, but {_authority(download)} says {wanted}. "
                     f"Nothing was installed.{_pin_advice(download)}"
                 )
+            if (pin := download["recorded"]) and pin["sha256"] != sums["sha256"]:
+                error = pins.mismatch(download["program"], sums["sha256"], pin, download["checksum_key"])
+                raise FormulaError(f"{download['source']}: {error} Nothing was installed.")
             paths = _extract(download, fetched, scratch) if download["members"] else {download["name"]: fetched}
             return _place(download, paths, sums)
 
@@ -264,6 +277,8 @@ def _judge(download: Download, path: str, known: Installed | None) -> tuple[str 
         if source.get(algorithm) != wanted:
             return f"pinned: {algorithm} {wanted} instead of {source.get(algorithm, 'another')}", known
         known = {**known, "source": source}
+    if (pin := download["recorded"]) and pin["sha256"] != (sha256 := known["source"].get("sha256", "another")):
+        return f"pinned at its first use: sha256 {pin['sha256']} instead of {sha256}", known
     return None, known
 
 

@@ -86,6 +86,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "other_network": flannel.other_network(),
         "has_plugin_update": plugins.has_update(),
         "downloads": [download["name"] for download in wanted if _needs_fetch(download)],
+        "checksums": {download["program"]: binaries.fetched(download) for download in wanted},
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,
         "unfinished": links["live"] != links["good"],

@@ -21,6 +21,7 @@ from k8s_core.machine.probe import foreign, triage
 from k8s_core.machine.report import drift
 from k8s_core.machine.report.health import risks
 from k8s_core.machine.rollout import decision
+from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import API, file_fingerprint
 from k8s_core.model.config.types import Components, ControllerConfig
 from k8s_core.model.controllers.causes import OF_THE_CLUSTER, UNKNOWN
@@ -173,6 +174,7 @@ def _components(config: ControllerConfig) -> ControllerStatus:
         "stopped": [name for name, component in components.items() if disk.is_installed(component) and not _is_active(name)],
         "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
         "good": [name for name in homes if links[name]["good"]],
+        "programs": [pins.installed(download, binaries.fetched(download)) for download in config["downloads"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
         "keys": keys.in_use(components),
         "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",

@@ -8,6 +8,7 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import leftovers, predecessors, steps
 from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers import pinning
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Apply, Survey, options
 from k8s_core.master.engine import operations
@@ -152,7 +153,10 @@ def take_over(run: Run) -> Iterator[Step]:
     these paths.
     """
     run.overrides["adopt"] = True
-    yield from run.announce(_takeover(run))
+    for step in run.announce(_takeover(run)):
+        yield step
+        if isinstance(step, pinning.DownloadBinaries):
+            yield from pinning.settle(run)
 
 
 def _takeover(run: Run) -> Iterator[Step]:
@@ -169,7 +173,7 @@ def _takeover(run: Run) -> Iterator[Step]:
     }
     if due := [controller for controller in controllers if updates[controller]]:
         yield steps.RecordPredecessors("Record the static pods and units", due)  # before any file changes its owner
-        yield Apply("Download the binaries", due, ["binaries"], common)
+        yield pinning.download(due, common)
         yield from (Survey(members=False), BackUpFirst())
         yield Apply("Run preflight and rehearsal", due, ["rehearsal"], common)
     for stop in (REHEARSAL, *controllers):

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from k8s_core.master.backup import restore as steps
 from k8s_core.master.backup.restore_preview import InstallBinaries, OpenBackup, TrySnapshot
-from k8s_core.master.controllers import recording
+from k8s_core.master.controllers import pinning, recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
@@ -45,7 +45,7 @@ def check_source(run: Run) -> Iterator[Step]:
 
 
 @phase("Test the snapshot", when=lambda run: not is_confirmed(run))
-def preview(run: Run) -> list[Step]:
+def preview(run: Run) -> Iterator[Step]:
     """Let one controller test the snapshot, and print the token with which the operator confirms the restore."""
     keeping = Options(options(run.config).overrides, keep_releases=True)
     binaries = InstallBinaries("Install the binaries", list(run.config["controllers"]), ["binaries"], keeping)
@@ -53,7 +53,10 @@ def preview(run: Run) -> list[Step]:
     if names := _undelivered_keys(run):
         text = f"The controllers lack the new keys of {', '.join(names)}, so this restore cannot end with its rollout."
         notices.append(warning(REPLACEMENT, f"{text} If the API serves, finish the replacement of keys first."))
-    return [*notices, binaries, TrySnapshot("Test the snapshot", run.request.source)]
+    for step in run.announce([*notices, binaries, TrySnapshot("Test the snapshot", run.request.source)]):
+        yield step
+        if step is binaries:
+            yield from pinning.settle(run)
 
 
 def _undelivered_keys(run: Run) -> list[str]:

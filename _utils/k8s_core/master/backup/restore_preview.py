@@ -13,7 +13,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
-from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.controllers.pinning import DownloadBinaries
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
@@ -61,7 +61,7 @@ class OpenBackup(PreviewStep):
 
 
 @dataclass(frozen=True)
-class InstallBinaries(Apply):
+class InstallBinaries(DownloadBinaries):
     """Installs the declared releases. No running component changes, so the controllers need not report their health again."""
 
     changes_machines = False

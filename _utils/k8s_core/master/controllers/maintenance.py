@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.controllers import access
+from k8s_core.master.controllers import access, pinning
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.phases import HEALTH
 from k8s_core.master.controllers.steps import Apply, CheckHealth, options
@@ -44,7 +44,9 @@ def rehearse(run: Run) -> Iterator[Step]:
     # In manual mode, no package is installed for the shared address.
     common = options(config, mode="manual", rehearsal={**config["rollout"]["rehearsal"], "enabled": True, "data": "snapshot"})
     overrides = {**normalise.form(run.request.pillar.get(PILLAR, {})), **common.overrides}
-    yield Apply(REHEARSAL, installed, ["rehearsal"], replace(common, overrides=overrides, keep_releases=True, preview=True))
+    previewing = replace(common, overrides=overrides, keep_releases=True, preview=True)
+    yield from pinning.steps(run, installed, previewing, may_differ=bool(run.request.pillar.get(PILLAR)))
+    yield Apply(REHEARSAL, installed, ["rehearsal"], previewing)
 
 
 @phase(API_SERVERS)

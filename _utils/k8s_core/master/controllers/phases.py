@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from k8s_core.master.controllers import departure, upgrade
+from k8s_core.master.controllers import departure, pinning, upgrade
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.controllers.plan import RolloutPlan
@@ -111,6 +111,12 @@ def announce_plan(run: Run) -> Iterator[Step]:
         releases = ", ".join(f"{label} {live[name]}" for name, label in labels.items() if live.get(name))
         subject = "The controller is" if len(statuses) == 1 else f"{len(statuses)} controllers are"
         yield answer(HEALTH, f"{subject} up to date and healthy ({releases}).")
+
+
+@phase(pinning.TITLE, when=lambda run: not (run.request.is_renewal or run.cluster.unsynced))
+def pin_programs(run: Run) -> Iterator[Step]:
+    """Let all controllers download their programs, and compare these before any controller runs one."""
+    return pinning.steps(run, _taking_part(run), _options(run))
 
 
 @phase("Run preflight and rehearsal", when=lambda run: plan_of(run).installed)

@@ -11,11 +11,13 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import links, rotation, workers
 from k8s_core.master.report.record import part_of
 from k8s_core.master.state import cluster
+from k8s_core.master.state import pins as stored_pins
+from k8s_core.model.config.derive import pins
 from k8s_core.model.config.types import Config
 from k8s_core.model.runs import result
 from k8s_core.model.runs.request import KEEP_EDITS, Options
 from k8s_core.model.runs.result import Outcome, Result
-from k8s_core.model.util import messages
+from k8s_core.model.util import encoding, messages
 from k8s_core.system import pillar_cache, synced
 
 FORMULA = "kubernetes_controller"
@@ -28,6 +30,13 @@ def options(config: Config, **rollout: Any) -> Options:
     That section includes the operator's overrides for this run.
     """
     return Options({"rollout": {**config["rollout"], **rollout}})
+
+
+def known_pins(run: Run) -> pins.Pins:
+    """Return the master's recorded pins, or, if it has none, those of the backup that it restores."""
+    file = run.backup.pki.get(pins.FILE) if run.backup and not run.backup.distrust else None
+    of_backup = pins.parse(encoding.plain(file.data)) if file else None
+    return stored_pins.read(run.config["pki"]["directory"]) or of_backup or {}
 
 
 @dataclass(frozen=True)
@@ -111,6 +120,8 @@ class Apply(Step):
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
         if run.cluster.controllers.keys() >= {*self.machines}:
             values[synced.COMPARED] = True
+        if known := known_pins(run):  # a new controller has no copy of them yet
+            values[pins.SHARE] = {pins.FILE: pins.dump(known)}
         if run.request.is_renewal:
             values[KEEP_EDITS] = True
         pillar_cache.forget(run.transport.opts, self.machines)

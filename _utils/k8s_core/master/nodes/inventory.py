@@ -9,6 +9,7 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.steps import known_pins
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.nodes import jobs, references
@@ -17,7 +18,7 @@ from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import workers
+from k8s_core.model.config.derive import pins, workers
 from k8s_core.model.config.schema import API, ARCHITECTURES, PILLAR
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.nodes import node_reports, trial
@@ -210,7 +211,10 @@ def _survey_arguments(
     if is_brief:
         return question | {"server": ""}, {}, {}
     servers = {node.minion: url for node in members if (url := server(run, node)) != question["server"]}
-    return question, servers, {arch: first.downloads(arch) for arch in ARCHITECTURES.values()} if first else {}
+    if not first:
+        return question, servers, {}
+    known = known_pins(run)
+    return question, servers, {arch: [pins.held(row, known) for row in first.downloads(arch)] for arch in ARCHITECTURES.values()}
 
 
 def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]) -> None:

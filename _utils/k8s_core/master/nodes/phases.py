@@ -100,7 +100,7 @@ def preflight(run: Run) -> Iterator[Step]:
     if errors := [*work.errors, *_departure(run, plan.membership.leaving).screen(run).errors]:
         yield roll.refuse(run, [*dict.fromkeys(errors)], f"{ending} {override(run, 'nodes')}")
     elif not run.test:
-        yield from validation.steps(work.tasks, True, ending)
+        yield from validation.steps(run, work.tasks, True, ending)
 
 
 def _have_leaving_controllers(run: Run) -> bool:
@@ -183,7 +183,7 @@ def prepare_machines(run: Run) -> Iterator[Step]:
 @phase(validation.TITLE)
 def check_files(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
-    yield from validation.steps(work.tasks, run.test)
+    yield from validation.steps(run, work.tasks, run.test)
     yield from (*_name_lost_settings(work), *_name_replaced_edits(run, work))
 
 

@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
+from k8s_core.master.controllers.steps import known_pins
 from k8s_core.master.engine.step import Run, Step, error_of
 from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight, registration
 from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, Members, NodeTask, outcome
@@ -15,7 +16,7 @@ from k8s_core.master.pki import material
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import downloads
+from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
 from k8s_core.model.nodes import displacement, handlers, node_files, node_health, node_reports
@@ -276,20 +277,20 @@ class FetchBinaries(Step):
         groups: dict[object, list[Node]] = {}
         for node in self.members:
             groups.setdefault(node.machine and (node.pool, node.machine["arch"], *node.machine["downloads"]), []).append(node)
-        responses, used = dict[str, Any](), list[Download]()
+        responses, used, known = dict[str, Any](), list[Download](), known_pins(run)
         for members in groups.values():
             target, machine = members[0].target, members[0].machine
             assert target and machine
-            rows = [row for row in target.downloads(machine["arch"]) if row["name"] in machine["downloads"]]
+            rows = [pins.held(row, known) for row in target.downloads(machine["arch"]) if row["name"] in machine["downloads"]]
             responses |= jobs.call(run, members, run.config["worker"]["install_timeout_s"], "fetch", {machine["arch"]: rows})
             used += rows
         errors = {name: error_of(response) for name, response in responses.items() if response is not True}
         if aside.are_many(run, (run.nodes[name] for name in errors)):
             raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
         aside.add_unprepared(run, {name: f"it cannot download its programs: {error}" for name, error in errors.items()})
-        is_checked = all(row["checksum"] or row["sums"] for row in used)
+        is_checked = all(row["checksum"] or row["sums"] or row["recorded"] for row in used)
         message = f"It failed on {some(errors)}." if errors else "Their checksums are right." if is_checked else "Downloaded."
-        return Result(message, warnings=downloads.unverified(used, run.config["release"]))
+        return Result(message)
 
 
 def forecast(target: Target) -> Iterator[str]:

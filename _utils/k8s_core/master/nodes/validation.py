@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes import jobs, pinning
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model.config import masking, node_schema
@@ -22,7 +22,7 @@ TITLE = "Check the files of the nodes"
 LIMIT_S = 300
 
 
-def steps(tasks: Iterable[NodeTask], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
+def steps(run: Run, tasks: Iterable[NodeTask], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
     """
     Yield the step that validates the new files on one node of each combination of pool, runtime and cgroup version.
 
@@ -30,9 +30,10 @@ def steps(tasks: Iterable[NodeTask], is_preview: bool, ending: str = "No kubelet
     job, to nodes that already have the programs.
     """
     members: dict[object, Node] = {}
+    distrusted = pinning.errors(run)
     for node in sorted((task.node for task in tasks if not task.was_down), key=lambda node: not node.works):
         target, machine = node.target, node.machine
-        if target and machine and not target.is_reached(machine) and not machine["downloads"]:
+        if target and machine and not target.is_reached(machine) and not machine["downloads"] and node.name not in distrusted:
             kind = node.pool, machine["runtime"]["managed"], target.runtime_version(machine), machine["cgroup_v1"]
             members.setdefault(kind, node)
     if members:

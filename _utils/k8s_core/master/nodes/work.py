@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Report, Run, Step
-from k8s_core.master.nodes import aside, changes, inventory, jobs, marking, pod_network, proxy, removal, update
+from k8s_core.master.nodes import aside, changes, inventory, jobs, marking, pinning, pod_network, proxy, removal, update
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.inventory import SurveyNodes
@@ -146,7 +146,20 @@ def lacks(node: Node) -> list[str]:
 
 
 def prepare(run: Run, members: Sequence[Node]) -> Iterator[Step]:
-    """Yield the steps that give machines their runtime, kernel settings and programs, and then survey the nodes again."""
+    """
+    Yield the steps that give machines their runtime, kernel settings and programs, and then survey the nodes again.
+
+    New programs are pinned, and a node that has got another file is set aside before it runs that.
+    """
+    yield from _provide(run, members)
+    yield from pinning.record(run)
+    names = {node.name for node in members} - run.unprepared
+    if errors := {name: error for name, error in pinning.errors(run).items() if name in names}:
+        aside.add_unprepared(run, errors)
+        yield SurveyNodes()  # by which the work is planned again, without them
+
+
+def _provide(run: Run, members: Sequence[Node]) -> Iterator[Step]:
     if run.test:
         for line in by_reason({node.name: f"would get {', '.join(lacks(node))}." for node in members if lacks(node)}):
             yield jobs.NodeReport("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))

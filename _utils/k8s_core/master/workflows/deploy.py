@@ -2,7 +2,7 @@
 
 from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
-from k8s_core.master.controllers import departure, fallback, recording
+from k8s_core.master.controllers import departure, fallback, pinning, recording
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import dns, manifests, rescue
@@ -16,6 +16,7 @@ NO_FALLBACK = set_fallback()
 
 CONTROL_PLANE = (
     controllers.announce_plan,
+    controllers.pin_programs,
     When(controllers.are_outdated, "Update the controllers").then(
         controllers.rehearse,
         backups.back_up,
@@ -27,6 +28,7 @@ CONTROL_PLANE = (
         controllers.remove_former,
         controllers.check_health,
     ),
+    pinning.hand_out,
     departure.report_unreached,
     controllers.record_cluster,
 )

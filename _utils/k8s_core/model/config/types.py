@@ -86,14 +86,24 @@ class AwaitedComponent(TypedDict):
     release: str
 
 
+class RecordedPin(TypedDict):
+    """Holds the checksum that the master has recorded at a program's first use."""
+
+    sha256: str
+    by: str  # the machines that had the file then
+    at: str
+
+
 class Download(InJob):
     """Describes a file that a controller or worker downloads."""
 
     name: str
+    program: str  # name, release and architecture, by which a pin is recorded
     directory: str
     source: str
     sums: str  # URL of the published checksum; "" if there is none
-    checksum: str  # pinned; "" for the published one
+    checksum: str  # pinned in the pillar; "" for the published one
+    recorded: RecordedPin | None  # which the file must match, too. Only ``pins.held`` sets it
     checksum_key: str  # a pillar key for messages, like mirror_key and directory_key
     mirror_key: str
     unsupported: str  # why the formula does not support this release, or ""

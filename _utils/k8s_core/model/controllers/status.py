@@ -9,6 +9,7 @@ from cryptography import x509
 
 from k8s_core.model.backups.backup import Copy
 from k8s_core.model.backups.restore import RestoreNote
+from k8s_core.model.config.derive.pins import FetchedFile
 from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.controllers.causes import Finding, Problem
@@ -85,6 +86,7 @@ class ControllerStatus(TypedDict, total=False):
     good: list[str]  # which of the API server and etcd have a generation that has passed its gate
     missing: list[str]  # of all components, those that are not installed
     stopped: list[str]  # of all components, those that are installed and do not run
+    programs: list[FetchedFile]  # the declared downloads
     data: bool  # it has data of a managed etcd
     keys: InUse
     backup_keys: str  # the digest of the master's part of backups that it has

@@ -116,6 +116,7 @@ class Machine(Host):
     other_network: list[str]  # the CNI lists and the bridge of pod networks that are not the formula's
     has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate
     downloads: list[str]  # programs that are to be fetched
+    checksums: dict[str, str]  # by ``Download.program``: the SHA-256 of what it has fetched, or ""
     releases: list[str]  # of the live and the good generation
     installed: bool  # it has a generation, or the files of ``k8s_rollout.worker``
     unfinished: bool  # the live generation has not passed its gate

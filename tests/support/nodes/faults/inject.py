@@ -6,6 +6,7 @@ something as an operator does and returns his ``Outcome``.
 """
 
 import contextlib
+import hashlib
 import json
 import shutil
 import subprocess
@@ -208,6 +209,16 @@ exec {real} "$@"
 IN_EARNEST = "grep -q tap0 /proc/self/net/dev"
 
 
+def scheduler_script(text, **words):
+    """Return pillar and injection for a kube-scheduler that is a script around the real one. The pillar has to pin it."""
+    content = text.format(
+        **{"real": f"/opt/kubernetes/{RELEASE}/bin/kube-scheduler", "path": "/readyz", "condition": "", **words}
+    )
+    checksums = {"kube-scheduler": f"sha256:{hashlib.sha256(content.encode()).hexdigest()}"}
+    pillar = {**FAULTY, "binaries": {**FAULTY["binaries"], "checksums": checksums}}
+    return pillar, binary("kube-scheduler", lambda real, path: path.write_text(content))
+
+
 def binary(name, make):
     """The mirror publishes another file, with its sum, as the binary ``name``: ``make(path of the real one, path)``."""
 
@@ -250,17 +261,6 @@ def exchanged_under_its_release(world):
         pinned = {"mirror": FAULTY["binaries"]["mirror"], "checksums": {"kube-scheduler": f"sha256:{path.read_text().strip()}"}}
         world.cluster.pillar({"binaries": pinned})
         yield
-
-
-def script(text, **words):
-    """A binary that is a script around the real one."""
-
-    def make(real, path):
-        name = real.name
-        probe = "/healthz" if name == "kube-controller-manager" else "/readyz"
-        path.write_text(text.format(**{"real": f"/opt/kubernetes/{RELEASE}/bin/{name}", "path": probe, "condition": "", **words}))
-
-    return make
 
 
 # -- certificates ------------------------------------------------------------------------------------------------------

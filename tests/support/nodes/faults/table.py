@@ -8,7 +8,7 @@ import dataclasses
 from typing import Any
 
 from . import deaths, inject
-from .inject import FAULTY, binary, deploy, here, material, part, script
+from .inject import FAULTY, binary, deploy, here, material, part, scheduler_script
 
 SCHEDULER = ("kube-scheduler",)
 API = ("kube-apiserver",)
@@ -112,7 +112,12 @@ REFUSED = [
     Fault(
         "binary that crashes 5 seconds after it was ready", (2,), "rehearsal",
         ("The rehearsal failed: kube-scheduler: exited after it was ready",),
-        FAULTY, binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=5)),
+        *scheduler_script(inject.SHORT_LIVED, seconds=5),
+    ),
+    Fault(
+        "another file with its checksum on the mirror, in another directory", (1,), "binaries",
+        ("at its first use, on controller-", "binaries:checksums:kube-scheduler", "Nothing was installed"),
+        FAULTY, binary("kube-scheduler", inject.truncated),
     ),
     Fault(
         "disk full while preparing", (1, 5), "prepare",
@@ -136,14 +141,13 @@ REFUSED = [
     ),
 ]  # fmt: skip
 
+PINNED_SCRIPT, DYING_SCRIPT = scheduler_script(inject.SHORT_LIVED, seconds=0, condition=f"{inject.IN_EARNEST} || exit;")
 # After each of these, a correct run has to leave the cluster as it was.
 SURVIVED = [
     Fault(
         "binary that dies only in earnest", (5,), "gate",
         ("kube-scheduler: generation", "did not pass its gate", "which serves"),
-        over(FAULTY, QUICK_GATE, NO_REHEARSAL),
-        binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=0, condition=f"{inject.IN_EARNEST} || exit;")),
-        part("scheduler"), touched=SCHEDULER,
+        over(PINNED_SCRIPT, QUICK_GATE, NO_REHEARSAL), DYING_SCRIPT, part("scheduler"), touched=SCHEDULER,
     ),
     Fault(
         "garbage in the encryption configuration, without a rehearsal", (5, 6), "gate, after a reload",

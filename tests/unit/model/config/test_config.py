@@ -10,7 +10,6 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.machine.generation import script
 from k8s_core.model.config import resolve
-from k8s_core.model.config.derive import downloads
 from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.sections import TABLE
@@ -656,7 +655,6 @@ def loaded(minion, declared):
         known = {key: value for key, value in declared.items() if key not in drop}
         one = minion({"kubernetes_controller": {**known, **(layer or {})}}, **kw)
         one.fake("network.interfaces", return_value=facts)
-        one.fake(downloads.notes, return_value=[])  # nothing is installed here
         return one.run(system_pillar.load, defaults)
 
     return load

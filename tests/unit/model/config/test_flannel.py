@@ -116,15 +116,14 @@ def test_flanneld_gets_rights_of_its_own_only_without_those_of_kube_proxy(resolv
     assert "flannel-binding" in resolve(ON, {"objects": {"kube-proxy-binding": None}})["objects"]
 
 
-def test_plain_mirror_needs_a_pin_and_an_unpinned_download_says_what_vouches_for_it(resolve):
+def test_plain_mirror_needs_a_pin_in_the_pillar(resolve):
     def row(*layers):
         return downloads.of_nodes(resolve(NODES, ON, *layers, node=None), "arm64", "1.37.2")[-1]
 
     plain, pin = {"flannel": {"mirror": "http://mirror"}}, {"binaries": {"checksums": {"flanneld-0.28.11.arm64": "0" * 64}}}
     assert row()["source"] == "https://github.com/flannel-io/flannel/releases/download/v0.28.11/flanneld-arm64"
-    assert "only the connection" in downloads.unverified([row()], "1.37.2")[0]
     assert "binaries:checksums:flanneld-0.28.11.arm64" in mirror.refusal(row(plain))
-    assert (mirror.refusal(row(plain, pin)), downloads.unverified([row(pin)], "1.37.2")) == (None, [])
+    assert mirror.refusal(row(plain, pin)) is None
 
 
 def test_logs_of_a_node_lose_no_word_to_the_files_of_flanneld(texts):

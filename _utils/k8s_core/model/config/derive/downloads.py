@@ -1,7 +1,6 @@
 """This module lists the files that a machine downloads, with their sources, checksums and links, and the releases to keep."""
 
 import re
-from collections.abc import Callable
 from typing import Literal
 
 from k8s_core.model.config import sections
@@ -10,7 +9,7 @@ from k8s_core.model.config.derive.releases import unsupported
 from k8s_core.model.config.node_schema import FLANNEL
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import Shared
-from k8s_core.model.config.types import Component, Components, ControllerConfig, Download, Releases
+from k8s_core.model.config.types import Component, Components, Download, Releases
 from k8s_core.model.util import messages
 
 ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
@@ -41,6 +40,7 @@ def _flannel(cfg: Shared, arch: str) -> Download:
     release = cfg["flannel"]["release"]
     return {
         **_row(cfg, arch, None, "binaries", FLANNEL, f"{FLANNEL}-{release}.{arch}", ""),
+        "program": _program(FLANNEL, release, arch),
         "source": f"{cfg['flannel']['mirror']}/v{release}/{FLANNEL}-{arch}",
         "directory": flannel.directory(cfg),
         "mirror_key": f"{flannel.KEY}:mirror",
@@ -55,6 +55,7 @@ def _runtime(cfg: Shared, arch: str, pool: str, name: str) -> Download:
     file = f"runc-{release}.{arch}" if is_runc else f"containerd-{release}-linux-{arch}.tar.gz"
     return {
         **_row(cfg, arch, None, "binaries", name, file, f"{base}/{name if is_runc else file}.sha256sum"),
+        "program": _program(name, release, arch),
         "source": f"{base}/runc.{arch}" if is_runc else f"{base}/{file}",
         "directory": runtime.directories(cfg, settings)[name],
         "mirror_key": workers.key(cfg, pool, "runtime", key),
@@ -68,24 +69,6 @@ def releases(cfg: Shared) -> list[Releases]:
     return [
         {"directory": owner["release_dir"], "declared": owner["release"], "homes": list(homes), "keep": keep}
         for owner in (cfg, cfg["etcd"])
-    ]
-
-
-def notes(cfg: ControllerConfig, exists: Callable[[str], bool]) -> list[str]:
-    """Return a warning if this controller still has to download files with no pinned checksum. ``exists`` tests a path there."""
-    lacking = [row for row in cfg["downloads"] if not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")]
-    return unverified(lacking, cfg["release"])
-
-
-def unverified(fetched: list[Download], release: str) -> list[str]:
-    """Return a list with one warning if any of these downloads has no pinned checksum."""
-    unpinned = dict.fromkeys(row["name"] for row in fetched if not row["checksum"] and not row["source"].startswith("salt://"))
-    if not unpinned:
-        return []
-    remark = " Flannel publishes none, so only the connection to its mirror vouches for flanneld." if FLANNEL in unpinned else ""
-    return [
-        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so the mirror's checksums are trusted.{remark} Pin them on "
-        f"the master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {release}`"
     ]
 
 
@@ -115,10 +98,12 @@ def _row(
     pinned = cfg[section]["checksums"].get(file, "")  # for all architectures, or for each
     return {
         "name": name,
+        "program": _program(name, owner["release"], arch),
         "directory": directory,
         "source": source,
         "sums": sums,
         "checksum": pinned.get(arch, "") if isinstance(pinned, dict) else pinned,
+        "recorded": None,
         "checksum_key": f"{PILLAR}:{section}:checksums:{file}",
         "mirror_key": f"{PILLAR}:{section}:mirror",
         "unsupported": _unsupported(cfg, "etcd:release" if is_etcd else "release", owner["release"]),
@@ -135,6 +120,10 @@ def _row(
         "runs": {"name": awaited["name"], "home": awaited["home"], "release": awaited["release"]} if awaited else None,
         "links": {f"{cfg['bin_dir']}/{tool}": f"{directory}/{tool}" for tool in tools},
     }
+
+
+def _program(name: str, release: str, arch: str) -> str:
+    return f"{name} {release} ({arch})"
 
 
 def _unsupported(cfg: Shared, key: str, release: str) -> str:
