@@ -1070,7 +1070,7 @@ def report(record: Name = "last", path: OutputFile = None, cluster: KnownName = 
 
 @RUNNER.command()
 def scheduled(
-    task: Annotated[str | None, _one_of("renewal", "drill")] = None,
+    task: Annotated[str | None, _one_of("renewal", "master-backup", "drill")] = None,
     cluster: OptionalName = None,
     test: Test = None,
     **environments: Any,
@@ -1079,7 +1079,7 @@ def scheduled(
     Run a scheduled task now, as the timers of ``tools/configure-master`` do (docs/schedule.md).
 
     task
-        ``renewal`` or ``drill`` (default: each task that has been due since it last succeeded).
+        ``renewal``, ``master-backup`` or ``drill`` (default: each task that has been due since it last succeeded).
     cluster
         Cluster name (default: all clusters, each in its own process and with its own time limit).
     test, saltenv, pillarenv

@@ -1,6 +1,6 @@
 """
 Add the formula to a salt-master: one file in master.d, and the formula's directories. The master keeps its own settings.
-On request, it also schedules renewals and drills.
+It also creates the private key of the backups, and schedules renewals, backups and drills.
 """
 
 import argparse
@@ -19,6 +19,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import salt.config
@@ -28,10 +29,12 @@ import yaml
 
 HOME = "/srv/kubernetes_controller"
 TRANSFERS = f"{HOME}/.transfers"  # a file root that the master can write to, for sending snapshots to controllers
+IDENTITY = f"{HOME}/backup.key"
 DIRECTORIES = (HOME, f"{HOME}/pki", f"{HOME}/backups", TRANSFERS, "/var/log/kubernetes_controller")
 FILE = "zz_kubernetes_controller.conf"  # sorts last, so that the master's own entries come first
 DEFAULTS = "kubernetes_controller/defaults.yaml"
 SYSTEMD = "/run/systemd/system"
+TASKS = {"renewal": "renewal", "backup": "master-backup", "drill": "drill"}  # by option
 HEADER = """\
 # Written by tools/configure-master of kubernetes_controller, which replaces this file when it runs again.
 # Salt joins the lists of all files in this directory, but they hide those of its main file and its defaults. So this file
@@ -59,6 +62,17 @@ class Master:
         self.file = Path(self._pattern).with_name(FILE)
         if not fnmatch.fnmatch(str(self.file), self._pattern):
             raise Refused(f"default_include: the master would not read {FILE}. Set it to a pattern such as master.d/*.conf.")
+
+    def own_settings(self) -> Settings:
+        """Return what the formula's file has now; {} if it is missing or damaged, because it is then written anew."""
+        with contextlib.suppress(FileNotFoundError, yaml.YAMLError):
+            own = yaml.safe_load(self.file.read_bytes())
+            return own if isinstance(own, dict) else {}
+        return {}
+
+    def minion_id(self) -> str:
+        """Return the ID by which the pillar's top.sls matches the master."""
+        return str(salt.config.master_config(str(self.main), env_var="")["id"])
 
     def settings(self, own: Settings) -> Settings:
         """Return what the files would set, in Salt's order of precedence, if the formula's file had ``own``."""
@@ -123,6 +137,13 @@ def formula_root() -> Path:
     """Return the file root that has the formula. spm installs this tool beside the states; a clone has it one level up."""
     parent = Path(__file__).resolve().parents[1]
     return parent.parent if (parent / "defaults.yaml").exists() else parent
+
+
+def core(name: str) -> ModuleType:
+    """Import a module of the formula that this tool belongs to."""
+    if (path := str(formula_root() / "_utils")) not in sys.path:
+        sys.path.insert(0, path)
+    return importlib.import_module(f"k8s_core.{name}")
 
 
 def required(site: Settings, gitfs: str | None, ref: str | None) -> Settings:
@@ -201,7 +222,10 @@ def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tu
 
 
 def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool) -> None:
+    """Write the formula's file, and create its directories. Without ``gitfs``, a master that uses gitfs keeps its remote."""
     site = master.settings({})
+    if not gitfs and (source := core("master.state.gitfs").source(master.own_settings())):
+        gitfs, ref = source
     for key in ("file_roots", "pillar_roots"):
         if not isinstance(site.get(key) or {}, Mapping):
             raise Refused(f"{key}: the master's setting must be a dictionary of environments, such as base.")
@@ -218,8 +242,7 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
     ):
         print(f"{'Would create' if dry_run else 'Created'} {directory}")
         if not dry_run:
-            directory.mkdir(mode=0o700, parents=True)
-            os.chown(directory, user.pw_uid, user.pw_gid)
+            create_directory(directory, user)
     if master.file.exists() and master.file.read_bytes() == text.encode():
         print(f"{master.file} is up to date.")
         return
@@ -247,46 +270,90 @@ def account(site: Settings, dry_run: bool) -> pwd.struct_passwd:
 
 
 def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
-    """Check the options now, and return an iterator that sets up the timers and yields what it does."""
-    sys.path.insert(0, str(formula_root() / "_utils"))
-    timers, schedules = (importlib.import_module(f"k8s_core.{name}") for name in ("master.state.timers", "system.schedules"))
-    site, wanted = master.settings({}), {"renewal": options.renewal, "drill": options.drill}
-    user = account(site, options.dry_run)
+    """Check the options now, and return an iterator that sets up the identity and the timers, and yields what it does."""
+    timers, site, wanted = core("master.state.timers"), master.settings({}), {}
+    user, config_dir = account(site, options.dry_run), str(master.main.parent)
     if not isinstance(site.get("schedule") or {}, Mapping):
         raise Refused("schedule: the master's setting must be a dictionary of jobs.")
-    for name, value in wanted.items():
+    for option, task in TASKS.items():
+        value = getattr(options, option)
         try:
-            wanted[name] = value if value in (None, timers.OFF) else schedules.check(value)
+            wanted[task] = value if value in (None, timers.OFF) else core("system.schedules").check(value)
         except ValueError as exc:
-            raise Refused(f"--{name}: {exc}.") from None
-    if options.identity and (not os.path.isfile(options.identity) or not os.geteuid() and not can_read(user, options.identity)):
+            raise Refused(f"--{option}: {exc}.") from None
+    if options.identity and not is_usable(user, options.identity):
         raise Refused(f"--identity: expected the path of a file that the user {user.pw_name} can read.")  # it may be the key
     if options.timeout is not None and options.timeout < 1:
         raise Refused("--timeout: expected a number of seconds, at least 1.")
-    identity = options.identity and os.path.abspath(options.identity)
-    declared = timers.settings(str(master.main.parent), wanted, identity, options.timeout)
-    if "drill" in declared and "identity" not in declared:
-        raise Refused("--drill needs --identity FILE, the private key of the backups.")
-    if not (salt_run := shutil.which("salt-run")) or not os.path.isdir(SYSTEMD):
-        raise Refused("Scheduled tasks need salt-run in PATH, and a master that systemd runs.")
+    if not all(map(shutil.which, ("age", "age-keygen"))):
+        raise Refused("Backups are encrypted with age, which is not installed. Run `apt-get install age`, and then this again.")
+    former = timers.settings(config_dir, {}, None, None).get("identity")
+    identity = os.path.abspath(options.identity) if options.identity else former or IDENTITY
+    is_new = not former and not os.path.lexists(identity)
+    if not is_new and not is_usable(user, identity):
+        raise Refused(
+            f"The user {user.pw_name} cannot read {identity}, the private key of the backups. Put your copy there, and make it "
+            "that user's. Or name another key with --identity FILE."
+        )
+    declared, salt_run = timers.settings(config_dir, wanted, identity, options.timeout), shutil.which("salt-run")
+    if any(map(declared.get, wanted)) and not (salt_run and os.path.isdir(SYSTEMD)):
+        raise Refused(
+            "Scheduled tasks need salt-run in PATH, and a master that systemd runs. To start them by other means, add "
+            "`--renewal off --backup off --drill off`."
+        )
 
     def lines() -> Iterator[str]:
-        yield from timers.install(str(master.main.parent), declared, salt_run, options.dry_run)
-        for name in wanted:
-            yield f"The {name} is scheduled: {declared[name]['schedule']}" if name in declared else f"No {name} is scheduled."
-        yield "The controllers' metrics show this schedule after the next `salt-run k8s_rollout.deploy`, renewal or drill."
+        if is_new:
+            if not options.dry_run:
+                create_identity(identity, user)
+            yield f"{'Would create' if options.dry_run else 'Created'} {identity}"
+        yield from timers.install(config_dir, declared, salt_run or "", options.dry_run)
+        for option, task in TASKS.items():
+            yield f"The {option} is scheduled: {declared[task]['schedule']}" if task in declared else f"The {option} is off."
+        if former and any(wanted.values()):
+            yield "The controllers' metrics show this schedule after the next `salt-run k8s_rollout.deploy`, or task."
         for name, job in (site.get("schedule") or {}).items():
             if re.search(r"k8s_rollout\.(drill|renew)|orchestrate\.(drill|renew)", str(job)):
                 yield f"Remove {name!r} from the master's own schedule. With `days` or `hours`, Salt never starts it."
-        for name in filter(declared.get, wanted):
-            yield from (f"Warning: --{name}: {remark}." for remark in remarks(name, declared[name]["schedule"]))
+        for option, task in TASKS.items():
+            if task in declared:
+                yield from (f"Warning: --{option}: {remark}." for remark in remarks(task, declared[task]["schedule"]))
+        yield f"The master's minion ID, for the pillar's top.sls: {master.minion_id()}"
+        if identity != former and not options.dry_run:
+            yield (
+                f"No backup can be opened without {identity}. Store a copy of it away from this machine and the cluster, and "
+                "then run: salt-run k8s_rollout.identity stored=True"
+            )
 
     return lines()
 
 
+def is_usable(user: pwd.struct_passwd, path: str) -> bool:
+    """Tell whether a path is a file that the master's user can read. Only root can find out the latter."""
+    return os.path.isfile(path) and (bool(os.geteuid()) or can_read(user, Path(path)))
+
+
+def create_identity(path: str, user: pwd.struct_passwd) -> None:
+    """Create the private key of the backups. It appears whole or not at all, and never replaces a file."""
+    directory, run = Path(path).parent, core("system.run")
+    if not directory.exists():
+        create_directory(directory, user)
+    with tempfile.NamedTemporaryFile("w", dir=directory) as file:
+        os.fchown(file.fileno(), user.pw_uid, user.pw_gid)
+        file.write(run.output(run.program(["age-keygen"])))
+        file.flush()
+        os.fsync(file.fileno())
+        os.link(file.name, path)
+
+
+def create_directory(path: Path, user: pwd.struct_passwd) -> None:
+    path.mkdir(mode=0o700, parents=True)
+    os.chown(path, user.pw_uid, user.pw_gid)
+
+
 def remarks(task: str, when: str) -> Iterator[str]:
     """Yield what is valid in the schedule of a task, but seldom intended."""
-    oncalendar = importlib.import_module("k8s_core.model.config.grammar.oncalendar")
+    oncalendar = core("model.config.grammar.oncalendar")
     yield from oncalendar.remarks(when)
     if task == "renewal":
         lifetime = yaml.safe_load((formula_root() / DEFAULTS).read_bytes())["pki"]["certificates"]["admin"]["days_valid"]
@@ -324,19 +391,22 @@ def main() -> int:
     parser.add_argument("--config-dir", type=Path, default=Path("/etc/salt"), help="default: %(default)s")
     group = parser.add_argument_group("scheduled tasks", "An option that is left out keeps its value. See docs/schedule.md.")
     group.add_argument(
-        "--renewal", metavar="WHEN", help="when to renew certificates, in systemd's OnCalendar format, such as 03:00; or off"
+        "--renewal", metavar="WHEN", help="when to renew certificates, in systemd's OnCalendar format (initially 03:00); or off"
     )
-    group.add_argument("--drill", metavar="WHEN", help="when to test the newest backup in a drill; or off")
-    group.add_argument("--identity", metavar="FILE", help="with --drill: the file with the private key of the backups")
+    group.add_argument("--backup", metavar="WHEN", help="when to store a backup on the master (initially 01:00); or off")
+    group.add_argument("--drill", metavar="WHEN", help="when to test the newest backup in a drill (initially 04:00); or off")
+    group.add_argument("--identity", metavar="FILE", help=f"the private key of the backups (initially a new {IDENTITY})")
     group.add_argument("--timeout", metavar="SECONDS", type=int, help="stop a task that takes longer (initially 7200)")
+    group.add_argument("--tasks-only", action="store_true", help="leave Salt's settings as they are")
     options = parser.parse_args()
+    if options.gitfs and options.tasks_only:
+        parser.error("--gitfs changes Salt's settings, so it does not go with --tasks-only")
     if bool(options.gitfs) != bool(options.ref):
         parser.error("give both --gitfs and --ref, or neither")
     try:
         master = Master(options.config_dir.absolute())
-        is_scheduling = any(value is not None for value in (options.renewal, options.drill, options.identity, options.timeout))
-        scheduling = schedule(master, options) if is_scheduling else ()
-        if not (is_scheduling and master.file.exists()) or options.gitfs:  # or a schedule would end the use of gitfs
+        scheduling = schedule(master, options)
+        if not options.tasks_only:
             configure(master, options.gitfs, options.ref, options.dry_run)
         for line in scheduling:
             print(line)

@@ -11,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-from . import addons, binaries, image, master, network, packages, saved
+from . import addons, binaries, image, master, network, packages, saved, tasks
 from .cgroup import Cgroup
 from .disk import FILESYSTEMS
 from .node import Node, mounts, power_off, unmount
@@ -145,6 +145,8 @@ class Lab:
             master.link_formula(self.master)
             self.master.flush()
             master.compile_formula(self.master)
+            if not tasks.is_installed(self.master):
+                tasks.install(self.master)
             master.wait_for_minions(self.master, self.minions, timeout)
         of_them = f", {len(self.workers)} workers" if self.workers else ""
         say(f"lab {self.name}: {len(self.nodes)} nodes{of_them} and the salt-master are up")
@@ -211,6 +213,8 @@ class Lab:
         lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost", *(" ".join(pair) for pair in names)]
         node.identify("".join(f"{line}\n" for line in lines))
         keys = self.directory / "keys"
+        if not node.name.startswith("worker-"):  # backups need it, and a lab has no source of packages unless it is asked to
+            packages.install(node, base, "age")
         if node.name == master.NAME:
             master.prepare_master(node, keys, controllers)
             master.write_pillar(node, controllers)
@@ -335,6 +339,8 @@ class Lab:
                 master.forget_cluster(self.master, self.directory / "keys", self.minions)
                 self.note(packages=False)
             self._start([*nodes, self.master])
+            if not names:
+                tasks.install(self.master)
             if self.record.get("packages"):
                 packages.offer(self, [])
             master.wait_for_minions(self.master, nodes, timeout)

@@ -7,6 +7,7 @@ import json
 import re
 import secrets
 import shutil
+import time
 
 from .shell import LabError, run
 
@@ -24,7 +25,7 @@ RECORDS = "/var/log/kubernetes_controller"
 KUBECONFIG = "/root/.kube/config"
 SESSION_KEY_BYTES = 24 + 32  # AES-192 and HMAC-SHA256
 # What Salt looks for in a formula; a file root as wide as the checkout would make it walk .git and the lab too.
-FORMULA_PARTS = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains")
+FORMULA_PARTS = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains", "tools")
 
 MASTER_CONFIG = f"""\
 interface: {ADDRESS}
@@ -144,7 +145,13 @@ for name in omitted:
 print(json.dumps([omitted, yaml.safe_dump(found, sort_keys=False) if omitted else None]))
 """
 OWN_PILLAR = "/srv/pillar/kubernetes_controller.sls"
+BACKUPS = re.compile(r"^  backups: \{schedule: .*\}\n", re.MULTILINE)
 CONTROLLER = re.compile(r"^(# omitted:)?(    (controller-\d+): .*)$", re.MULTILINE)
+
+
+def distant_schedule():
+    """Return a weekly schedule that is next due in six days, so that nothing starts by the time of day while a test runs."""
+    return time.strftime("%a %H:00 UTC", time.gmtime(time.time() - 24 * 3600))
 
 
 def make_keys(image, directory, names):
@@ -239,10 +246,16 @@ def write_pillar(node, minions):
     """Write the lab's own pillar, and an empty overlay where there is none."""
     controllers = "\n".join(f"    {minion.name}: {minion.address}" for minion in minions)
     node.write("/srv/pillar/top.sls", TOP)
-    node.write(OWN_PILLAR, _without(PILLAR.format(controllers=controllers), omitted_controllers(node)))
+    # Another schedule would be a pending edit of a cluster that runs.
+    backups = match[0] if (match := BACKUPS.search(_own_pillar(node))) else _backups()
+    node.write(OWN_PILLAR, _without(PILLAR.format(controllers=controllers) + backups, omitted_controllers(node)))
     for name in ("workers", "overlay"):
         if not (node.root / f"srv/pillar/{name}.sls").exists():
             node.write(f"/srv/pillar/{name}.sls", EMPTY_OVERLAY)
+
+
+def _backups():
+    return f'  backups: {{schedule: "{distant_schedule()}"}}\n'
 
 
 def omitted_controllers(node):
@@ -298,6 +311,7 @@ def forget_cluster(node, keys, minions):
             path.unlink(missing_ok=True)
     accept(node, keys, minions)
     (node.root / KUBECONFIG.lstrip("/")).unlink(missing_ok=True)
+    node.write(OWN_PILLAR, BACKUPS.sub(_backups(), _own_pillar(node)))
     node.write("/srv/pillar/overlay.sls", EMPTY_OVERLAY)
     declare_workers(node, None)
     node.flush()

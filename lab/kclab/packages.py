@@ -20,6 +20,14 @@ def offer(lab, names):
     lab.note(packages=True)
 
 
+def install(node, image, name):
+    """Install a package that has no scripts and needs nothing beyond the image, on a node that need not run."""
+    (path, *_) = fetch(Path(image), [name]).glob(f"{name}_*.deb")
+    shutil.copyfile(path, node.root / path.name)
+    run(["chroot", node.root, "env", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "dpkg", "-i", f"/{path.name}"])
+    (node.root / path.name).unlink()
+
+
 def fetch(image, names):
     """Return the directory of the mirror that has these packages. What one image lacks, another may have."""
     mirror = binaries.default_cache().absolute() / "mirror/debian" / image.name

@@ -1,8 +1,11 @@
 """tools/configure-master on masters whose settings stand in each place that Salt reads. Salt's own reader judges the result."""
 
+import json
 import os
 import pwd
+import re
 import runpy
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -28,10 +31,11 @@ OWN = {
 
 
 @pytest.fixture
-def configure(tmp_path, monkeypatch, capsys):
+def configure(units, tmp_path, monkeypatch, capsys):
     """Return a function that writes the master's files, runs the tool, and returns its status, its output and the settings."""
     main = runpy.run_path(str(ROOT / "tools/configure_master.py"))["main"]
     monkeypatch.setitem(main.__globals__, "DIRECTORIES", [f"{tmp_path}/home", f"{tmp_path}/home/pki"])
+    monkeypatch.setitem(main.__globals__, "IDENTITY", f"{tmp_path}/home/backup.key")
 
     def configure(files, *words):
         for name, settings in {"master": {}, **files}.items():
@@ -65,7 +69,9 @@ def test_own_settings_stay_and_nothing_is_doubled(configure, place, gitfs):
     assert settings["gitfs_remotes"][:1] == OWN["gitfs_remotes"] and len(settings["gitfs_remotes"]) == 1 + gitfs
     assert settings["file_recv"] is False
     assert ("It repeats your entries" in output) == (place == "master")
-    assert configure({place: OWN}, *words)[1].endswith("kubernetes_controller.conf is up to date.\n")
+    again = configure({place: OWN}, *words)[1]
+    assert again.splitlines()[0].endswith("kubernetes_controller.conf is up to date.")
+    assert not re.search("Wrote|Created", again)
 
 
 def test_rerun_follows_the_main_file(configure):
@@ -115,9 +121,9 @@ def test_refusal_touches_nothing(configure, tmp_path, settings, url, error):
     assert [path.name for path in tmp_path.iterdir()] == ["master"]
 
 
-def test_dry_run_touches_nothing(configure, tmp_path):
+def test_dry_run_touches_nothing(configure, units, tmp_path):
     status, output, _ = configure({}, "--dry-run")
-    assert status == 0 and "Would write" in output
+    assert status == 0 and "Would write" in output and os.listdir(units) == []
     assert [path.name for path in tmp_path.iterdir()] == ["master"]
 
 
@@ -125,9 +131,14 @@ def test_owners_and_modes(configure, tmp_path):
     (tmp_path / "master").touch(mode=0o640)
     (tmp_path / "pillar").mkdir(mode=0o755)
     assert configure({"master": {"user": "nobody"}}, "--gitfs=https://git.invalid/formula", "--ref=v1")[0] == 0
-    paths = [tmp_path / name for name in ("home/pki", "pillar", "master.d/zz_kubernetes_controller.conf")]
+    paths = [tmp_path / name for name in ("home/pki", "pillar", "master.d/zz_kubernetes_controller.conf", "home/backup.key")]
     nobody = pwd.getpwnam("nobody").pw_uid
-    assert [(path.stat().st_uid, path.stat().st_mode & 0o777) for path in paths] == [(nobody, 0o700), (0, 0o755), (0, 0o640)]
+    assert [(path.stat().st_uid, path.stat().st_mode & 0o777) for path in paths] == [
+        (nobody, 0o700),
+        (0, 0o755),
+        (0, 0o640),
+        (nobody, 0o600),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -142,7 +153,8 @@ def test_owners_and_modes(configure, tmp_path):
 def test_broken_configuration_is_one_error(tmp_path, text, error):
     (tmp_path / "master").write_text(text)
     environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    command = [ROOT / "tools/configure-master", f"--config-dir={tmp_path}", "--dry-run"]
+    without_systemd = ["--renewal=off", "--backup=off", "--drill=off"]
+    command = [ROOT / "tools/configure-master", f"--config-dir={tmp_path}", "--dry-run", *without_systemd]
     process = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     assert process.returncode == 1 and error in process.stderr and "Traceback" not in process.stderr
 
@@ -153,29 +165,95 @@ def test_missing_directory_is_refused(configure, tmp_path):
 
 
 @pytest.fixture
-def units(node, tmp_path, monkeypatch):
+def units(node, tmp_path_factory, monkeypatch):
     """The directory of systemd's units."""
-    (tmp_path / "units").mkdir()
-    monkeypatch.setattr(timers, "UNITS", str(tmp_path / "units"))
+    directory = tmp_path_factory.mktemp("units")
+    monkeypatch.setattr(timers, "UNITS", str(directory))
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
     is_directory = os.path.isdir
     monkeypatch.setattr(os.path, "isdir", lambda path: path == "/run/systemd/system" or is_directory(path))
     node.fake(processes.systemctl)
-    return tmp_path / "units"
+    return directory
 
 
-def test_schedules_are_kept_until_turned_off_and_gitfs_stays(configure, units, tmp_path):
-    (tmp_path / "key").touch()
-    configure({}, "--gitfs=https://git.invalid/formula", "--ref=v1")
-    status, _, settings = configure({}, "--renewal=03:00", "--drill=Sun 04:00", f"--identity={tmp_path}/key")
-    assert (status, len(settings["gitfs_remotes"]), len(os.listdir(units))) == (0, 1, 5)
+def schedules(settings):
+    stored = task_log.settings(settings)
+    return [stored.get(name, {}).get("schedule") for name in ("renewal", "master-backup", "drill")]
+
+
+@pytest.mark.parametrize("words", [[], ["--gitfs=https://git.invalid/formula", "--ref=v1"]], ids=["clone", "gitfs"])
+def test_plain_run_schedules_all_tasks(configure, units, words):
+    status, output, settings = configure({}, *words)
+    assert (status, schedules(settings), len(os.listdir(units))) == (0, ["03:00", "01:00", "04:00"], 7)
+    assert f"top.sls: {settings['id']}\n" in output
     subprocess.run(["systemd-analyze", "verify", *units.iterdir()], check=True)
-    before = task_log.settings(settings)
-    assert "Wrote" not in configure({}, "--renewal=03:00")[1]
+
+
+def test_choices_outlast_later_runs(configure, units):
+    before = task_log.settings(configure({}, "--drill=Sun 04:00", "--renewal=off")[2])
+    assert "Wrote" not in configure({})[1] + configure({}, "--drill=Sun 04:00")[1]
     assert task_log.settings(configure({}, "--timeout=60")[2]) == {**before, "timeout_s": 60}
     assert "TimeoutStartSec=720\n" in (units / "kubernetes-drill.service").read_text()
-    assert "drill" not in task_log.settings(configure({}, "--drill=off")[2]) and len(os.listdir(units)) == 3
-    assert configure({}, "--renewal=off")[0] == 0 and os.listdir(units) == []
+    assert schedules(configure({}, "--drill=off")[2]) == [None, "01:00", None] and len(os.listdir(units)) == 3
+    assert configure({}, "--backup=off")[0] == configure({})[0] == 0 and os.listdir(units) == []
+    assert schedules(configure({}, "--renewal=05:00")[2]) == ["05:00", None, None]
+
+
+def test_settings_of_1_3_0_are_kept_and_completed(configure, tmp_path):
+    (tmp_path / "key").touch()
+    former = {"drill": {"schedule": "Sun 04:00", "since": 5}, "identity": f"{tmp_path}/key", "timeout_s": 60}
+    (tmp_path / task_log.SCHEDULE).write_text(json.dumps(former))
+    settings = configure({})[2]
+    assert {key: task_log.settings(settings)[key] for key in former} == former
+    assert (schedules(settings), (tmp_path / "home/backup.key").exists()) == (["03:00", "01:00", "Sun 04:00"], False)
+
+
+@pytest.mark.parametrize("site", [{}, OWN, {"saltenv": "prod"}])
+@pytest.mark.parametrize("words", [[], ["--renewal=05:00"]])
+def test_gitfs_stays_without_its_options(configure, site, words):
+    before = configure({"master": site}, "--gitfs=https://git.invalid/formula", "--ref=v1")[2]
+    status, _, after = configure({"master": site}, *words)
+    assert (status, after["gitfs_remotes"], after["file_roots"]) == (0, before["gitfs_remotes"], before["file_roots"])
+
+
+def test_tasks_only_leaves_salts_settings(configure, units, tmp_path):
+    assert (configure({}, "--tasks-only")[0], len(os.listdir(units))) == (0, 7)
+    assert sorted(os.listdir(tmp_path)) == ["home", task_log.SCHEDULE, "master"]
+
+
+def test_identity_is_made_once_and_never_shown(configure, tmp_path):
+    _, output, settings = configure({})
+    path = Path(task_log.settings(settings)["identity"])
+    key = path.read_text()
+    assert path == tmp_path / "home/backup.key" and sorted(os.listdir(path.parent)) == ["backup.key", "pki"]
+    assert subprocess.check_output(["age-keygen", "-y", path], text=True).startswith("age1")
+    assert "salt-run k8s_rollout.identity stored=True" in output and "AGE-SECRET" not in output
+    (tmp_path / task_log.SCHEDULE).unlink()  # as after an interruption, or on a new master that has got the old key
+    assert (task_log.settings(configure({})[2])["identity"], path.read_text()) == (str(path), key)
+
+
+def test_lost_identity_is_not_silently_replaced(configure, tmp_path):
+    configure({})
+    (tmp_path / "home/backup.key").unlink()
+    status, output, _ = configure({})
+    assert (status, "Put your copy there" in output, (tmp_path / "home/backup.key").exists()) == (1, True, False)
+
+
+def test_missing_age_is_one_error_and_touches_nothing(configure, units, tmp_path, monkeypatch):
+    which = shutil.which
+    monkeypatch.setattr(shutil, "which", lambda name, **where: None if name.startswith("age") else which(name, **where))
+    status, output, _ = configure({})
+    assert (status, output.count("\n"), "`apt-get install age`" in output) == (1, 1, True)
+    assert (os.listdir(tmp_path), os.listdir(units)) == (["master"], [])
+
+
+def test_master_without_systemd_has_to_turn_the_tasks_off(configure, tmp_path, monkeypatch):
+    is_directory = os.path.isdir
+    monkeypatch.setattr(os.path, "isdir", lambda path: path != "/run/systemd/system" and is_directory(path))
+    monkeypatch.setattr(processes, "systemctl", None)
+    status, output, _ = configure({})
+    assert (status, os.listdir(tmp_path)) == (1, ["master"])
+    assert configure({}, *output.split("`")[1].split())[0] == 0
 
 
 @pytest.mark.parametrize(
@@ -183,7 +261,7 @@ def test_schedules_are_kept_until_turned_off_and_gitfs_stays(configure, units, t
     [
         (["--renewal=02:00,14:00"], "--renewal"),
         (["--renewal=0 3 * * *"], "cron"),
-        (["--drill=04:00"], "--identity"),
+        (["--backup=25:00"], "--backup"),
         (["--drill=04:00", "--identity=AGE-SECRET-KEY-1HUNTER2"], "--identity"),
         (["--renewal=03:00", "--timeout=0"], "--timeout"),
     ],
@@ -191,7 +269,7 @@ def test_schedules_are_kept_until_turned_off_and_gitfs_stays(configure, units, t
 def test_bad_schedule_touches_nothing(configure, units, tmp_path, words, error):
     status, output, _ = configure({}, *words)
     assert status == 1 and error in output and "HUNTER2" not in output
-    assert sorted(path.name for path in tmp_path.rglob("*")) == ["master", "units"]
+    assert (os.listdir(tmp_path), os.listdir(units)) == (["master"], [])
 
 
 def test_recipe_of_1_0_0_is_pointed_out(configure, units):
@@ -215,7 +293,7 @@ def test_recipe_of_1_0_0_is_pointed_out(configure, units):
         ("master", b"saltenv: [a, b]", "saltenv: "),
     ],
 )
-def test_unreadable_configuration_is_one_line(tmp_path, monkeypatch, capsys, name, content, error):
+def test_unreadable_configuration_is_one_line(units, tmp_path, monkeypatch, capsys, name, content, error):
     (tmp_path / "master.d").mkdir()
     for file, data in {"master": b"include: site", "site": b"include: nested", name: content}.items():
         (tmp_path / file).write_bytes(data)

@@ -68,15 +68,20 @@ class Log:
 
 @pytest.fixture
 def master(node, resolve, tmp_path, monkeypatch):
-    """A master of two clusters, whose daily schedules are three days old. ``results`` has how each cluster's run ends."""
+    """
+    A master of two clusters, whose daily schedules are three days old. ``results`` has how each cluster's run ends.
+
+    The backups of the cluster b are turned off.
+    """
     schedule = {"schedule": "daily", "since": time.time() - 72 * HOUR}
-    settings = {"renewal": schedule, "drill": schedule, "identity": "/key", "timeout_s": HOUR}
+    settings = {"renewal": schedule, "master-backup": schedule, "drill": schedule, "identity": "/key", "timeout_s": HOUR}
     (tmp_path / task_log.SCHEDULE).write_text(json.dumps(settings))
     (tmp_path / "cluster.json").write_text('{"state": "founded"}')
-    config, recipients = resolve({"pki": {"directory": str(tmp_path)}}, node=None), {"a": ["age1"], "b": []}
+    config, backups = resolve({"pki": {"directory": str(tmp_path)}}, node=None), {"a": "02:00", "b": ""}
     declaration = SimpleNamespace(
-        opts={"conf_file": str(tmp_path / "master")}, stored={}, resolve=lambda _: config, reload=lambda: declaration,
-        declared=lambda cluster: {"controllers": {"c1": "", "c2": ""}, "backups": {"recipients": recipients[cluster]}},
+        opts={"conf_file": str(tmp_path / "master")}, stored={}, reload=lambda: declaration,
+        resolve=lambda declared: {**config, "backups": declared["backups"]},
+        declared=lambda cluster: {"controllers": {"c1": "", "c2": ""}, "backups": {"schedule": backups[cluster]}},
         record_dir=lambda cluster: str(tmp_path / cluster), names=lambda: ["a", "b"], in_force=lambda _: declaration,
     )  # fmt: skip
     declaration.unchecked = declaration.declared
@@ -113,8 +118,8 @@ def master(node, resolve, tmp_path, monkeypatch):
 
 def test_missed_tasks_run_once(master):
     assert (master.causes("a"), master.causes("a", "drill"), master.causes("b", "drill")) == ([Cause.RENEWAL], [Cause.DRILL], [])
-    assert master.start() == (0, [("a", "renew"), ("a", "drill"), ("b", "renew")])
-    assert [(request.scheduled, request.identity) for request in master.requests] == [(True, ""), (True, "/key"), (True, "")]
+    assert master.start() == (0, [("a", "renew"), ("a", "backup"), ("a", "drill"), ("b", "renew")])
+    assert [request.identity for request in master.requests if request.scheduled] == ["", "", "/key", ""]
     assert (master.causes("a"), master.causes("a", later_s=27 * HOUR)) == ([], [Cause.RENEWAL])
     assert master.published[-1]["renewal"]["due"] > time.time()
     assert master.start() == (0, [])
@@ -128,6 +133,40 @@ def test_failure_shows_until_a_run_succeeds_and_stops_no_other_cluster(master):
     assert "It broke." in [state["renewal"]["error"] for state in master.published]
     task_log.record(Request(Workflow.RENEW, "a"), master.declaration, {"result": "ok"})
     assert master.causes("a") == []
+
+
+def test_masters_backup_is_a_task_of_its_own(master):
+    assert (master.causes("a", "master-backup"), master.causes("b", "master-backup")) == ([Cause.MASTER_BACKUP], [])
+    assert (master.start("master-backup"), master.causes("a", "master-backup")) == ((0, [("a", "backup")]), [])
+    master.results["a"] = "failed"
+    assert (master.start("master-backup")[0], master.causes("a", "master-backup")) == (1, [Cause.MASTER_BACKUP_FAILED])
+
+
+@pytest.mark.parametrize(
+    "first",
+    [Request(Workflow.DEPLOY, "a"), Request(Workflow.RESTORE, "a", token="1"), Request(Workflow.ADOPT, "a", confirm=True)],
+    ids=lambda request: request.workflow.value,
+)
+def test_cluster_that_is_younger_than_the_timers_has_missed_nothing(master, first):
+    task_log.record(first, master.declaration, {"result": "ok"})
+    assert [master.causes("a", name) for name in task_log.WORKFLOWS] == [[], [], []]
+    assert master.causes("a", later_s=27 * HOUR) == [Cause.RENEWAL]
+
+
+def test_later_deploy_does_not_hide_an_overdue_task(master, monkeypatch):
+    task_log.record(Request(Workflow.DEPLOY, "a"), master.declaration, {"result": "ok"})
+    later = time.time() + 27 * HOUR
+    monkeypatch.setattr(time, "time", lambda: later)
+    task_log.record(Request(Workflow.DEPLOY, "a"), master.declaration, {"result": "ok"})
+    assert master.causes("a") == [Cause.RENEWAL]
+
+
+def test_drill_waits_for_the_first_backup(master, tmp_path):
+    path = tmp_path / task_log.SCHEDULE
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"master-backup": {"schedule": "daily", "since": time.time()}}))
+    assert (master.start("drill"), master.causes("a", "drill")) == ((0, []), [])
+    master.start("master-backup")
+    assert master.start("drill") == (0, [("a", "drill")])
 
 
 def test_renewal_that_leaves_out_a_working_machine_is_no_success(master):

@@ -1,13 +1,14 @@
 """A salt-master and minions of it, on the loopback (pytest-salt-factories)."""
 
 import json
+from pathlib import Path
 
 import pytest
 import salt.utils.network
 import yaml
 from saltfactories.manager import FactoriesManager
 
-from tests.support import TIMEOUT_S
+from tests.support import TIMEOUT_S, master_settings
 
 MINION = "controller-1"
 # A controller is declared with an address that leads to it. Nobody connects to this machine's one here.
@@ -24,6 +25,7 @@ class Salted:
 
     def __init__(self, master, directory):
         self.directory, self.pki = directory, directory / "pki"
+        self.identity = master_settings.write(Path(master.config_dir))
         self._salt, self._run = master.salt_cli(timeout=TIMEOUT_S), master.salt_run_cli(timeout=TIMEOUT_S)
         self.declared = {
             "controllers": {MINION: ADDRESS},

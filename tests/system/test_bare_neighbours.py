@@ -110,7 +110,7 @@ def test_typo_prevents_no_renewal(cluster, typo):
 
 def test_hang_costs_the_other_no_renewal(cluster):
     machine, before = cluster.lab.master, renewal(cluster, f"{RECORDS}/new")["succeeded"]
-    machine.write(SCHEDULE, json.dumps({"timeout_s": 100}))
+    machine.write(SCHEDULE, json.dumps(json.loads(on_master(cluster, SCHEDULE).read_text()) | {"timeout_s": 100}))
     machine.exec(["systemd-run", "--unit=holder", "flock", f"{RECORDS}/running", "sleep", "600"])
     try:
         with ThreadPoolExecutor() as pool:

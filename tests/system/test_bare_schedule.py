@@ -12,6 +12,7 @@ import time
 
 import pytest
 from kclab import packages
+from kclab.master import distant_schedule
 
 from tests.support import TIMEOUT_S
 from tests.support.nodes.schedules import (
@@ -77,7 +78,7 @@ def test_renewal_catches_up_after_downtime(site):
     master, due = site.master, time.time() + 15
     master.exec(["systemctl", "stop", "salt-master"])
     try:
-        master.exec([TOOL, f"--renewal={time.strftime('%H:%M:%S UTC', time.gmtime(due))}", "--drill=off"])
+        master.exec([*TOOL, f"--renewal={time.strftime('%H:%M:%S UTC', time.gmtime(due))}", "--drill=off"])
         master.exec(["systemctl", "stop", "kubernetes-renewal.timer"])  # as on a machine that is off
         time.sleep(max(due + 1 - time.time(), 0))
     finally:
@@ -154,7 +155,7 @@ def test_killed_backup_shows(site, by_hand):
 
 def test_hanging_renewal_ends_and_shows(site):
     cluster, master = site.cluster, site.master
-    master.exec([TOOL, "--renewal=03:00", "--timeout=30"])
+    master.exec([*TOOL, f"--renewal={distant_schedule()}", "--timeout=30"])
     master.exec(["systemd-run", "--unit=holder", "flock", "/var/log/kubernetes_controller/running", "sleep", "600"])
     try:
         assert master.exec(["systemctl", "start", "kubernetes-renewal"], check=False, timeout=TIMEOUT_S).returncode == 1

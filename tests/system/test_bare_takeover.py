@@ -16,7 +16,7 @@ from types import SimpleNamespace
 import pytest
 import yaml
 from kclab import master as lab_master
-from kclab import packages, worker
+from kclab import packages, tasks, worker
 
 from tests.support.interface import numbers
 from tests.support.nodes import firewall, new_master, saved
@@ -257,6 +257,7 @@ def old(request, replaceable):
 @pytest.fixture(scope="module")
 def deploy(old):
     """The record of the first rollout after the update."""
+    tasks.install(old.cluster.lab.master)
     salt_run(old.cluster, "k8s_rollout.plan", statuses=(0, 2))
     return salt_run_json(old.cluster, "k8s_rollout.deploy")
 

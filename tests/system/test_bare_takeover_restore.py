@@ -2,6 +2,7 @@
 
 import pytest
 from kclab import master as lab_master
+from kclab import tasks
 
 from tests.support.nodes.interrupted_restore import UNIT, attempt, interrupt, next_command, output
 from tests.support.nodes.released import RELEASES, forget_formula, install
@@ -32,6 +33,7 @@ def finish_restore(cluster, version):
     output(cluster)
 
     lab_master.link_formula(lab.master)
+    tasks.install(lab.master)
     refusal = attempt(cluster, "k8s_rollout.deploy")
     assert (refusal.returncode, "is unfinished" in refusal.stdout) == (1, True)
     assert attempt(cluster, *next_command(cluster)).returncode == 0

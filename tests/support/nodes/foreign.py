@@ -40,6 +40,7 @@ NETWORK = """{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridg
   {"type": "host-local", "ranges": [[{"subnet": "10.250.NUMBER.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}"""
 # What the lab needs beside the generated pillar. A rehearsal's unit has another name, so a marker fails only a real start.
 OVERLAY = {
+    "backups": {"schedule": master.distant_schedule()},
     "binaries": {"mirror": master.MIRROR},
     "etcd": {"mirror": f"{master.MIRROR}/etcd"},
     "rollout": {"ignore": ["plain-mirror"]},

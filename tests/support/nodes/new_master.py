@@ -5,9 +5,11 @@ import re
 import shutil
 import subprocess
 import time
+from pathlib import Path
 from types import SimpleNamespace
 
 from kclab import master as salt_master
+from kclab import tasks
 
 from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
 
@@ -43,6 +45,7 @@ def installed(lab, keys=True, config=""):
     away = {path: kept / f"{path.parent.name}-{path.name}" for path in [master.root / "etc/salt/master", *records, *srv]}
     away |= {} if keys else {master.root / KEYS: kept / "keys"}
     master.exec(["systemctl", "stop", "salt-master"])
+    tasks.remove(master)
     kept.mkdir()
     try:
         for path, place in away.items():
@@ -53,9 +56,11 @@ def installed(lab, keys=True, config=""):
         start_anew(master, "salt")
         if keys:
             wait_for_minions(lab)
-        yield master
+        with morning([master, *lab.nodes]):
+            yield master
     finally:
         master.exec(["systemctl", "stop", "salt-master"])
+        tasks.remove(master)
         new = [path for path in (master.root / "srv").iterdir() if path.name not in ("checkout", "mirror")]
         new += [master.root / "var/log/kubernetes_controller", *([] if keys else [master.root / KEYS])]
         for path in [*new, master.root / "etc/salt/master.d", master.root / CLONE.lstrip("/")]:
@@ -65,6 +70,23 @@ def installed(lab, keys=True, config=""):
         kept.rmdir()
         start_anew(master, "root")
         master.exec(["userdel", "salt"])
+        tasks.install(master)
+
+
+@contextlib.contextmanager
+def morning(machines):
+    """Put machines into the time zone where it is past 6 in the morning, so that no default timer fires for many hours."""
+    hours_east = (6 - time.gmtime().tm_hour + 11) % 24 - 11
+    zone = Path(f"/usr/share/zoneinfo/Etc/GMT{-hours_east:+d}").read_bytes()  # these names count westward
+    try:
+        for machine in machines:
+            (machine.root / "etc/localtime").unlink(missing_ok=True)
+            (machine.root / "etc/localtime").write_bytes(zone)
+            machine.exec(["systemctl", "daemon-reload"])
+        yield
+    finally:
+        for machine in machines:
+            (machine.root / "etc/localtime").unlink(missing_ok=True)  # which means UTC
 
 
 def start_anew(master, user):

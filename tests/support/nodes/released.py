@@ -4,7 +4,7 @@ import contextlib
 import shutil
 
 import yaml
-from kclab import master
+from kclab import master, tasks
 
 from tests.support import interface
 
@@ -41,10 +41,12 @@ def install(lab, release, nodes):
     """Make the master one that has only ever had this release, with a pillar that it knows."""
     root = lab.master.root
     forget_formula(lab)
+    tasks.remove(lab.master)
+    (root / tasks.IDENTITY[1:]).unlink(missing_ok=True)
     link(lab, release)
     path = root / "srv/pillar/kubernetes_controller.sls"
     pillar = yaml.safe_load(path.read_text())["kubernetes_controller"]
-    pillar = {key: value for key, value in pillar.items() if key in release["pillar"]}
+    pillar = {key: value for key, value in pillar.items() if key in release["pillar"] and key != "backups"}
     pillar["controllers"] = {node.name: node.address for node in nodes}
     pillar["rollout"]["ignore"] = [check for check in pillar["rollout"]["ignore"] if check in release["rollout_ignore"]]
     path.write_text(f"#!yaml\n{yaml.safe_dump({'kubernetes_controller': pillar})}")

@@ -5,13 +5,14 @@ import json
 import re
 from types import SimpleNamespace
 
-from kclab import packages
+from kclab import packages, tasks
 
+from k8s_core.model.controllers.tasks import OF_MASTER
 from tests.support.nodes import new_master, s3
 from tests.support.nodes.stored import runner
 
 HOME = "/srv/kubernetes_controller"
-IDENTITY, TOOL = f"{HOME}/backup.key", "/srv/checkout/tools/configure-master"
+IDENTITY, TOOL = tasks.IDENTITY, tasks.TOOL
 SCHEDULED, SCHEDULER_PORT = "var/backups/kubernetes_controller/scheduled", 10259
 OLD, NEW = (f"offsite:{s3.BUCKET}/{name}" for name in ("old", "new"))
 
@@ -21,12 +22,8 @@ def scheduled_site(cluster):
     """Give a cluster a backup every minute. ``deploy`` rolls out other settings of backups."""
     master = cluster.lab.master
     packages.offer(cluster.lab, ["age", "rclone"])
-    new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install age rclone")
-    master.exec(["bash", "-euc", f"mkdir -p {HOME} && rm -f {IDENTITY} && age-keygen -o {IDENTITY}"])
+    new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install rclone")
     recipient = master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
-    configured = master.root / "etc/salt/master.d/zz_kubernetes_controller.conf"
-    configured.parent.mkdir(exist_ok=True)
-    configured.touch()  # the lab has configured its master otherwise
     with s3.serving(cluster.lab) as remote:
 
         def deploy(**settings):
@@ -38,10 +35,7 @@ def scheduled_site(cluster):
             deploy()
             yield SimpleNamespace(cluster=cluster, master=master, deploy=deploy)
         finally:
-            master.exec([TOOL, "--renewal=off", "--drill=off"])
-            master.exec(["systemctl", "stop", "kubernetes-*.service"])
-            configured.unlink()
-            master.exec(["rm", "-f", IDENTITY, "/etc/salt/kubernetes_controller_schedule.json"])
+            tasks.install(master)
             for node in cluster.nodes:
                 node.exec(["systemctl", "stop", "kubernetes-backup.timer", "kubernetes-backup.service"], check=False)
 
@@ -59,20 +53,25 @@ def last_success(master, task):
 
 def assert_tasks_start(site, code_blocks):
     cluster, master, node = site.cluster, site.master, site.cluster.nodes[-1]
-    assert "--renewal" in status(cluster)["status"]["notes"][0]
+    master.exec(["systemctl", "disable", "--now", "kubernetes-renewal.timer"])
+    (problem,) = [problem for problem in status(cluster)["problems"] if problem["cause"] == "TimerMissing"]
+    new_master.run(master, problem["next"])
+    assert master.exec(["systemctl", "is-active", "kubernetes-renewal.timer"]).stdout.strip() == "active"
     serial = cluster.serial(node, SCHEDULER_PORT)
     (master.root / HOME[1:] / "pki/hosts" / node.name / "kubernetes_controller_pki/scheduler-server.crt").unlink()
     (recipe,) = [text for words, text in code_blocks("docs/schedule.md") if words.partition(" ")[2] == "schedule: master"]
-    new_master.run(master, re.sub(r"\d\d:00", "minutely", recipe).replace("/srv/formulas/kubernetes_controller", "/srv/checkout"))
-    cluster.wait_for("a renewal and a drill", lambda: last_success(master, "renewal") and last_success(master, "drill"))
+    new_master.run(master, re.sub(r"\d\d:\d\d", "minutely", recipe).rstrip() + " --tasks-only")  # the lab configures Salt itself
+    cluster.wait_for("the master's tasks", lambda: all(last_success(master, task) for task in OF_MASTER))
     assert cluster.serial(node, SCHEDULER_PORT) != serial
 
-    master.exec([TOOL, "--renewal=03:00", "--drill=04:00"])  # or they would keep the machine busy
+    master.exec([*TOOL, *tasks.distant_schedules()])  # or they would keep the machine busy
     activating = ["systemctl", "list-units", "--no-legend", "--state=activating", "kubernetes-*.service"]
     cluster.wait_for("the end of the tasks", lambda: not master.exec(activating).stdout.strip())
-    overview = status(cluster)["status"]
-    tasks = ("renewal", "backup", "upload", "drill")
-    assert {name: bool(task["succeeded"]) for name, task in overview["tasks"].items()} == dict.fromkeys(tasks, True)
+    record, names = status(cluster), (*OF_MASTER, "backup", "upload")
+    overview = record["status"]
+    assert record["problems"] == []
+    assert [*master.root.glob(f"{HOME[1:]}/backups/kubernetes-*.tar.age")]
+    assert {name: bool(task["succeeded"]) for name, task in overview["tasks"].items()} == dict.fromkeys(names, True)
     assert (overview["notes"], overview["destination"]["path"].startswith(OLD)) == ([], True)
     metrics = cluster.salt("k8s_health.metrics", target=node.name)[node.name]
-    assert {*re.findall(r'task_success_timestamp_seconds\{task="(\w+)"\} [1-9]', metrics)} == {*tasks}
+    assert {*re.findall(r'task_success_timestamp_seconds\{task="([\w-]+)"\} [1-9]', metrics)} == {*names}

@@ -155,7 +155,7 @@ class Operator(RuleBasedStateMachine):
         deployed, files = pending_edits.deployed(cluster), self._backups()
         was_restoring = restoring.plan(cluster.config["backups"]["sets"]).get("state") == restoring.BEGUN
         trace = cluster.run(workflow, interruption, ignore, **arguments)
-        text = trace.text.partition("schedule.md)")[2] if workflow == "status" else trace.text
+        text = trace.text.partition("Unfinished:")[2].partition("\n\n")[2] if workflow == "status" else trace.text
         responses = {state["state"]["comment"] for _, nodes in trace.errors for state in nodes.values() if state}
         given = f"{arguments} {ignore or ''} {interruption or ''}"
         self.log.append(f"{workflow} {given}: {trace.outcome} {responses or ''}\n{text.strip()}")

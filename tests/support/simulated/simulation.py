@@ -40,6 +40,7 @@ from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignored
 from k8s_core.model.util import messages
 from k8s_core.system.pki import expiry, fingerprints, issue
+from tests.support import master_settings
 from tests.support.simulated import (
     simulated_data,
     simulated_dns,
@@ -232,6 +233,7 @@ class Cluster:
         self.is_unrendered = False  # a file of the pillar has a syntax error
         self.name = None  # of the cluster on its master
         self.age = datetime.timedelta()  # by which its certificates have grown older; ``wait`` does not age them
+        self.identity = master_settings.write(self.config_dir)
         self.declare(nodes)
 
     # -- the operator
@@ -308,6 +310,8 @@ class Cluster:
         other.directory = directory
         shutil.copytree(self.directory, directory, symlinks=True)
         shutil.copytree(self.state, other.state)
+        shutil.copytree(self.config_dir, other.config_dir)
+        other.identity = master_settings.write(other.config_dir)
         for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets", "coredns"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.add_on = copy.copy(self.add_on)
@@ -346,7 +350,7 @@ class Cluster:
 
     @property
     def opts(self):
-        return {"id": "master", "cachedir": str(self.state / "cache")}
+        return {"id": "master", "cachedir": str(self.state / "cache"), "conf_file": str(self.config_dir / "master")}
 
     @property
     def in_force(self):
@@ -365,6 +369,11 @@ class Cluster:
     def salt_keys(self):
         minions = [node for node, machine in self.machines.items() if machine.is_minion and node not in self.rejected]
         return {"minions": minions, "minions_rejected": [*self.rejected], "minions_denied": self.denied}
+
+    @property
+    def config_dir(self):
+        """The directory of the master's settings, with the identity of its backups."""
+        return self.directory.with_name(f"{self.directory.name}-config")
 
     @property
     def state(self):

@@ -44,7 +44,7 @@ def record_master(cfg: ControllerConfig, states: Entry) -> None:
 
 def states(cfg: ControllerConfig, entries: Mapping[str, Entry], now: float) -> dict[str, Task]:
     """Return the tasks that are scheduled, or that have run on the master, by name. Raises OSError if the timer is missing."""
-    published = {name: entries[records.MASTER].get(name) for name in (tasks.RENEWAL, tasks.DRILL)}
+    published = {name: entries[records.MASTER].get(name) for name in tasks.OF_MASTER}
     result = {name: tasks.task(**fields) for name, fields in published.items() if isinstance(fields, dict)}
     declared = cfg["backups"]
     if not declared["schedule"]:

@@ -35,8 +35,10 @@ class WriteBackup(Step):
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
         path, controller, warnings, pruned = making.make(run, resume=True)
         message = f"Wrote {path} ({backup.size(os.path.getsize(path))}, snapshot from {controller}).{_caution(path)}"
+        # The controllers' timers fill the destination. A second daily backup there would halve the days that ``keep`` covers.
+        is_uploaded = run.config["backups"]["destination"] and not run.request.scheduled
         try:
-            upload = making.upload(run, path) if run.config["backups"]["destination"] else None
+            upload = making.upload(run, path) if is_uploaded else None
         except FormulaError as exc:
             message = "\n".join([message, *pruned, f"It was NOT uploaded: {exc}"])
             return Result(message, Outcome.FAILED, warnings=warnings, fields={"backup": path})

@@ -1,4 +1,4 @@
-"""This module runs the unattended tasks that the master's timers start: a renewal or a drill of each cluster."""
+"""This module runs the unattended tasks that the master's timers start: a renewal, a backup or a drill of each cluster."""
 
 import math
 import threading
@@ -83,6 +83,12 @@ def _run_tasks(task: str | None, request: Request, declaration: Declaration) -> 
             if reason := _reason_to_skip(name, log, wanted, declaration):
                 terminal.printer(declaration.opts)(f"No {_title(name, cluster)}: {reason}")
                 continue
+            if name == tasks.DRILL and log.awaits_first_run(tasks.MASTER_BACKUP):
+                terminal.printer(declaration.opts)(f"No {_title(name, cluster)}: the master's first backup is not due yet.")
+                if not wanted.test:
+                    log.postpone(name)
+                    log.publish()
+                continue
             if not wanted.test:
                 log.begin(name, timeout)
             _wait_for_minions(wanted, declaration, stop)
@@ -106,8 +112,8 @@ def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Decl
     """Return why a task has nothing to do for a cluster; "" if it may have."""
     with suppress(CommandExecutionError):  # the run deals with an invalid pillar
         config = _config(request, declaration)
-        if name == tasks.DRILL and not log.schedule(name):
-            return "kubernetes_controller:backups:recipients is not set, so its scheduled backups have no keys."
+        if not log.applies(name):
+            return "kubernetes_controller:backups:schedule is off."
         if cluster_state.read(config["pki"]["directory"]).get("state") != bootstrap.FOUNDED:
             return "this master has not deployed or restored the cluster yet."
     return ""

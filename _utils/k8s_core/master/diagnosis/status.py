@@ -3,9 +3,7 @@
 import concurrent.futures
 import itertools
 import math
-import os
 import re
-import shlex
 import time
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -15,6 +13,7 @@ from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.adoption import leftovers
 from k8s_core.master.adoption.steps import is_finished
 from k8s_core.master.backup import catalog, offsite
+from k8s_core.master.diagnosis import schedule
 from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
@@ -45,8 +44,6 @@ from k8s_core.system import files, pillar_cache
 from k8s_core.system.run import last_line
 from k8s_core.system.waiting import Deadline
 
-NO_RENEWAL = "No renewal is scheduled, so certificates expire unless you renew them."
-TOOL, CLONE = "tools/configure-master", "/srv/formulas/kubernetes_controller"
 NO_FUNCTION = "is not available"  # Salt says only in these words that a minion lacks a function
 RETURN_S = 2.5  # the least time allowed for a job to reach a minion, and for its response to return
 RETURN_SHARE = 0.2  # of the timeout, so that a longer one also helps a busy controller whose check uses all of its time
@@ -178,13 +175,13 @@ class ShowStatus(Step):
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         if not is_running:  # an operation that a run is still working on is not a problem
             problems = with_operations(problems, unfinished, [minion for minion in notes if restore.is_held(notes[minion])], now)
+        problems += schedule.problems(run.transport.opts, log)
         problems += leftover_problems  # last, as an unfinished operation may refuse their command
         last = catalog.newest(run, copies, complete=False)
         pending = [*_unfinished(run, unfinished, record)]
         overview = status.overview(list(run.config["controllers"]), reports, [last] if last else [], pending)
         overview["kubelets"] = kubelets
-        remarks = [] if log.schedule(tasks.RENEWAL) else [f"{NO_RENEWAL} {renewal_advice(run.transport.opts)}"]
-        overview |= {"tasks": states, "destination": uploaded, "notes": remarks}
+        overview |= {"tasks": states, "destination": uploaded}
         overview["pending"] = _pending(run, reports)
         if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
@@ -301,12 +298,3 @@ class Diagnose(Step):
     def execute(self, run: Run) -> Result:
         run.cluster.problems = diagnose(run, None)[1]
         return Result(f"{summary.count(run.cluster.problems, 'problem')}.", fields={"problems": run.cluster.problems})
-
-
-def renewal_advice(opts: Mapping[str, Any]) -> str:
-    """Return how to schedule the renewal. With gitfs, the master has no copy of the tool, so there is no command to print."""
-    roots = [root for paths in (opts.get("file_roots") or {}).values() for root in paths]
-    paths = [os.path.join(root, package, TOOL) for root in (*roots, CLONE) for package in ("", "kubernetes_controller")]
-    if path := next(filter(os.path.isfile, paths), ""):
-        return f"Next: `{shlex.quote(path)} --renewal 03:00` (docs/schedule.md)"
-    return f"Run {TOOL} from a clone as you did for the installation, and add `--renewal 03:00` (docs/schedule.md)."

@@ -5,6 +5,7 @@ Each task has a file in ``rollout:record_dir``. A copy in etcd lets the controll
 down.
 """
 
+import functools
 import json
 import logging
 import os
@@ -31,13 +32,20 @@ from k8s_core.system.waiting import Deadline
 log = logging.getLogger(__name__)
 
 SCHEDULE = "kubernetes_controller_schedule.json"  # beside the master's configuration; tools/configure-master writes it
-WORKFLOWS = {tasks.RENEWAL: Workflow.RENEW, tasks.DRILL: Workflow.DRILL}
+WORKFLOWS = {tasks.RENEWAL: Workflow.RENEW, tasks.MASTER_BACKUP: Workflow.BACKUP, tasks.DRILL: Workflow.DRILL}
+OFF = "off"  # the setting that lists the tasks which the operator has turned off
+TAKING_CHARGE = (Workflow.DEPLOY, Workflow.RESTORE, Workflow.ADOPT)  # after one of these, the timers serve a cluster
 PUBLISHED = "published"
 PUBLISH_S = 30
 
 
 def settings(opts: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the tasks' settings: ``timeout_s``, ``identity``, and each task's ``schedule`` and when it was set (``since``)."""
+    """
+    Return the tasks' settings, which a master that tools/configure-master has not set up lacks.
+
+    They are ``timeout_s``, ``identity`` (the path of the backups' private key), ``off`` (the tasks that are turned off), and for
+    each other task its ``schedule`` and when that was set (``since``).
+    """
     return files.load(os.path.join(os.path.dirname(opts.get("conf_file") or ""), SCHEDULE))
 
 
@@ -48,27 +56,41 @@ class TaskLog:
         self._declaration, self._request = declaration.in_force(request.cluster), request
         self._directory = declaration.record_dir(request.cluster)
 
-    def schedule(self, name: str) -> dict[str, Any]:
-        """
-        Return a task's ``schedule`` and ``since``; {} if it is not scheduled.
+    def applies(self, name: str) -> bool:
+        """Tell whether a task has anything to do for this cluster. With its backups turned off, it needs only the renewal."""
+        return name == tasks.RENEWAL or self._has_backups
 
-        A drill counts as not scheduled without ``backups:recipients``, because scheduled backups then have no keys to prove.
-        """
-        is_possible = name != tasks.DRILL or self._declared("backups").get("recipients")
-        return dict(settings(self._declaration.opts).get(name) or {}) if is_possible else {}
+    def schedule(self, name: str) -> dict[str, Any]:
+        """Return a task's ``schedule`` and ``since``; {} if it is not scheduled for this cluster."""
+        stored = settings(self._declaration.opts).get(name)
+        return dict(stored) if stored and self.applies(name) else {}
 
     def state(self, name: str) -> Task:
         state = tasks.task(**files.load(self._path(name)))
         if schedule := self.schedule(name):
-            since = tasks.start(state["succeeded"], schedule["since"], time.time())
-            state |= {"schedule": schedule["schedule"], "due": calendar.deadline(schedule["schedule"], since)}
+            due = calendar.deadline(schedule["schedule"], self._start(name, schedule))
+            state |= {"schedule": schedule["schedule"], "due": due}
         return state
 
     def was_missed(self, name: str) -> bool:
         """Tell whether a task has become due since it last succeeded."""
-        schedule, now = self.schedule(name), time.time()
-        since = tasks.start(self.state(name)["succeeded"], schedule.get("since", 0), now)
-        return bool(schedule) and any(moment <= now for moment in calendar.occurrences(schedule["schedule"], since))
+        if not (schedule := self.schedule(name)):
+            return False
+        return any(moment <= time.time() for moment in calendar.occurrences(schedule["schedule"], self._start(name, schedule)))
+
+    def awaits_first_run(self, name: str) -> bool:
+        """Tell whether a scheduled task has never succeeded, and was not due yet."""
+        return bool(self.schedule(name)) and not self.state(name)["succeeded"] and not self.was_missed(name)
+
+    def postpone(self, name: str) -> None:
+        """Await a task at its next time, because it had nothing to do until now."""
+        self._update(name, since=time.time())
+
+    def take_charge(self) -> None:
+        """Await the tasks of a cluster that is new to this master from now on. The timers may be much older."""
+        for name in WORKFLOWS:
+            if self.schedule(name) and not os.path.exists(self._path(name)):
+                self.postpone(name)
 
     def begin(self, name: str, timeout: float) -> None:
         """
@@ -115,6 +137,18 @@ class TaskLog:
             transport.close()
         log.info("The controllers' metrics do not show the master's tasks: %s", " ".join(errors))
 
+    @functools.cached_property
+    def _has_backups(self) -> bool:
+        with suppress(CommandExecutionError):
+            return bool(self._declaration.resolve(self._declaration.declared(self._request.cluster))["backups"]["schedule"])
+        return True  # an invalid pillar turns nothing off
+
+    def _start(self, name: str, schedule: Mapping[str, Any]) -> float:
+        """Return the time from which the next run of a task is awaited."""
+        stored = files.load(self._path(name))
+        postponed, now = stored["since"] if tasks.is_time(stored.get("since")) else 0, time.time()
+        return tasks.start(tasks.task(**stored)["succeeded"], tasks.start(postponed, schedule["since"], now), now)
+
     def _declared(self, key: str) -> Mapping[str, Any]:
         section = value_at(self._declaration.unchecked(self._request.cluster), key)
         return section if isinstance(section, Mapping) else {}
@@ -139,11 +173,15 @@ def record(request: Request, declaration: Declaration, result: Record) -> None:
     because it says nothing about the newest backup. A renewal that has left out a working machine is no success.
     """
     name = next((name for name, workflow in WORKFLOWS.items() if workflow is request.workflow and not request.source), None)
-    if request.test or not (name or request.workflow is Workflow.DEPLOY or request.token):
+    if request.is_preview or not (name or request.workflow in TAKING_CHARGE or request.token):
         return
     with suppress(CommandExecutionError):  # the run has reported what is wrong with the pillar
         task_log, succeeded = TaskLog(declaration, request), result["result"] == "ok"
+        if name == tasks.MASTER_BACKUP and not (request.scheduled or task_log.schedule(name)):
+            return  # nothing awaits this backup, and the status lists it anyway
         left_out = messages.some(result.get("unrenewed", ()), 10)
+        if succeeded and request.workflow in TAKING_CHARGE:
+            task_log.take_charge()
         if name and succeeded and not left_out:
             task_log.succeed(name)
         elif name and request.scheduled:

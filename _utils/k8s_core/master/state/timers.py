@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.master.state import task_log
+from k8s_core.model.controllers import tasks
 from k8s_core.model.formats import systemd
 from k8s_core.system import files, processes
 
@@ -19,27 +20,53 @@ UNITS = "/etc/systemd/system"
 MASTER = "salt-master.service"
 MISSED = "kubernetes-missed-tasks.service"
 OFF = "off"
+# The backup comes first: a drill that finds it due can count on the backup that the controllers take in between.
+DEFAULTS = {tasks.MASTER_BACKUP: "01:00", tasks.RENEWAL: "03:00", tasks.DRILL: "04:00"}
 TIMEOUT_S = 2 * 3600
 STOP_S = 300  # how long a stopped run may take to finish its current step
 COMMENT = "Written by tools/configure-master of kubernetes_controller."
 
 
 def settings(config_dir: str, schedules: Mapping[str, str | None], identity: str | None, timeout_s: int | None) -> dict[str, Any]:
-    """Return the present settings with these changes. None keeps a value, and the schedule OFF removes its task."""
+    """
+    Return the present settings with these changes. None keeps a value, and the schedule OFF turns its task off.
+
+    A task that has no schedule, and that nobody has turned off, gets its default.
+    """
     result = {"timeout_s": TIMEOUT_S, **files.load(os.path.join(config_dir, task_log.SCHEDULE))}
-    for name, schedule in schedules.items():
+    were_off, result[task_log.OFF] = result.get(task_log.OFF, ()), []
+    for name, default in DEFAULTS.items():
+        stored = OFF if name in were_off else result.get(name, {}).get("schedule")
+        schedule = schedules.get(name) or stored or default
         if schedule == OFF:
             result.pop(name, None)
-        elif schedule and schedule != result.get(name, {}).get("schedule"):
+            result[task_log.OFF].append(name)
+        elif schedule != stored:
             result[name] = {"schedule": schedule, "since": int(time.time())}
     return result | {key: value for key, value in {"identity": identity, "timeout_s": timeout_s}.items() if value}
+
+
+def missing(declared: Mapping[str, Any]) -> list[str]:
+    """Return the tasks that nobody has turned off, but that no timer starts."""
+    return [
+        name
+        for name in task_log.WORKFLOWS
+        if name not in declared.get(task_log.OFF, ()) and not (declared.get(name) and _is_enabled(name))
+    ]
+
+
+def _is_enabled(name: str) -> bool:
+    """Tell whether a task has its units, and its timer starts at boot. The master's user may have no bus to ask systemd."""
+    units = (f"kubernetes-{name}.service", f"kubernetes-{name}.timer", f"timers.target.wants/kubernetes-{name}.timer")
+    return all(os.path.isfile(f"{UNITS}/{unit}") for unit in units)
 
 
 def install(config_dir: str, declared: Mapping[str, Any], salt_run: str, dry_run: bool) -> Iterator[str]:
     """Write the settings and units, and yield a line for each change. A second call completes an interrupted one."""
     texts = _units(declared, [salt_run, f"--config-dir={config_dir}", "k8s_rollout.scheduled"])
     known = [MISSED, *(f"kubernetes-{name}.{kind}" for name in task_log.WORKFLOWS for kind in ("timer", "service"))]
-    for unit in (unit for unit in known if unit not in texts and os.path.exists(f"{UNITS}/{unit}")):
+    obsolete = [unit for unit in known if unit not in texts and os.path.exists(f"{UNITS}/{unit}")]
+    for unit in obsolete:
         if not dry_run:
             options = ["--now"] if unit.endswith(".timer") else []  # a running service is left to finish
             processes.systemctl("disable", *options, unit)
@@ -51,7 +78,7 @@ def install(config_dir: str, declared: Mapping[str, Any], salt_run: str, dry_run
             if not dry_run:
                 files.write(path, text, mode="0644")
             yield f"{'Would write' if dry_run else 'Wrote'} {path}"
-    if not dry_run:
+    if not dry_run and (texts or obsolete):  # with all tasks off, the machine needs no systemd
         processes.systemctl("daemon-reload")
         if timers := [unit for unit in texts if unit.endswith(".timer")]:
             processes.systemctl("enable", MISSED, *timers)

@@ -89,10 +89,13 @@ class Cause(str, enum.Enum):
     LEFTOVER_IN_USE = "LeftoverCertificateInUse"
     CLOCK = "ClockSkew"
     ENDPOINT = "Endpoint"
+    TIMER_MISSING = "TimerMissing"
     RENEWAL_FAILED = "RenewalFailed"
     RENEWAL = "RenewalOverdue"
     BACKUP_FAILED = "BackupFailed"
     BACKUP = "BackupOverdue"
+    MASTER_BACKUP_FAILED = "MasterBackupFailed"
+    MASTER_BACKUP = "MasterBackupOverdue"
     DESTINATION = "DestinationFailed"
     UPLOAD = "UploadOverdue"
     DRILL_FAILED = "DrillFailed"
@@ -272,10 +275,13 @@ TABLE = {
     Cause.LEFTOVER_IN_USE: Advice("It needs a restart:", "salt {node} cmd.run {subject}", LEFT),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", ADDRESS),
+    Cause.TIMER_MISSING: Advice("", "tools/configure-master --tasks-only", UNATTENDED),  # each master has its own path
     Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),
     Cause.RENEWAL: Advice("", RUN + "scheduled renewal", UNATTENDED),
     Cause.BACKUP_FAILED: Advice("", "salt {subject} cmd.run 'journalctl -n 50 -u kubernetes-backup'", STALE),
     Cause.BACKUP: Advice("", BACKUP_LOG, STALE, breaks=(BACKUPS,)),
+    Cause.MASTER_BACKUP_FAILED: Advice("", RUN + "scheduled master-backup", UNATTENDED),
+    Cause.MASTER_BACKUP: Advice("", RUN + "scheduled master-backup", UNATTENDED),
     Cause.DESTINATION: Advice("", RUN + "backup", STALE),
     Cause.UPLOAD: Advice("", BACKUP_LOG, STALE, needs=(BACKUPS,)),
     Cause.DRILL_FAILED: Advice("", RUN + "scheduled drill", UNATTENDED),

@@ -8,9 +8,12 @@ from typing import Any, TypedDict
 from k8s_core.model.controllers.causes import Cause, Finding
 
 RENEWAL, BACKUP, UPLOAD, DRILL = "renewal", "backup", "upload", "drill"
+MASTER_BACKUP = "master-backup"  # stays on the master; BACKUP is the one that the controllers take
+OF_MASTER = (RENEWAL, MASTER_BACKUP, DRILL)
 CAUSES = {  # overdue, and failed
     RENEWAL: (Cause.RENEWAL, Cause.RENEWAL_FAILED),
     BACKUP: (Cause.BACKUP, Cause.BACKUP_FAILED),
+    MASTER_BACKUP: (Cause.MASTER_BACKUP, Cause.MASTER_BACKUP_FAILED),
     UPLOAD: (Cause.UPLOAD, Cause.DESTINATION),
     DRILL: (Cause.DRILL, Cause.DRILL_FAILED),
 }
@@ -78,7 +81,7 @@ def overdue_finding(name: str, state: Task, now: float) -> Finding | None:
     if not is_overdue(state, now):
         return None
     last = f"The last one succeeded at {moment(state['succeeded'])}" if state["succeeded"] else "None has succeeded yet"
-    timer = f" Check `systemctl status kubernetes-{name}.timer` on the master." if name in (RENEWAL, DRILL) else ""
+    timer = f" Check `systemctl status kubernetes-{name}.timer` on the master." if name in OF_MASTER else ""
     return Finding(CAUSES[name][0], f"The {name} is overdue (schedule: {state['schedule']}). {last}.{timer}")
 
 

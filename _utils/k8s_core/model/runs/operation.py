@@ -149,7 +149,8 @@ def blocks_rollouts(operation: Operation) -> bool:
 
 def refuses(operation: Operation, command: str) -> bool:
     """Tell whether an unfinished operation would block a command line, such as the advice on a problem."""
-    name = command.removeprefix("salt-run k8s_rollout.").replace("scheduled renewal", "renew").partition(" ")[0]
+    words = command.removeprefix("salt-run k8s_rollout.")
+    name = words.replace("scheduled renewal", "renew").replace("scheduled master-backup", "backup").partition(" ")[0]
     return name in list(Workflow) and blocks(operation, Workflow(name))
 
 
