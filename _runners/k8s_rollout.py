@@ -404,6 +404,8 @@ def rotate_encryption(**common: Any) -> Record:
     cluster, pillar, test, saltenv, pillarenv, ignore
         See ``deploy``. The output and the record are the same, too.
 
+    A former key is refused for writing. A key that an evicted machine had is replaced, also without an edit.
+
     CLI Example:
 
     .. code-block:: bash
@@ -450,9 +452,10 @@ def evict(minion: ExactName, confirm: Switch = False, since: PastTime = "", **co
         See ``deploy``. The output and the record are the same, too.
 
     The master rejects the machine's Salt key and removes its etcd member. It then rotates every CA and key that the machine held
-    (for a worker, the ``kubernetes`` and ``signer`` CAs) at once, without overlap: all controllers stop and start together.
-    Finally, it lists the objects that grant privileged access to the cluster, for you to review. If interrupted, run the same
-    command to resume.
+    (for a worker, the ``kubernetes`` and ``signer`` CAs) at once, without overlap: all controllers stop and start together. For a
+    controller, it also replaces the encryption key and rewrites the stored objects. If that key is your own or in a KMS, the
+    command exits with 1 and says how to finish. Finally, it lists the objects that grant privileged access to the cluster, for
+    you to review. If interrupted, run the same command to resume.
 
     CLI Example:
 

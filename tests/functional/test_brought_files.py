@@ -171,7 +171,7 @@ def test_files_are_read_however_they_were_saved(master, proxy, material, authori
     assert master.share("encryption-key1").strip() == material["encryption-key1"].strip()
     assert master.apply(FRONT_PROXY).changes == {}
     assert "kubernetes-ca.crt" in expiry.ends(f"{master.root}/authorities")
-    assert eviction.by_hand(master.config(), "controller-1")[0].startswith("encryption-key1: ")
+    assert eviction.encryption_keys(master.config(), "controller-1") == ["encryption-key1"]
 
 
 def test_ca_rotates_however_it_was_saved(master, authorities, saved):

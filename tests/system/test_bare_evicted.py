@@ -110,6 +110,7 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(disposable, tmp_path):
     disposable.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
     thief = Thief(disposable, taken, tmp_path / "loot")
     assert {what: status for what, status in thief.tries(first).items() if status not in SERVED} == {}
+    stolen = re.search(r"secret: (\S+)", (thief.directory / "kubernetes/encryption.yaml").read_text())[1]
     grant = ["--clusterrole=cluster-admin", "--serviceaccount=default:default"]
     disposable.kubectl("create", "clusterrolebinding", "of-the-thief", *grant)
 
@@ -140,6 +141,13 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(disposable, tmp_path):
         said = taken.exec(["timeout", "30", "salt-call", "--out=json", "pillar.items"], check=False)
         assert (said.returncode != 0, "PRIVATE KEY" in said.stdout) == (True, False)
         assert json.loads(disposable.kubectl("get", "secret", "precious", "-o", "json").stdout)["data"] == {"word": "c2VzYW1l"}
+        for node in (first, last):
+            assert stolen not in (node.root / "var/lib/kubernetes/live/encryption.yaml").resolve().read_text()
+            live = disposable.salt("k8s_encryption.live", target=node.name)[node.name]
+            assert live["providers"] == {"secrets": [["secretbox", "encryption-key1-r2"], ["identity", ""]]}
+            assert disposable.salt("k8s_encryption.left", target=node.name)[node.name] == {}
+        plan = disposable.lab.salt_run("k8s_rollout.plan", check=False)
+        assert plan.returncode == 0, plan.stdout  # the unedited pillar means the new key
         assert [node.name for node in (first, last) if disposable.health(node.name)[0]] == []
         members = disposable.salt("k8s_etcd.members", target=first.name)[first.name]["members"]
         assert sorted(one["name"] for one in members) == [first.name, last.name]

@@ -23,6 +23,7 @@ from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers.status import UsedPillar
 from k8s_core.model.etcd import bootstrap
+from k8s_core.model.keys import succession
 from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
@@ -67,6 +68,7 @@ def load(
     keys = (OVERRIDES,) if len(copies) == len(ORDER) else (*KEYS, ERRORS, OVERRIDES)
     # Not repr: some releases of Salt mask the strings of a pillar in it.
     declared = [json.dumps([pillar.get(key) for key in keys], skipkeys=True, default=str), deployed.view(job), copies]
+    declared.append(value_at(pillar, pillar_copy.share(pillar.get(PILLAR)), bootstrap.FILE))  # it names the successors of keys
     known = job.context.get(LOADED, {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
         stale = [] if len(copies) == len(ORDER) else pillar_cache.outdated_errors(job)
@@ -277,16 +279,25 @@ def _load(
             defaults = _defaults(job) if defaults is None else _checked(defaults)
             if of_cluster or job.opts.get("__role") == "master":
                 return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=job.minion))
-            return dict(_resolve(job, defaults, _declared(pillar), _facts(job)))
+            return dict(_resolve(job, defaults, _declared(pillar), _facts(job), pillar))
     except ConfigError as exc:
         return {"errors": exc.errors}
 
 
-def _resolve(job: Job, defaults: dict[str, Any], declared: Any, facts: dict[str, Any], is_sure: bool = True) -> ControllerConfig:
-    cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, facts)
+def _resolve(
+    job: Job, defaults: dict[str, Any], declared: Any, facts: dict[str, Any], pillar: Mapping[str, Any], is_sure: bool = True
+) -> ControllerConfig:
+    kept = releases.kept(defaults, declared, files.text)
+    cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
     remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")
     return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists), "holds_edits": holds_edits}
+
+
+def _successors(pillar: Mapping[str, Any], cfg: ControllerConfig) -> succession.Successors:
+    mark = bootstrap.parsed(value_at(pillar, cfg["pki"]["pillar"], bootstrap.FILE))
+    handout: succession.Handout = mark.get(succession.IN_MARK, {})
+    return handout.get("successors", {})
 
 
 def _of_copies(job: Job, pillar: Mapping[str, Any], copies: Copies) -> dict[str, Any]:
@@ -297,7 +308,7 @@ def _of_copies(job: Job, pillar: Mapping[str, Any], copies: Copies) -> dict[str,
         copy = copies.get(name) or _assumed(job, pillar, name, facts)
         if not (cfg := next((cfg for other, cfg in resolved if other == copy), None)):
             declared = _declared({PILLAR: copy.declared, OVERRIDES: pillar.get(OVERRIDES)})
-            resolved.append((copy, cfg := _resolve(job, copy.present_defaults, declared, facts, name in copies)))
+            resolved.append((copy, cfg := _resolve(job, copy.present_defaults, declared, facts, pillar, name in copies)))
         return cfg
 
     common = of(API)

@@ -22,6 +22,7 @@ from k8s_core.model.config.pillar_copy import ETCD_RELEASE, MACHINES, RELEASE, P
 from k8s_core.model.config.schema import API, ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.etcd import bootstrap
+from k8s_core.model.keys import succession
 from k8s_core.model.runs import needs
 from k8s_core.model.runs import view as views
 from k8s_core.system import rendering
@@ -141,6 +142,13 @@ def is_assumed(cluster, node, component):
 
 
 def config(cluster, node, component):
+    """Return a component's configuration, with the successors of keys that the controller's cluster mark names."""
+    own, mark = _config(cluster, node, component), bootstrap.parsed(cluster.share(node).get(bootstrap.FILE))
+    successors = mark.get(succession.IN_MARK, {}).get("successors", {})
+    return {**own, "encryption": succession.followed(own["encryption"], successors)}
+
+
+def _config(cluster, node, component):
     if own := known(cluster, node, component):
         return resolved(own.declared)
     mark, live = cluster_state.read(str(cluster.directory)), cluster.machines[node].live

@@ -35,7 +35,7 @@ from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.controllers.status import SCHEDULED_BACKUPS
 from k8s_core.model.etcd import bootstrap, transition
 from k8s_core.model.etcd.types import State
-from k8s_core.model.keys import configuration
+from k8s_core.model.keys import configuration, succession
 from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignored
 from k8s_core.model.util import messages
@@ -421,11 +421,12 @@ class Cluster:
 
     def declared(self, node, overrides=None):
         """Return the generations that a node is to run."""
-        files, generations = self.share(node), {}
-        files.pop(bootstrap.FILE, None)
+        share, generations = self.share(node), {}
         for key, name in CONTROL_PLANE.items():
             config = with_overrides(simulated_pillar.config(self, node, name), overrides or {})
             more = [config["encryption"], config["controllers"]] if name == API else None
+            keys = succession.names(configuration.flat(config["encryption"])) if name == API else ()
+            files = {file: text for file, text in share.items() if file in keys or "-----BEGIN " in text}
             if name != "etcd" or config["etcd"]["managed"]:
                 release = config[key].get("release", config["release"])
                 generations[name] = Generation(release, json.dumps([config[key]["settings"], more]), files)
@@ -557,7 +558,12 @@ class Cluster:
         return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]
 
     def _live_encryption(self, node, **_):
-        return {"serves": self.serving(node), "providers": configuration.flat(self._live_settings(node)[1][0])}
+        providers, declared = self._live_settings(node)[1][0], simulated_pillar.config(self, node, API)["encryption"]
+        return {
+            "serves": self.serving(node),
+            "providers": configuration.flat(providers),
+            "declared": configuration.named(declared),
+        }
 
     def _member_fault(self, node):
         machine = self.machines[node]
@@ -784,7 +790,9 @@ class Cluster:
             self.rehearsed = dict.fromkeys(self.controllers)  # the first rollout has nothing to rehearse on
         if missing := [node for node in self.controllers if node not in self.rehearsed]:
             self.violations.append(f"{component} changed on {nodes} before the rehearsal of {missing}")
-        elif stale := [node for node in nodes if self.rehearsed[node] and self.rehearsed[node][API].files != self._files(node)]:
+        elif stale := [
+            node for node in nodes if self.rehearsed[node] and self._pem(self.rehearsed[node]) != self._pem(self.declared(node))
+        ]:
             self.violations.append(f"{component} changed on {stale}, which rehearsed with other files")
         if not (interrupts and self.served):
             return
@@ -795,5 +803,6 @@ class Cluster:
         if component == API and len(self.controllers) > 1 and self.running(API) & {*self.controllers} <= {*nodes}:
             self.violations.append(f"no API server was left when {nodes} restarted")
 
-    def _files(self, node):
-        return self.declared(node)[API].files
+    @staticmethod
+    def _pem(generations):
+        return {name: text for name, text in generations[API].files.items() if "-----BEGIN " in text}

@@ -229,10 +229,7 @@ def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], s
 
 
 def _elsewhere(api: Component) -> list[str]:
-    """Return the resources that the API server keeps in other etcds; the flag lists them as group/resource#servers."""
-    listed = disk.flags(api["home"]).get("etcd-servers-overrides", "")
-    named = [entry.partition("#")[0].partition("/") for entry in listed.split(",") if entry]
-    return [f"{name}.{group}" if group or name == "*" else name for group, _, name in named]
+    return configuration.in_other_etcds(disk.flags(api["home"]).get("etcd-servers-overrides", ""))
 
 
 def _prefixes(api: Component, resource: str) -> list[bytes]:

@@ -4,18 +4,25 @@ import os
 
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd.bootstrap import FILE, FOUNDED, PLACES, Mark, moment, parsed, restored, text_of
+from k8s_core.model.keys import succession
 from k8s_core.system import files
 
 
 def mark(component: Component) -> Mark:
     """Return the mark as the local etcd or API server knows it, or {}. The cluster exists if master or controller says so."""
-    of_master = parsed((component["job"].pillar.get(component["pki"]["pillar"]) or {}).get(FILE))
+    of_master = {key: value for key, value in _of_master(component).items() if key != succession.IN_MARK}
     own = parsed(files.text(_kept(component)))
     if FOUNDED not in (of_master.get("state"), own.get("state")):
         return of_master or own
     since = (own if own.get("state") == FOUNDED else of_master).get("since")
     own = {key: value for key, value in own.items() if not of_master or key not in PLACES}
     return {**own, **of_master, "state": FOUNDED, "since": since}
+
+
+def past_keys(component: Component) -> succession.Handout:
+    """Return what the master has handed out about former encryption keys."""
+    handout: succession.Handout = _of_master(component).get(succession.IN_MARK, {})
+    return handout
 
 
 def newcomers(component: Component) -> list[str]:
@@ -75,6 +82,10 @@ def renumber(component: Component) -> None:
 
 def controllers(component: Component) -> dict[str, str]:
     return {component["minion"]: component["address"], **component["neighbours"]}
+
+
+def _of_master(component: Component) -> Mark:
+    return parsed((component["job"].pillar.get(component["pki"]["pillar"]) or {}).get(FILE))
 
 
 def _kept(component: Component) -> str:

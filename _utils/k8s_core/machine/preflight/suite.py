@@ -19,6 +19,7 @@ from k8s_core.machine.preflight import (
     continuity,
     directories,
     etcd_safety,
+    former_keys,
     published,
     trust,
     units,
@@ -116,8 +117,8 @@ def _machine_checks(changing: Components) -> Iterator[Callable[[], Iterable[Find
 def problems(component: Component, directory: str) -> list[Finding]:
     """Return what does not fit in a generation that is drafted in ``directory``: certificates, keys, unit and flags."""
     findings = _run(etcd_safety.moved_ports, component) + _run(units.unwritable, component)
-    checks = certificates.unfit_pairs, trust.lost_keys, clients.refusals, units.misread, outside.unreached, way_back.refusals
-    for refusals in checks:
+    of_keys = certificates.unfit_pairs, trust.lost_keys, former_keys.refusals
+    for refusals in (*of_keys, clients.refusals, units.misread, outside.unreached, way_back.refusals):
         findings += _run(refusals, component, directory)
     for warnings in (certificates.unrooted, certificates.passes_as_apiserver, clients.bind_address_warnings):
         findings += [Finding(Cause.RISKY, warning) for warning in warnings(component, directory)]

@@ -13,7 +13,7 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import keys, restore_preview
-from k8s_core.master.engine import operations
+from k8s_core.master.engine import operations, successors
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
@@ -112,6 +112,7 @@ class AdoptKeys(RestoreStep):
             return Result("The master has its keys.")
         members = keys.without_foreign(run, archives.read_directory(staged))
         result = keys.adopt(members, run.config["pki"], self.plan(run)["source"]["file"])
+        successors.follow_imported(run)
         os.rename(staged, f"{staged}.adopted")  # rename first, or a half-removed directory would be imported again
         shutil.rmtree(f"{staged}.adopted")
         return result

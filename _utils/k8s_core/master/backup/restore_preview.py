@@ -14,6 +14,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.controllers.pinning import DownloadBinaries
+from k8s_core.master.engine import successors
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
@@ -53,6 +54,8 @@ class OpenBackup(PreviewStep):
             if contents := opened(run, self.file):
                 keys.verify(contents, pki)
             keys.require_either(contents, pki)
+            if contents and not material.begun(pki):
+                successors.follow_backup(run, contents)
             if contents:
                 keys.refuse_newer(contents, pki)
         except ValueError as exc:

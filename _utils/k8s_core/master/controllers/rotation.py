@@ -170,6 +170,7 @@ class ListAccess(Step):
     """Lists the privileged objects that an intruder may have left in the cluster, for the operator to review."""
 
     title: str = "List privileged objects"
+    is_finished: bool = True  # no key of the evicted machine is in use
 
     def execute(self, run: Run) -> Result:
         controller, since = next(iter(run.config["controllers"])), run.request.since
@@ -180,4 +181,5 @@ class ListAccess(Step):
             lines = [f"Review these objects, and delete all that nobody recognizes (`{command}` lists them again):"]
             for kind, names in objects.items():
                 lines += [f"{kind}: {len(names) or 'none'}", *(f"  {name}" for name in names)]
-        return Result(SEE_WARNING, warnings=["\n".join(lines)], summary=f"{run.request.evict} is evicted.")
+        summary = f"{run.request.evict} is evicted." if self.is_finished else ""
+        return Result(SEE_WARNING, warnings=["\n".join(lines)], summary=summary)

@@ -22,6 +22,7 @@ from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import status, store, summary
+from k8s_core.master.rotations import exposure
 from k8s_core.master.state import task_log
 from k8s_core.model.adoption.leftovers import COMPONENT
 from k8s_core.model.backups import backup, restore
@@ -159,6 +160,7 @@ class ShowStatus(Step):
             unfinished = [_with_progress(entry, reports) for entry in operations.unfinished(run, notes)]
         except OSError as exc:
             findings.append(causes.unknown("unfinished operations", files.explain(exc)))
+        findings += exposure.findings(run)
         is_running = "error" not in record and summary.is_running(record)
         servers = sorted({release for report in reports.values() if (release := report.get("releases", {}).get(API))})
         dns = next((report["dns"] for report in reports.values() if "dns" in report), None)

@@ -24,7 +24,9 @@ from k8s_core.model.config.schema import PILLAR, VERSION
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency
 from k8s_core.model.etcd import bootstrap
+from k8s_core.model.keys import succession
 from k8s_core.system import pillar, rendering, schedules
+from k8s_core.system.pki import key_history
 
 RECORD_DIR = "/var/log/kubernetes_controller"
 
@@ -125,7 +127,14 @@ class Declaration:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""
         if self.formula.defaults.get("version") != VERSION:
             raise ConfigError([f"This master has version {VERSION} of the modules. Next: `salt-run saltutil.sync_all`"])
-        return self._resolve(self.formula.defaults, declared)
+        return self._with_successors(self.formula.defaults, declared)
+
+    def _with_successors(self, defaults: dict[str, Any], declared: Any) -> Config:
+        return succession.resolved(
+            functools.partial(self._resolve, defaults),
+            declared,
+            lambda config: key_history.read(config["pki"]["directory"]).successors,
+        )
 
     def _resolve(self, defaults: dict[str, Any], declared: Any) -> Config:
         with pillar.understood():
@@ -221,7 +230,7 @@ class _Fixed(Declaration):
         return with_overrides({PILLAR: self._copy.declared}, {PILLAR: once[PILLAR]} if once.get(PILLAR) else {})[PILLAR]
 
     def resolve(self, declared: Any) -> Config:
-        return self._resolve(self._copy.present_defaults, declared)
+        return self._with_successors(self._copy.present_defaults, declared)
 
     def name(self, cluster: str | None) -> str:
         return self._present.name(cluster)

@@ -6,13 +6,15 @@ import shlex
 from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.master.pki import rotation, workers
-from k8s_core.model.config.derive import certificates, runtime
+from k8s_core.model.config.derive import runtime
 from k8s_core.model.config.types import Config, Pki
+from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.keys import configuration, succession
 from k8s_core.model.runs.request import Request, command
 from k8s_core.model.util import messages
 from k8s_core.system import files
-from k8s_core.system.pki import tree
+from k8s_core.system.pki import key_history, tree
 from k8s_core.system.pki.fingerprints import keys_in
 
 # Who loses access when each CA or key is replaced, and how to restore that access.
@@ -90,7 +92,7 @@ def unreached(cfg: Config, request: Request, minion: str, is_controller: bool) -
         authorities = [name for name in names if name not in ("signer", rotation.SERVICE_ACCOUNT)]
         shared = {"signer": "the key of the CA signer", rotation.SERVICE_ACCOUNT: "the service-account key"}
         held = [f"certificates of the CAs {', '.join(authorities)} with their keys"] if authorities else []
-        held += [*(text for name, text in shared.items() if name in names), *_encryption_keys(cfg, minion)]
+        held += [*(text for name, text in shared.items() if name in names), *_in_use(cfg, encryption_keys(cfg, minion))]
         held.append("its copies of etcd's data")
         uninstall = f"salt {target} state.apply kubernetes_controller.clean"
     else:
@@ -113,14 +115,14 @@ def by_hand(cfg: Config, minion: str, has_node: bool = True) -> list[str]:
     brought = [name for name, row in pki["authorities"].items() if not row["managed"]]
     if not pki["service_account"]["managed"]:
         brought.append(rotation.SERVICE_ACCOUNT)
-    keys = _encryption_keys(cfg, minion)
+    keys = encryption_keys(cfg, minion)
     items = []
     if brought:
         items.append(f"{', '.join(brought)}: not managed by this master. First replace it, and everything that it signed.")
-    if keys:
+    if task := succession.own_task(cfg, keys):
         items.append(
-            f"{', '.join(keys)}: what etcd stores is encrypted with it. Declare another key in its place "
-            "(kubernetes_controller:encryption) after this, then `salt-run k8s_rollout.rotate_encryption`."
+            f"{', '.join(_in_use(cfg, keys))}: what etcd stores is encrypted with it, and the eviction stays unfinished until it "
+            f"is replaced. {task} Then run `salt-run k8s_rollout.rotate_encryption`."
         )
     if has_node and any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
         name = next(iter(workers.former_names(pki, minion)), minion)
@@ -130,14 +132,36 @@ def by_hand(cfg: Config, minion: str, has_node: bool = True) -> list[str]:
     return [*items, LOGINS]
 
 
-def _encryption_keys(cfg: Config, minion: str) -> list[str]:
-    """Return the names of the declared encryption keys that a machine had."""
-    return [
-        name
-        for name in sorted(certificates.encryption_keys(cfg["encryption"]))
-        for text in [files.text(f"{cfg['pki']['directory']}/shared/{name}")]
-        if text and text in map(files.text, _handed(cfg["pki"], minion, name))
-    ]
+def encryption_keys(cfg: Config, minion: str) -> list[str]:
+    """
+    Return the names of the encryption keys that a machine had, as ``model.keys.succession`` names them.
+
+    A KMS leaves no file. It counts while the machine is a controller or has a CA that is in use, and once that is on record.
+    """
+    pki, declared = cfg["pki"], succession.names(configuration.flat(cfg["encryption"]))
+    recorded = [name for name, minions in key_history.read(pki["directory"]).exposed.items() if minion in minions]
+    names = [name for name in dict.fromkeys([*declared, *key_history.generated(pki)]) if _handed(pki, minion, name)]
+    providers = [name for name in declared if name.startswith(succession.KMS)]
+    is_member = minion in bootstrap.controllers(bootstrap.parsed(files.text(os.path.join(pki["directory"], bootstrap.FILE))))
+    if providers and (is_member or (was_controller(pki, minion) and had(pki, minion)[1])):
+        names += providers
+    return sorted({*names, *recorded})
+
+
+def rotated(cfg: Config, keys: Collection[str]) -> list[str]:
+    """Return those of a machine's encryption keys that an eviction replaces by itself."""
+    return [] if succession.own_task(cfg, keys) else _in_use(cfg, keys)
+
+
+def former_holders(pki: Pki, name: str) -> list[str]:
+    """Return the minions whose archived files have an encryption key."""
+    file = glob.escape(pki["files"].get(name, name))
+    paths = glob.glob(f"{glob.escape(pki['directory'])}/kept/*/hosts/*/{glob.escape(pki['pillar'])}/{file}")
+    return sorted({minion for path in paths if not tree.is_foreign(pki["directory"], minion := path.split("/")[-3])})
+
+
+def _in_use(cfg: Config, keys: Collection[str]) -> list[str]:
+    return [name for name in succession.writers(configuration.flat(cfg["encryption"])) if name in keys]
 
 
 def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> list[str]:
@@ -172,13 +196,20 @@ def ends(names: list[str], controllers: list[str], workers: Sequence[str] = ()) 
     return "\n".join(lines)
 
 
-def question(minion: str, names: list[str], controllers: list[str], more: list[str], workers: Sequence[str] = ()) -> str:
+def question(
+    minion: str, names: list[str], controllers: list[str], more: list[str], workers: Sequence[str] = (), keys: Sequence[str] = ()
+) -> str:
     """Return the text that the operator has to confirm before a machine is evicted."""
     lines = [
         f"{minion}: its Salt key is rejected, its files on this master are removed, its member leaves etcd if it has one, and "
-        "all keys that it had are replaced."
+        "these keys are replaced."
     ]
     lines += [ends(names, controllers, workers)] if names else ["No CA or service-account key that it had is in use any more."]
+    if keys:
+        lines.append(
+            f"{', '.join(keys)}: a new key takes its place, and the stored objects are rewritten. For that, the API servers "
+            "restart three more times, one by one. The pillar needs no edit."
+        )
     lines += ["It also had these, which you have to replace yourself:", *(f"- {item}" for item in more)] if more else []
     return "\n".join(lines)
 

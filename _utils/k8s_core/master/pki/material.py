@@ -29,7 +29,7 @@ from k8s_core.model.pki import contents, pem, uses
 from k8s_core.model.runs import arguments
 from k8s_core.model.util import messages
 from k8s_core.system import files
-from k8s_core.system.pki import fingerprints, issue, tree
+from k8s_core.system.pki import fingerprints, issue, key_history, tree
 
 END = "-----END CERTIFICATE-----\n"
 ANOTHER_CA = "another CA signed it"
@@ -317,7 +317,7 @@ def _cluster(pki: Pki, mark: Mark | None) -> Iterator[FileFix]:
     """Yield the steps that write the cluster mark for the master and all controllers. It says whether the cluster exists."""
     if not mark:
         return
-    text = bootstrap.text_of(mark)
+    text = bootstrap.text_of(key_history.marked(pki["directory"], mark))
     own = f"{pki['directory']}/{bootstrap.FILE}"
     for path in [own, *(row["target"] for row in pki["deliveries"] if row["name"] == bootstrap.FILE)]:
         if not os.path.exists(path):

@@ -1,7 +1,6 @@
 """Checks the keys that must match on all controllers: the encryption keys and the service-account key."""
 
 import os
-from collections.abc import Collection
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import material
@@ -28,19 +27,6 @@ def refuse_strangers(pki: Pki) -> None:
     errors += [] if pki["service_account"]["managed"] else _of_tokens(pki, texts)
     if errors:
         raise FormulaError("\n".join(errors))
-
-
-def former(pki: Pki, new: Collection[str], live: Collection[str]) -> list[str]:
-    """Return a warning for each ``new`` encryption key that is older than a ``live`` key, and so is being reused."""
-    paths = {name: f"{pki['directory']}/shared/{name}" for name in (*new, *live) if pki["encryption"]["managed"]}
-    mtimes = {name: os.stat(path).st_mtime for name, path in paths.items() if os.path.isfile(path)}
-    latest = max((mtimes[name] for name in live if name in mtimes), default=0)
-    return [
-        f"kubernetes_controller:encryption: {name} is a former key, and is used again. Whoever learned it then can read what it "
-        f"encrypts from now on. For a new key, take a name that {pki['directory']}/shared does not have, and run this again."
-        for name in sorted(new)
-        if mtimes.get(name, latest) < latest
-    ]
 
 
 def brought(pki: Pki, row: Delivery) -> list[str]:

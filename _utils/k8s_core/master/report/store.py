@@ -135,6 +135,12 @@ def recent(directory: str, count: int) -> list[str]:
     return [*dict.fromkeys([*paths[:count], *last])]
 
 
+def of_kind(directory: str, what: str) -> list[Record]:
+    """Return the records of all real runs of one kind, including those in the history."""
+    records = map(load, [*_paths(directory), *_paths(os.path.join(directory, HISTORY))])
+    return [record for record in records if record.get("what") == what and record.get("test") is False]
+
+
 def durations(directory: str) -> dict[str, float]:
     """Return the seconds that the last successful change of each kind took, by keys such as ``kube-apiserver restart``."""
     records = [*itertools.islice(filter(_is_rollout, _newest_first(directory)), NEWEST)]

@@ -12,7 +12,7 @@ from k8s_core.master.adoption import upkeep
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.controllers.rotation import AdvanceRotation, RejectMinion, ReplaceKeys
+from k8s_core.master.controllers.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
 from k8s_core.master.controllers.steps import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
 from k8s_core.master.engine import basis, operations
 from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
@@ -21,7 +21,7 @@ from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import eviction, rotation
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.preflight import pending
-from k8s_core.master.rotations import overlap
+from k8s_core.master.rotations import encryption, exposure, overlap
 from k8s_core.master.state import cluster
 from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import RESTART_LOCK, command
@@ -39,6 +39,7 @@ class Replacement:
     question: str = ""
     refusal: str = ""
     stolen: Sequence[str] = ()  # of ``names``, those that the evicted machine has
+    encryption: Sequence[str] = ()  # the encryption keys and KMS providers that the evicted machine had
     leaving: Sequence[str] = ()  # the machines that are being evicted
     addresses: Sequence[str] = ()  # the addresses of the evicted machines that were controllers
 
@@ -52,13 +53,23 @@ def has_keys(run: Run) -> bool:
     return bool(run.kept(Replacement).names)
 
 
+def must_resume_encryption(run: Run) -> bool:
+    """
+    Tell whether an interrupted rotation of the encryption key has to end before any rollout.
+
+    Controllers without a deployed configuration have not stored the stage that they are at, so a rollout would take it back.
+    """
+    return run.basis.is_assumed and not has_keys(run) and encryption.is_interrupted(run)
+
+
 @phase("Check the eviction")
 def confirm_eviction(run: Run) -> Iterator[Step]:
     minion = run.request.evict
     yield from _confirm(run, f"Confirm the eviction of {minion}", inspect_eviction(run, minion))
     resume = command(run.request, "evict", minion, since=run.request.since)
     yield operations.begin(OperationKind.EVICTION, f"eviction of {minion}", resume, minion)
-    yield RejectMinion(f"Reject the Salt key of {minion}", minion)  # first, so that no other failure prevents it
+    yield RejectMinion(exposure.REJECTION.format(minion=minion), minion)  # first, so that no other failure prevents it
+    exposure.record(run, minion, [*run.kept(Replacement).encryption])
     yield from recording.steps(run)
 
 
@@ -76,7 +87,7 @@ def _confirm(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
     if not run.request.is_preview:
         return
     yield Survey(required=False, pending=True)
-    yield from pending.steps(run, is_rotation=True, leaving=keys.leaving)
+    yield from _check_pending(run)
     if {*keys.names} & {*AUTHORITIES} and any(status["health"]["serving"] for status in run.cluster.controllers.values()):
         run.nodes = inventory.read(run)
         inventory.list_objects(run, run.nodes)
@@ -87,7 +98,12 @@ def _confirm(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
 
 @phase(pending.TITLE)
 def check_pending_changes(run: Run) -> Iterator[Step]:
-    return pending.steps(run, is_rotation=True, leaving=run.kept(Replacement).leaving)
+    return _check_pending(run)
+
+
+def _check_pending(run: Run) -> Iterator[Step]:
+    own = [encryption.FILE_CHANGE] if must_resume_encryption(run) else []
+    return pending.steps(run, is_rotation=True, own=own, leaving=run.kept(Replacement).leaving)
 
 
 @phase("Remove the evicted machine")
@@ -141,6 +157,11 @@ def check_shared_address(run: Run) -> Iterator[Step]:
         yield CheckHealth("Check the shared address", list(run.config["controllers"]), options=options(run.config))
 
 
+@phase(ListAccess.title)
+def list_access(run: Run) -> list[Step]:
+    return [ListAccess(is_finished=not encryption.is_left_to_operator(run))]
+
+
 def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:
     """Return the keys that a rotation without overlap has to replace, or why the rotation is refused."""
     pki, controllers = run.config["pki"], run.config["controllers"]
@@ -185,6 +206,9 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
         return Replacement(refusal=error)
     names = list(plan["names"]) if plan else []
     others = [name for name in manual.affected(run, names)[1] if name != minion]
-    text = eviction.question(minion, names, list(controllers), eviction.by_hand(run.config, minion), others)
+    keys = eviction.encryption_keys(run.config, minion)
+    text = eviction.question(
+        minion, names, list(controllers), eviction.by_hand(run.config, minion), others, eviction.rotated(run.config, keys)
+    )
     addresses = [address for name, address in cluster.read(pki["directory"]).get("nodes", {}).items() if name in leaving]
-    return Replacement(names, text, stolen=stolen, leaving=leaving, addresses=addresses)
+    return Replacement(names, text, stolen=stolen, encryption=keys, leaving=leaving, addresses=addresses)

@@ -10,6 +10,7 @@ from k8s_core.model.controllers.status import same_data
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
 from k8s_core.system import files
+from k8s_core.system.pki import key_history
 
 RENEW_S = 120  # an unused permission to bootstrap is renewed when it is this old
 FACTS = ("kube_system", "etcd_cluster", "members")
@@ -22,7 +23,7 @@ def read(directory: str) -> Mark:
 
 def write(pki: Pki, state: Mark) -> list[str]:
     """Write the cluster mark to the PKI directory and the controllers' existing host directories. Return the changed paths."""
-    text = bootstrap.text_of(state)
+    text = bootstrap.text_of(key_history.marked(pki["directory"], state))
     targets = [row["target"] for row in pki["deliveries"] if row["name"] == bootstrap.FILE]
     paths = [os.path.join(pki["directory"], bootstrap.FILE), *(path for path in targets if os.path.isdir(os.path.dirname(path)))]
     outdated = [path for path in paths if files.text(path) != text]

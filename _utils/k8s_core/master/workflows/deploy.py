@@ -7,7 +7,7 @@ from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import dns, manifests, rescue
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.preflight import approval, refusals
+from k8s_core.master.preflight import approval, former_keys, refusals
 
 RENEW_AFTER_FAILURE = set_fallback(
     When(fallback.is_due, fallback.TITLE).then(fallback.renew_controllers, leftovers.renew, nodes.renew_certificates),
@@ -44,6 +44,7 @@ DEPLOY = (
     controllers.issue_certificates,
     nodes.preflight,
     *CONTROL_PLANE,
+    former_keys.note_deployed,
     recording.of_control_plane,
     backups.refresh_keys,
     controllers.end_change,

@@ -4,12 +4,11 @@ from k8s_core.master.backup import phases as backups
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.controllers.rotation import ListAccess
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import When
 from k8s_core.master.preflight import pending
-from k8s_core.master.rotations import apiserver, overlap, replacement
+from k8s_core.master.rotations import apiserver, encryption, overlap, replacement
 from k8s_core.master.workflows.deploy import BRING_NODES_ALONG, ROLLOUT
 from k8s_core.model.runs.operation import OperationKind
 
@@ -47,13 +46,18 @@ EVICT = (
     replacement.confirm_eviction,
     Survey(pending=True),
     replacement.check_pending_changes,
+    When(replacement.must_resume_encryption).then(encryption.replace_exposed),
     BackUpFirst(required=False),
     replacement.remove_machine,
     When(replacement.has_keys).then(replacement.replace_keys),
     *ROLLOUT,
-    When(replacement.has_keys).then(replacement.finish, backups.refresh_keys, replacement.check_shared_address),
-    ListAccess(),
+    When(replacement.has_keys).then(replacement.finish, backups.refresh_keys),
+    encryption.replace_exposed,
+    encryption.leave_to_operator,
+    When(replacement.has_keys).then(replacement.check_shared_address),
+    replacement.list_access,
     *BRING_NODES_ALONG,
+    encryption.report_rest,
 )
 
 ROTATE_ISSUER = (
@@ -68,7 +72,7 @@ ROTATE_ISSUER = (
 
 ROTATE_ENCRYPTION = (
     Survey(pending=True),
-    pending.check(is_rotation=True, own=["file encryption.yaml"]),
-    apiserver.rotate_encryption,
+    pending.check(is_rotation=True, own=[encryption.FILE_CHANGE]),
+    encryption.rotate,
     recording.of_control_plane,
 )

@@ -84,6 +84,7 @@ class Cause(str, enum.Enum):
     FLANNEL = "FlannelDown"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
+    EVICTED_KEY = "EvictedKeyInUse"
     CERTIFICATE = "CertificateExpiring"
     LEFTOVER = "LeftoverCertificateDue"
     LEFTOVER_IN_USE = "LeftoverCertificateInUse"
@@ -141,6 +142,7 @@ NO_TRAFFIC, NO_DNS = "Pod networking fails", "Cluster DNS is down"
 EXPIRED, LEFT = "Certificates have expired or expire soon", "A certificate left by kubeadm expires"
 STALE, UNATTENDED = "A backup fails or is overdue", "A renewal or drill fails or is overdue"
 UNCHECKED = "A check could not run"
+EVICTED_KEY = "The key of an evicted machine still encrypts"
 NO_RESTART = "Restart no API server: it may not become ready."
 OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
@@ -270,6 +272,7 @@ TABLE = {
         "kubectl get daemonsets --all-namespaces",
         NODE,
     ),
+    Cause.EVICTED_KEY: Advice("", RUN + "rotate_encryption", EVICTED_KEY),
     Cause.CERTIFICATE: Advice("", RUN + "renew", EXPIRED),
     Cause.LEFTOVER: Advice("Renew these files of the former installer, or delete them:", RUN + "renew_leftovers", LEFT),
     Cause.LEFTOVER_IN_USE: Advice("It needs a restart:", "salt {node} cmd.run {subject}", LEFT),
@@ -310,7 +313,7 @@ RUNBOOK_PAGES = {
         ADDRESS,
     ),
     "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", FULL, DIFFER),
-    "docs/runbook-keys.md": (EXPIRED, LEFT, STALE, UNATTENDED),
+    "docs/runbook-keys.md": (EVICTED_KEY, EXPIRED, LEFT, STALE, UNATTENDED),
     "docs/runbook-nodes.md": (NODE, NO_PODS, NO_TRAFFIC, NO_DNS),
     "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
 }

@@ -13,6 +13,8 @@ as they are known.
 
 ``nodes`` (addresses by minion) holds the controllers at the end of the last complete rollout, and ``coming`` holds the
 controllers that were declared since.
+
+``encryption`` tells the controllers about former encryption keys (``model.keys.succession.Handout``).
 """
 
 import datetime

@@ -63,16 +63,6 @@ def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str
     return {"steps": steps, "fault": ""}
 
 
-def newly_writing(declared: list[Entry], lives: dict[str, Pairs]) -> tuple[set[str], set[str]]:
-    """
-    Return two sets of key names: the keys that are declared to encrypt but that no controller has yet, and the live keys.
-
-    The arguments are as for ``plan``.
-    """
-    live = {name for config in lives.values() for pairs in config.values() for kind, name in pairs if PROVIDERS.get(kind)}
-    return {pairs[0][1] for pairs in flat(declared).values() if PROVIDERS.get(pairs[0][0])} - live, live
-
-
 def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
     """
     Return an error for each controller whose response to ``k8s_encryption.live`` is implausible: it may be an attacker's.
@@ -190,6 +180,12 @@ def document(entries: list[Entry], secret: Callable[[str], str]) -> dict[str, An
             providers.append({kind: options})
         resources.append({"resources": entry["resources"], "providers": providers})
     return {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}
+
+
+def in_other_etcds(flag: str) -> list[str]:
+    """Return the resources that ``etcd-servers-overrides`` keeps in other etcds. It lists them as group/resource#servers."""
+    named = [entry.partition("#")[0].partition("/") for entry in flag.split(",") if entry]
+    return [f"{name}.{group}" if group or name == "*" else name for group, _, name in named]
 
 
 def not_asked(apart: list[str]) -> str:

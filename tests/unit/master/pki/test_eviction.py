@@ -47,8 +47,8 @@ def test_all_that_a_machine_had_is_exchanged_once(resolve, tmp_path):
     every = ["kubernetes", "signer", "etcd", "front-proxy", "service-account"]
     assert eviction.had(cfg["pki"], "controller-2") == (True, every)
     assert eviction.had(cfg["pki"], "controller-9") == (False, every)
-    keys, logins = eviction.by_hand(cfg, "controller-2")
-    assert keys.startswith("encryption-key1: what etcd stores is encrypted with it.")
+    assert eviction.rotated(cfg, eviction.encryption_keys(cfg, "controller-2")) == ["encryption-key1"]
+    (logins,) = eviction.by_hand(cfg, "controller-2")
     assert "backups:remotes" in logins
     rotation.exchange(cfg["pki"], every)
     material.make(cfg["pki"])

@@ -324,7 +324,18 @@ evict:
       - [rehearsal on c1 c2 (ignore=holders vacated=c3), KeepCertificates, apiserver on c1 (ignore=holders vacated=c3)]
       - [apiserver on c2 (ignore=holders vacated=c3), members on c1 (ignore=holders vacated=c3 remove_members)]
       - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, *record]
-      - [ReportCutOff, AdvanceRotation end, ListAccess]
+      - [ReportCutOff, AdvanceRotation end, IssueCertificates, AwaitCertificates]
+      - rehearsal on c1 c2 (keys=encryption-key1,encryption-key1-r2)
+      - apiserver alone on c1 (keys=encryption-key1,encryption-key1-r2)
+      - apiserver alone on c2 (keys=encryption-key1,encryption-key1-r2)
+      - rehearsal on c1 c2 (keys=encryption-key1-r2,encryption-key1)
+      - apiserver alone on c1 (keys=encryption-key1-r2,encryption-key1)
+      - apiserver alone on c2 (keys=encryption-key1-r2,encryption-key1)
+      - encryption on c1
+      - rehearsal on c1 c2 (drop_encryption_keys keys=encryption-key1-r2)
+      - apiserver alone on c1 (drop_encryption_keys keys=encryption-key1-r2)
+      - apiserver alone on c2 (drop_encryption_keys keys=encryption-key1-r2)
+      - [RecordSuccessors, IssueCertificates dropped, AwaitCertificates, KeepOnControllers, ListAccess]
   worker:
     workers: [w1, w2]
     arguments: {evict: w1, confirm: true}

@@ -17,7 +17,7 @@ from k8s_core.machine.clients import apiserver, etcdctl, readiness
 from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.cluster import kms as cluster_kms
 from k8s_core.machine.generation import disk
-from k8s_core.master.rotations.apiserver import encryption_plan
+from k8s_core.master.preflight import former_keys
 from k8s_core.model.keys import configuration
 from k8s_core.system import pillar, run
 
@@ -131,16 +131,14 @@ def test_a_controller_with_another_encryption_in_its_pillar_is_named(etcd, node)
     ],
     ids=["a former one", "a new one", "one of a rotation that was cut off", "nothing changes", "encryption is turned on"],
 )
-def test_a_former_key_that_comes_back_is_told(encryption, resolve, tmp_path, wanted, live, made, notes):
+def test_a_former_key_of_an_earlier_release_is_told_by_its_age(resolve, tmp_path, wanted, live, made, notes):
     """The master has it still, and took it: whoever had stolen it could read all again."""
     (tmp_path / "shared").mkdir()
     for name, moment in made.items():
         (tmp_path / "shared" / name).touch()
         os.utime(tmp_path / "shared" / name, (moment, moment))
     layer = {"pki": {"directory": str(tmp_path)}, "encryption": [entry(box(wanted), PLAIN)]}
-    answers = {"controller-1": {"providers": encryption.flat([entry(box(live), PLAIN)] if live else NONE), "elsewhere": []}}
-    plan = encryption_plan(resolve(layer, node=None), answers)
-    assert (plan["fault"], [one.split()[1] for one in plan["notes"]]) == ("", notes)
+    assert [error.split()[1] for error in former_keys.errors(resolve(layer, node=None), [live] if live else [])] == notes
 
 
 def test_a_resource_that_joins_is_read_everywhere_before_it_is_encrypted(encryption):
