@@ -289,7 +289,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
         raise Refused("Backups are encrypted with age, which is not installed. Run `apt-get install age`, and then this again.")
     former = timers.settings(config_dir, {}, None, None).get("identity")
     identity = os.path.abspath(options.identity) if options.identity else former or IDENTITY
-    is_new = not former and not os.path.lexists(identity)
+    is_new = identity == IDENTITY and not os.path.lexists(identity)
     if not is_new and not is_usable(user, identity):
         raise Refused(
             f"The user {user.pw_name} cannot read {identity}, the private key of the backups. Put your copy there, and make it "
@@ -307,6 +307,8 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
             if not options.dry_run:
                 create_identity(identity, user)
             yield f"{'Would create' if options.dry_run else 'Created'} {identity}"
+            if former:
+                yield "Warning: that file was lost. The new key opens no earlier backup, so keep your copy of the former one."
         yield from timers.install(config_dir, declared, salt_run or "", options.dry_run)
         for option, task in TASKS.items():
             yield f"The {option} is scheduled: {declared[task]['schedule']}" if task in declared else f"The {option} is off."
@@ -319,7 +321,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
             if task in declared:
                 yield from (f"Warning: --{option}: {remark}." for remark in remarks(task, declared[task]["schedule"]))
         yield f"The master's minion ID, for the pillar's top.sls: {master.minion_id()}"
-        if identity != former and not options.dry_run:
+        if (is_new or identity != former) and not options.dry_run:
             yield (
                 f"No backup can be opened without {identity}. Store a copy of it away from this machine and the cluster, and "
                 "then run: salt-run k8s_rollout.identity stored=True"

@@ -232,11 +232,20 @@ def test_identity_is_made_once_and_never_shown(configure, tmp_path):
     assert (task_log.settings(configure({})[2])["identity"], path.read_text()) == (str(path), key)
 
 
-def test_lost_identity_is_not_silently_replaced(configure, tmp_path):
+def test_lost_identity_is_replaced_with_a_warning(configure, tmp_path):
     configure({})
     (tmp_path / "home/backup.key").unlink()
     status, output, _ = configure({})
-    assert (status, "Put your copy there" in output, (tmp_path / "home/backup.key").exists()) == (1, True, False)
+    assert (status, (tmp_path / "home/backup.key").exists()) == (0, True)
+    assert "opens no earlier backup" in output and "stored=True" in output
+
+
+def test_operators_own_identity_is_never_made_up(configure, tmp_path):
+    (tmp_path / "key").touch()
+    configure({}, f"--identity={tmp_path}/key")
+    (tmp_path / "key").unlink()
+    status, output, _ = configure({})
+    assert (status, "Put your copy there" in output, (tmp_path / "key").exists()) == (1, True, False)
 
 
 def test_missing_age_is_one_error_and_touches_nothing(configure, units, tmp_path, monkeypatch):

@@ -13,6 +13,7 @@ import re
 import pytest
 
 from tests.support.nodes import leaks, new_master
+from tests.support.nodes.health import services
 from tests.support.nodes.stored import confirmed, runner
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, variant
 
@@ -75,7 +76,7 @@ def test_control_plane_runs_on_external_etcd(cluster, servers, authority):
     status, table = cluster.health()
     assert status == 0, table
     for node in cluster.nodes:
-        assert list(table[node.name]) == [*OWN, *(f"etcd {server}" for server in servers)]
+        assert services(table[node.name]) == [*OWN, *(f"etcd {server}" for server in servers)]
         assert not (node.root / "etc/systemd/system/etcd.service").exists()
         assert not (node.root / "var/lib/kubernetes-etcd").exists()
         assert node.exec(["pgrep", "-x", "etcd"]).stdout == node.exec(["systemctl", "show", "-P", "MainPID", UNIT]).stdout

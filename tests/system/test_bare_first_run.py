@@ -10,6 +10,7 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.nodes import new_master
+from tests.support.nodes.health import services
 
 HOMES = {
     "etcd": "var/lib/kubernetes-etcd",
@@ -53,7 +54,7 @@ def failures(answers):
 def assert_healthy(cluster):
     status, table = cluster.health()
     assert status == 0, table
-    assert {minion: list(said) for minion, said in table.items()} == {node.name: list(HOMES) for node in cluster.nodes}
+    assert {minion: services(said) for minion, said in table.items()} == {node.name: list(HOMES) for node in cluster.nodes}
 
 
 # -- bare nodes, shared by those that leave little behind -------------------------------------------------------------

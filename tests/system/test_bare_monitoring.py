@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from tests.support import ROOT
+from tests.support.nodes.health import services
 
 MONITORING = ROOT / "monitoring"
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
@@ -123,7 +124,7 @@ def test_plain_state_apply_on_all_nodes_at_once_leads_to_a_healthy_control_plane
     assert not {minion: answer.failures for minion, answer in applied.items() if not answer.ok}
     status, table = bare_shared.health()
     assert status == 0, table
-    assert {minion: list(said) for minion, said in table.items()} == {node.name: COMPONENTS for node in bare_shared.nodes}
+    assert {minion: services(said) for minion, said in table.items()} == {node.name: COMPONENTS for node in bare_shared.nodes}
 
 
 def test_all_targets_answer_and_a_healthy_cluster_raises_no_alert(prometheus):

@@ -6,6 +6,7 @@ import pytest
 from kclab import binaries, master
 
 from tests.support.nodes import new_master
+from tests.support.nodes.health import services
 from tests.support.prepare import OLDEST_ETCD
 
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
@@ -27,7 +28,7 @@ def only(bare_shared):
 def assert_healthy_alone(cluster, node):
     status, table = cluster.health(node.name)
     assert status == 0, table
-    assert list(table[node.name]) == COMPONENTS
+    assert services(table[node.name]) == COMPONENTS
     assert cluster.get(node, "/readyz") == (200, "ok")
     status = cluster.salt("k8s_etcd.members", target=node.name)[node.name]
     assert [one["peer_urls"] for one in status["members"]] == [[f"https://{node.address}:2380"]]

@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.support.nodes.health import services
+
 PORTS = {"etcd": {2379, 2380}, "kube-apiserver": {6443}, "kube-controller-manager": {10257}, "kube-scheduler": {10259}}
 COMPONENTS = list(PORTS)
 
@@ -27,12 +29,19 @@ def test_one_rollout_leads_from_bare_nodes_to_a_healthy_control_plane(cluster):
     table = cluster.salt("k8s_health.status")
     assert sorted(table) == [node.name for node in cluster.nodes]
     for said in table.values():
-        assert list(said) == COMPONENTS
+        assert services(said) == COMPONENTS
+        assert {"last renewal", "last master-backup", "last drill", "last backup"} <= said.keys()
         assert all(line.startswith("ok ") for line in said.values()), said
     for text in cluster.salt("k8s_health.metrics").values():
         told = [line.removeprefix("kubernetes_controller_").rpartition(" ") for line in text.splitlines() if line[0] != "#"]
         assert {what.partition("{")[0] for what, _, value in told if value == "1"} == {"healthy", "release_info"}
         assert [what for what, _, value in told if value == "0" and what.startswith("healthy")] == []
+
+
+def test_cluster_has_its_timers_and_no_problem(cluster):
+    for task in ("renewal", "master-backup", "drill"):
+        assert cluster.lab.master.exec(["systemctl", "is-active", f"kubernetes-{task}.timer"]).stdout.strip() == "active"
+    assert "No problems" in cluster.lab.salt_run("k8s_rollout.status", "timeout_s=120").stdout
 
 
 def test_the_operators_kubeconfig_is_his_alone(cluster):
