@@ -199,7 +199,7 @@ def backup_program(name: str, recipients: list[str], destination: str = "") -> O
     """
     contents = program.outdated(name, masterless=not JOB.has_master)
     if not JOB.test:  # in a test run, the packages may not be installed yet
-        program.check_tools(recipients, destination, rclone.config(pillar.remotes(JOB)))
+        program.check_tools(recipients, destination, rclone.config(pillar.remotes(JOB)), masterless=not JOB.has_master)
         if contents:
             program.install(name, contents)
     outcome = ("would be updated" if JOB.test else "was updated") if contents else "is up to date"

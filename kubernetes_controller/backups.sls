@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# Installs the systemd timer and the program that take scheduled backups, or removes them if backups:schedule is not set.
+{# Installs the systemd timer and the program that take scheduled backups, or removes them if backups:schedule is off.
     The timer needs neither the master nor a running minion. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}

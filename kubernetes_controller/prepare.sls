@@ -49,7 +49,9 @@ needrestart does not restart the control plane:
       - service: {{ program }} is masked so that its package does not start it
 {% endfor %}
 
-{% for program in cfg.packages.backups if not salt["cmd.which"](program) %}
+{# Without a master, backups are encrypted only if the pillar has recipients. #}
+{% set encrypts = opts.file_client == "remote" or cfg.backups.recipients %}
+{% for program in cfg.packages.backups if (encrypts or program != "age") and not salt["cmd.which"](program) %}
 
 {{ program }} is installed for scheduled backups:
   pkg.installed:

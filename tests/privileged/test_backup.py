@@ -47,7 +47,6 @@ def test_a_recipient_that_is_no_public_key_is_refused(resolve):
 @pytest.mark.parametrize(
     ("settings", "key"),
     [
-        ({"destination": "/mnt/backups", "recipients": []}, "backups:recipients"),
         ({"destination": "other:bucket"}, "no remote other"),
         ({"destination": "relative/path"}, "backups:destination"),
         ({"destination": "sftp://user:hunter2@host/path"}, "backups:destination"),
@@ -160,17 +159,16 @@ def test_health_of_proven_backup(controller, proven_h, limit_h, ok):
     assert causes == {"last backup": None, "last proven backup": None if ok else Cause.BACKUP_UNPROVEN}
 
 
-def test_backup_without_keys_is_unhealthy_with_recipients(controller):
+def test_backup_without_keys_is_unhealthy(controller):
     controller.record(records.TAKEN, 0, f"/b/etcd-{NAME}.db.gz.age")
-    assert controller.causes() == {"last backup": None}
-    assert controller.causes(recipients=[RECIPIENT])["last backup"] == Cause.BACKUP_FAILED
+    assert controller.causes()["last backup"] == Cause.BACKUP_FAILED
 
 
 def test_garbage_or_silence_of_etcd_is_no_backup(controller):
     assert controller.causes(schedule="") == {}
     for garbage in ("{", "[]", '{"at": "now"}', '{"at": 1e99}', '{"renewal": {"due": "x", "schedule": 1}, "drill": 1}'):
         controller.values |= dict.fromkeys([records.TAKEN, records.FAILED, records.MASTER], garbage)
-        assert controller.causes() == {"last backup": Cause.BACKUP}
+        assert controller.causes() == {"last backup": Cause.BACKUP, "last proven backup": None}
     controller.ask.side_effect = CommandExecutionError("timeout")
     assert (controller.causes(), controller.causes(schedule="")) == ({"last backup": Cause.CHECK_FAILED}, {})
 
@@ -182,7 +180,7 @@ def test_failure_shows_until_a_backup_succeeds(controller):
     assert (problem["cause"], problem["next"].split()[1]) == (Cause.BACKUP_FAILED, "controller-3")
     assert problem["message"].endswith("Timed out.")
     controller.record(records.TAKEN, 0)
-    assert controller.causes() == {"last backup": None}
+    assert controller.causes() == {"last backup": None, "last proven backup": None}
 
 
 @pytest.mark.parametrize(("age_h", "place", "cause"), [(1, "/mnt", None), (27, "/mnt", Cause.UPLOAD), (1, "/old", Cause.UPLOAD)])
@@ -213,18 +211,18 @@ def test_older_proof_does_not_replace_newer(controller, tmp_path):
     assert [path.read_text() for path in tmp_path.glob("kept/*.proven")] == ["2026-12-18T00:00:00Z\n"]
 
 
-@pytest.mark.parametrize(("recipients", "proven", "expected"), [([], 0, None), ([RECIPIENT], 0, 0), ([], 1000, 1000)])
-def test_backup_metrics(node, controller, recipients, proven, expected):
+@pytest.mark.parametrize("proven", [0, 1000])
+def test_backup_metrics(node, controller, proven):
     controller.values |= {records.TAKEN: '{"at": 2000}', records.PROVEN: json.dumps({"at": proven}) if proven else ""}
     controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
     node.fake(salt_minion.refresh, return_value={})
-    node.fake(pillar.valid, return_value=controller.config(recipients=recipients))
+    node.fake(pillar.valid, return_value=controller.config())
     node.fake(health.run, return_value={})
     node.fake(controller_metrics._of_generations, return_value=[])
     node.fake(expiry.expiry, return_value={})
     node.fake(deployed.edits, return_value={"pending": [], "applied": [], "has_own": True})
     values = {(metric.name, *metric.labels.values()): metric.value for metric in controller_metrics._collected(None)}
-    assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
+    assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, proven)
     names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")
     assert [values[name, "renewal"] for name in names] == [5, 9, True]
     assert (values[names[0], "backup"], values[names[2], "backup"]) == (2000, False)

@@ -29,9 +29,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import part as node_part
-from k8s_core.machine.backup import records, source, timer
+from k8s_core.machine.backup import records, room, source, timer
 from k8s_core.machine.generation import keys as generation_keys
 from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
+from k8s_core.master.backup import identity as master_identity
+from k8s_core.master.backup.identity import Encryption
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.backups import backup
@@ -41,6 +43,7 @@ from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.system import archives, backups, processes, run, waiting
 from k8s_core.system.pki import fingerprints
 
+NO_IDENTITY = Encryption(["age1other"], None)
 PAGE, PAGES = 4096, 20
 PKI = {"authorities/kubernetes-ca.key": b"secret CA", "shared/encryption-key1": b"secret key"}
 PLANTED = {"pki/authorities/kubernetes-ca.key": b"planted", "pki/shared/planted": b"planted", "pillar.sls": b"planted"}
@@ -106,6 +109,13 @@ def new_identity(path):
 @pytest.fixture
 def identity(tmp_path):
     return new_identity(tmp_path / "identity")
+
+
+@pytest.fixture(autouse=True)
+def own(tmp_path, monkeypatch):
+    """The identity of the master on which the test runs. ``identity`` is another one, of the operator's."""
+    monkeypatch.setattr(master_identity, "USUAL", str(tmp_path / "backup.key"))
+    return new_identity(tmp_path / "backup.key")
 
 
 @pytest.fixture
@@ -225,7 +235,7 @@ def test_identity_is_read_however_it_was_saved(read, identity, tmp_path, saved):
     path.write_bytes(saved(f"    # signer: sha256-1\n# für alle\n  {Path(identity.path).read_text().strip()} \n"))
     read(identity.encrypt(SNAPSHOT), identity=str(path))
     assert read.staged() == SNAPSHOT
-    assert signing.trusted("", str(path), "") == {"sha256-1"}
+    assert signing.trusted("", str(path), "") == {"sha256-1", *signing.trusted("", identity.path, "")}
 
 
 # -- signatures -------------------------------------------------------------------------------------------------------
@@ -235,16 +245,22 @@ def test_identity_is_read_however_it_was_saved(read, identity, tmp_path, saved):
 def new_master(resolve, identity, tmp_path):
     """Return a function that makes a master with these keys. ``members`` is its sealed part."""
 
-    def new_master(name, pki):
+    def new_master(name, pki, recipients=(identity.recipient,)):
         directory = str(tmp_path / name)
-        config = resolve({"pki": {"directory": directory}, "backups": {"recipients": [identity.recipient]}}, node=None)
+        config = resolve({"pki": {"directory": directory}, "backups": {"recipients": [*recipients]}}, node=None)
+        encryption = master_identity.encryption(config, {})
         archives.write_directory(directory, {path: backup.ArchivedFile(0o600, data) for path, data in pki.items()})
-        signing.ensure_key(directory)
+        signing.ensure_key(directory, encryption)
         own = part.Part(archives.read_directory(directory), f"pillar of {name}", [])
-        sealed = part.seal(config, own, {"formula": name})
+        sealed = part.seal(config, encryption, own, {"formula": name})
         members = {path: file.data for path, file in sealed.items()}
         return SimpleNamespace(
-            config=config, part=own, members=members, archive=archives.pack(sealed), signer=signing.own_signer(directory)
+            config=config,
+            part=own,
+            members=members,
+            archive=archives.pack(sealed),
+            signer=signing.own_signer(directory),
+            encryption=encryption,
         )
 
     return new_master
@@ -298,7 +314,7 @@ def test_forged_keys_are_never_adopted(read, pack, master, new_master, empty_pki
     }[case]
     assert "sign" in refusal(lambda: keys.require_either(read(pack(members), signers=[master.signer]), empty_pki))
     assert not os.listdir(empty_pki["directory"])
-    refusal(catalog.unpack, str(tmp_path / "file"), str(tmp_path / "out"), identity.path, master.signer)
+    refusal(catalog.unpack, str(tmp_path / "file"), str(tmp_path / "out"), identity.path, master.signer, {})
     assert not (tmp_path / "out").exists()
 
 
@@ -338,14 +354,14 @@ def test_signer_of_an_identity_file_stays_valid(tmp_path):
 
 
 def test_signing_key_in_the_working_directory_is_not_trusted(tmp_path, monkeypatch):
-    signing.ensure_key(str(tmp_path))
+    signing.ensure_key(str(tmp_path), NO_IDENTITY)
     monkeypatch.chdir(tmp_path)
     assert signing.trusted("", "", "") == set()
 
 
 def test_damaged_signing_key_is_not_replaced(tmp_path):
     (tmp_path / signing.KEY).write_text("secret")
-    assert signing.KEY in refusal(signing.ensure_key, str(tmp_path))
+    assert signing.KEY in refusal(signing.ensure_key, str(tmp_path), NO_IDENTITY)
     assert (tmp_path / signing.KEY).read_text() == "secret"
 
 
@@ -362,9 +378,9 @@ def test_fetched_backup_is_checked_against_own_signer(pack, master, identity, tm
     (tmp_path / "fetched").write_bytes(pack(master.members))
     monkeypatch.setattr(catalog, "_fetched", lambda run, copy: contextlib.nullcontext(str(tmp_path / "fetched")))
     config = {**master.config, "backups": {**master.config["backups"], "sets": str(tmp_path / "sets")}}
-    copy = {"location": location, "path": "/backups/kubernetes-20261217T020000Z.tar.age"}
-    assert "identity=FILE" in refusal(catalog.open_backup, Run(Request(Workflow.RESTORE), config, None, None), copy)
-    contents = catalog.open_backup(Run(Request(Workflow.RESTORE, identity=identity.path), config, None, None), copy)
+    copy = {"location": location, "path": "/backups/kubernetes-20261217T020000Z.tar.age", "opened_by": None}
+    assert "identity=FILE" in refusal(catalog.open_backup, Run(Request(Workflow.RESTORE), config, Declaration({}), None), copy)
+    contents = catalog.open_backup(Run(Request(Workflow.RESTORE, identity=identity.path), config, Declaration({}), None), copy)
     assert (contents.pki, contents.distrust) == (master.part.pki, "")
     assert contents.label == (copy["path"] if location == "destination" else f"controller-1:{copy['path']}")
 
@@ -373,7 +389,7 @@ def test_state_that_knows_only_the_pki_opens_a_signed_backup(pack, master, ident
     (tmp_path / "file").write_bytes(pack(master.members))
     monkeypatch.chdir(tmp_path)
     before = os.listdir()
-    run = Run(Request(Workflow.RESTORE, identity=identity.path), {"pki": master.config["pki"]}, None, None)
+    run = Run(Request(Workflow.RESTORE, identity=identity.path), {"pki": master.config["pki"]}, Declaration({}), None)
     assert (catalog.open_backup(run, str(tmp_path / "file")).pki, os.listdir()) == (master.part.pki, before)
 
 
@@ -401,7 +417,7 @@ def test_unsigned_set_counts_alike_by_name_and_by_path(resolve, identity, tmp_pa
     (tmp_path / place).mkdir()
     (tmp_path / place / f"{name}.tar").write_bytes(OLD_SET)
     request = Request(Workflow.RESTORE, identity=identity.path * with_identity)
-    run = Run(request, config, SimpleNamespace(declared=lambda *_: {}), None)
+    run = Run(request, config, SimpleNamespace(declared=lambda *_: {}, opts={}), None)
     contents = catalog.open_backup(run, name if by == "name" else f"{tmp_path}/{place}/{name}.tar")
     assert (not contents.distrust, "2026-12-17" in contents.taken) == (trusted, trusted)
 
@@ -409,7 +425,7 @@ def test_unsigned_set_counts_alike_by_name_and_by_path(resolve, identity, tmp_pa
 @pytest.mark.parametrize("signed", [{}, {"made": "2026-01-01"}], ids=["timer", "master"])
 def test_date_is_a_signed_one(read, pack, master, monkeypatch, signed):
     monkeypatch.setattr(part.clock, "timestamp", lambda _: "2026-01-01T00:00:00Z")
-    members = {path: file.data for path, file in part.seal(master.config, master.part, signed).items()}
+    members = {path: file.data for path, file in part.seal(master.config, master.encryption, master.part, signed).items()}
     contents = read(pack({**members, "facts.json": b'{"made": "2026-12-27"}'}), signers=[master.signer])
     assert ("2026-01-01" in contents.taken, "2026-12-27" in contents.taken) == (True, False)
 
@@ -460,16 +476,70 @@ def test_lost_and_undeclared_keys(read, master):
 def test_unpack(pack, master, identity, tmp_path, named_in):
     file, target = tmp_path / "file", tmp_path / "out"
     file.write_bytes(pack(master.members))
-    assert f"signer={master.signer}" in refusal(catalog.unpack, str(file), str(target), identity.path, "")
+    assert f"signer={master.signer}" in refusal(catalog.unpack, str(file), str(target), identity.path, "", {})
     if named_in == "identity":
         with open(identity.path, "a") as stream:
             stream.write(f"# signer: {master.signer}\n")
-    catalog.unpack(str(file), str(target), identity.path, master.signer if named_in == "argument" else "")
+    catalog.unpack(str(file), str(target), identity.path, master.signer if named_in == "argument" else "", {})
     assert archives.read_directory(str(target / "pki")) == master.part.pki
     assert (target / "pki/brought").is_dir()  # empty, so not in the backup
     assert (target / "pillar.sls").read_text() == "pillar of master"
     assert gzip.decompress((target / "etcd.db.gz").read_bytes()) == SNAPSHOT
     assert not [path for path in (target, *target.rglob("*")) if path.stat().st_mode & 0o077]
+
+
+def test_copy_from_the_installation_opens_every_cluster_on_a_new_master(new_master, own, identity, tmp_path):
+    copy = tmp_path / "copy.key"
+    copy.write_text(Path(own.path).read_text())
+    clusters = {"default": new_master("a", PKI, []), "shared": new_master("b", PKI, [identity.recipient, own.recipient])}
+    Path(own.path).unlink()
+    new_identity(Path(own.path))
+    for name, cluster in clusters.items():
+        file = tmp_path / f"{name}.tar.age"
+        file.write_bytes(own.encrypt(tar({**cluster.members, "etcd.db.gz": COMPRESSED})))
+        (tmp_path / f"{name}.json").write_text(json.dumps(cluster.encryption.note))
+        message = refusal(catalog.unpack, str(file), str(tmp_path / name), "", "", {})
+        assert "another key" in message and f"It opens with {own.path}" in message and own.recipient in message
+        catalog.unpack(str(file), str(tmp_path / name), str(copy), "", {})
+        assert archives.read_directory(str(tmp_path / name / "pki")) == cluster.part.pki
+    assert (clusters["default"].signer, bool(clusters["shared"].signer)) == ("", True)
+
+
+def test_other_recipient_trusts_by_the_signers_line(read, pack, new_master, own, identity):
+    cluster = new_master("shared", PKI, [own.recipient, identity.recipient])
+    assert "signer=" in refusal(read, pack(cluster.members), signers=signing.trusted("", identity.path, ""))
+    assert read(pack(cluster.members), signers=[cluster.signer]).pki == cluster.part.pki
+
+
+def test_knowing_the_default_recipient_forges_nothing(new_master, own, tmp_path):
+    file = tmp_path / "file"
+    directory = str(tmp_path / "forger")
+    os.mkdir(directory)
+    signing.ensure_key(directory, forger := Encryption([own.recipient], None))
+    config = new_master("master", PKI, []).config
+    forged = part.seal({"pki": {**config["pki"], "directory": directory}}, forger, part.Part({}, "planted", []), {})
+    file.write_bytes(own.encrypt(tar({**{path: member.data for path, member in forged.items()}, "etcd.db.gz": COMPRESSED})))
+    assert "could have forged" in refusal(catalog.unpack, str(file), str(tmp_path / "out"), "", "", {})
+
+
+@pytest.mark.parametrize("scheduled", [False, True])
+def test_plain_backup_of_an_earlier_release_opens_beside_the_masters_identity(master, own, tmp_path, scheduled):
+    (tmp_path / "set.tar").write_bytes(OLD_SET)
+    request = Request(Workflow.DRILL, scheduled=scheduled, identity=own.path * scheduled)
+    contents = catalog.open_backup(Run(request, {"pki": master.config["pki"]}, Declaration({}), None), str(tmp_path / "set.tar"))
+    assert (bool(contents.pki), contents.distrust) == (True, "")
+
+
+def test_public_key_is_that_of_age_keygen(own):
+    assert master_identity.read({}).recipient == own.recipient
+
+
+def test_unpack_writes_the_files_of_manifests(master, pack, identity, tmp_path):
+    own = part.Part(master.part.pki, "", [], {"base/k8s/cilium.yaml": archives.text("kind: DaemonSet")})
+    members = {path: file.data for path, file in part.seal(master.config, master.encryption, own, {}).items()}
+    (tmp_path / "file").write_bytes(pack(members))
+    catalog.unpack(str(tmp_path / "file"), str(tmp_path / "out"), identity.path, master.signer, {})
+    assert (tmp_path / "out/files/base/k8s/cilium.yaml").read_text() == "kind: DaemonSet"
 
 
 def test_paths_stay_in_the_directory(read):
@@ -495,11 +565,28 @@ def test_collect(resolve, declared, master):
     assert yaml.safe_load(part.collect(run, {}).pillar)["kubernetes_controller"]["release"] == declared["release"]
 
 
+def test_part_has_what_objects_take_from_the_pillar_and_the_file_server(resolve, declared, master, monkeypatch):
+    """top.sls gives the Secret only to the controllers."""
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": "shop"}}
+    objects = {"db": {"pillar": "site:db"}, "gone": {"pillar": "site:gone"}, "network": {"source": "salt://k8s/cilium.yaml"}}
+    own = {**declared, "pki": {"directory": master.config["pki"]["directory"]}, "objects": objects}
+    declaration = Declaration({})
+    declaration.stored = {"kubernetes_controller": own}
+    monkeypatch.setattr(declaration, "of_controller", lambda minion: {**declaration.stored, "site": {"db": secret}})
+    monkeypatch.setattr(declaration, "file_content", lambda source, saltenv: b"kind: DaemonSet")
+    run = Run(Request(Workflow.BACKUP), resolve(own, node=None), declaration, None)
+    run.basis.copy = declaration.copy(None)
+    collected = part.collect(run, {})
+    assert yaml.safe_load(collected.pillar)["site"] == {"db": secret}
+    assert collected.members["files/base/k8s/cilium.yaml"].data == b"kind: DaemonSet"
+    assert ["site:gone" in warning for warning in collected.warnings] == [True]
+
+
 def test_controller_reports_digest(master, tmp_path):
     config, path = str(tmp_path), tmp_path / schedule.KEYS
     assert node_part.digest(config) == ""
     path.write_bytes(master.archive)
-    assert node_part.digest(config) == master.part.digest(master.config)
+    assert node_part.digest(config) == master.part.digest(master.encryption)
     assert b"secret" not in master.archive
     path.write_bytes(master.archive.replace(b"X25519", b"X25518"))
     assert node_part.digest(config) == ""
@@ -509,7 +596,7 @@ def test_controller_reports_digest(master, tmp_path):
 
 
 @pytest.fixture
-def take(node, resolve, disk, tmp_path, monkeypatch):
+def take(node, resolve, disk, tmp_path, monkeypatch, new_master):
     """Return a function: run a controller's scheduled backup, and return its exit status. ``etcd`` has the records."""
     etcd, in_use, facts = {}, {"encryption": {}, "trusted": {}}, {"cluster": "aa", "etcd_cluster": "e1", "quorum": True}
 
@@ -536,20 +623,24 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
     run.kept, run.conf_dir, run.destination = tmp_path / "backups", tmp_path / "lib/kubernetes", tmp_path / "destination"
     run.conf_dir.mkdir(parents=True)
     run.destination.mkdir()
+    (run.conf_dir / schedule.KEYS).write_bytes(new_master("default", PKI, []).archive)
     return run
 
 
-def test_first_controller_takes_the_backup_and_the_others_see_it(take, tmp_path):
+def test_first_controller_takes_the_backup_and_the_others_see_it(take, own, tmp_path):
     assert take(command=f'test -s "$1" && \\\n  echo "$1" 50% > {tmp_path}/copied') == 0
-    (kept,) = take.kept.glob("*.gz")
+    (kept,) = take.kept.glob("*.tar.age")
     assert (kept.stat().st_mode & 0o777, take.kept.stat().st_mode & 0o777) == (0o600, 0o700)
-    assert gzip.decompress(kept.read_bytes()) == SNAPSHOT
+    catalog.unpack(str(kept), str(tmp_path / "out"), "", "", {})
+    assert gzip.decompress((tmp_path / "out/etcd.db.gz").read_bytes()) == SNAPSHOT
+    (copy,) = backup.copies("", "", **backups.scan(str(take.kept)))
+    assert (copy["complete"], copy["opened_by"]) == (True, f"{own.path} (public key {own.recipient})")
     assert (tmp_path / "copied").read_text() == f"{kept} 50%\n"
     taken = take.etcd[records.TAKEN]
     assert (taken["node"], taken["file"], taken["keys"]) == ("controller-1", str(kept), 5)
     taken["at"] = time.time()
     assert take("controller-2") == 0
-    assert len(list(take.kept.glob("*.gz"))) == 1
+    assert len(list(take.kept.glob("*.age"))) == 1
 
 
 def test_existing_directory_keeps_its_mode(take):
@@ -578,7 +669,7 @@ def test_failed_command_is_recorded_and_the_next_controller_tries(take):
 
 def test_failing_command_does_not_shorten_the_history(take):
     assert take(schedule="2098-01-01", keep=2) == 0
-    (earlier,) = take.kept.glob("*.gz")
+    (earlier,) = take.kept.glob("*.age")
     take.etcd.clear()
     assert [take(f"controller-{number}", schedule="2099-01-01", keep=2, command="exit 3") for number in (1, 2, 3)] == [1] * 3
     assert earlier.exists()
@@ -635,8 +726,36 @@ def test_flawed_backup_is_stored_but_neither_counts_nor_prunes(take, read, maste
     assert (read.staged(), "QUORUM" in contents.taken) == (SNAPSHOT, flaw == "no quorum")
 
 
-def test_masterless_backup_needs_no_keys(take, identity):
-    assert take(masterless=True, recipients=[identity.recipient]) == 0
+def test_controller_without_the_masters_part_writes_nothing_plain(take):
+    (take.conf_dir / schedule.KEYS).unlink()
+    assert (take(), os.listdir(take.kept), take.save.called) == (1, [], False)
+    assert "k8s_rollout.deploy" in take.etcd[records.FAILED]["error"]
+
+
+def test_masterless_backup_needs_no_keys_and_is_uploaded_only_encrypted(take, identity):
+    (take.conf_dir / schedule.KEYS).unlink()
+    assert take(masterless=True) == 0
+    assert (take(masterless=True, destination=str(take.destination)), os.listdir(take.destination)) == (1, [])
+    assert take(masterless=True, destination=str(take.destination), recipients=[identity.recipient]) == 0
+
+
+@pytest.mark.parametrize(("missing", "status", "left"), [(0, 0, 5), (1, 0, 4), (2, 0, 3), (3, 1, 4)])
+def test_backup_makes_room_but_leaves_etcd_its_reserve(take, node, monkeypatch, tmp_path, missing, status, left):
+    """The disk lacks the room of so many of the four backups."""
+    for day in range(1, 5):
+        name = f"kubernetes-2026120{day}T020000Z"
+        take.kept.mkdir(exist_ok=True)
+        (take.kept / f"{name}.tar.age").write_bytes(bytes(10_000))
+        note = {"cluster": "aa", "etcd_cluster": "e1", "quorum": True, "complete": True}
+        (take.kept / f"{name}.json").write_text(json.dumps(note))
+    (tmp_path / "data/member/snap").mkdir(parents=True)
+    (tmp_path / "data/member/snap/db").write_bytes(DATABASE)
+    node.fake(room.disk.flags, return_value={"data-dir": str(tmp_path / "data")})
+    free = room.SPARE + 3 * len(DATABASE) - missing * 10_000
+    monkeypatch.setattr(room.shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
+    assert (take(), len([*take.kept.glob("*.age")])) == (status, left)
+    assert (take.kept / "kubernetes-20261203T020000Z.tar.age").exists()
+    assert not status or "kept free for etcd" in take.etcd[records.FAILED]["error"]
 
 
 def test_scheduled_upload_goes_through_the_minions_proxy(take, node, master, identity, tmp_path, monkeypatch):

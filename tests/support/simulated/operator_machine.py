@@ -676,7 +676,7 @@ class Operator(RuleBasedStateMachine):
         assert self.run("restore", source=source, token=token).errors == []
 
     def _backups(self):
-        return sorted(map(str, (self.cluster.state / "sets").glob("kubernetes-*.tar")))
+        return sorted(map(str, (self.cluster.state / "sets").glob("kubernetes-*.tar.age")))
 
     def finish(self):
         assert self.follow_status(20), "the next commands lead nowhere"

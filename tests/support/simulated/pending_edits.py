@@ -3,6 +3,7 @@
 import contextlib
 import json
 import tarfile
+from pathlib import Path
 
 import yaml
 
@@ -10,6 +11,7 @@ from k8s_core.master.minions import deployment
 from k8s_core.model.backups import backup
 from k8s_core.model.config import pillar_copy
 from k8s_core.model.config.schema import PILLAR
+from tests.support.simulated import simulated_age
 from tests.support.simulated.simulation import Machine, address
 
 ISSUER = "service-account-issuer"
@@ -92,7 +94,9 @@ def deployed(cluster):
 
 def in_backup(path):
     """Return the formula's key in the pillar of a backup."""
-    with tarfile.open(path) as archive:
+    with tarfile.open(fileobj=simulated_age.opened(Path(path).read_bytes())) as archive:
+        masters_part = archive.extractfile(backup.KEYS).read()
+    with tarfile.open(fileobj=simulated_age.opened(masters_part)) as archive:
         return yaml.safe_load(archive.extractfile(backup.PILLAR))[PILLAR]
 
 

@@ -4,11 +4,12 @@ import gzip
 import hashlib
 import json
 import struct
+import tarfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.backups import restore
+from k8s_core.model.backups import backup, restore
 from k8s_core.model.config.schema import API
 
 PAGE = 4096
@@ -45,6 +46,9 @@ def deliver(run, nodes, order, source, later=()):
         raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not respond.")
     for node in nodes if order["what"] == "snapshot" else ():
         run.transport.machines[node].snapshots[order["name"]] = writes_in(source)
+    for node in nodes if order["what"] == "keys" else ():
+        with tarfile.open(source) as archive:
+            run.transport.machines[node].backup_keys = json.load(archive.extractfile(backup.SIGNATURE))["content"]
     return True
 
 

@@ -69,8 +69,8 @@ class Pillar(declaration.Declaration):
     def record_dir(self, cluster):
         return str(self.cluster.state)
 
-    def file_digest(self, source, saltenv):
-        return str(self.cluster.add_on.declared)
+    def file_content(self, source, saltenv):
+        return str(self.cluster.add_on.declared).encode()
 
 
 def resolved(declared):

@@ -63,8 +63,12 @@ def install(conf_dir: str, contents: dict[str, bytes]) -> None:
         raise
 
 
-def check_tools(recipients: list[str], destination: str, rclone_config: str) -> None:
+def check_tools(recipients: list[str], destination: str, rclone_config: str, masterless: bool) -> None:
     """Raise FormulaError for what would otherwise fail at night: a recipient whose plugin is missing, or an old rclone."""
+    if masterless and destination and not recipients:
+        raise FormulaError(f"{KEY}: needs kubernetes_controller:backups:recipients, because no master provides an identity.")
+    if not masterless and not age.is_installed():
+        raise FormulaError(age.MISSING)
     if recipients:
         try:
             with tempfile.TemporaryFile() as target, age.encrypting(recipients, target):

@@ -29,6 +29,11 @@ def read(cfg: ControllerConfig) -> dict[str, Entry]:
     return records.read(_client(cfg))
 
 
+def have_keys(cfg: ControllerConfig) -> bool:
+    """Tell whether scheduled backups are meant to have the cluster's keys, which only a master can give them."""
+    return _client(cfg)["job"].has_master
+
+
 def record_proof(cfg: ControllerConfig, file: str, made: float, proven: str) -> None:
     """Note that a backup passed a drill. The drill of an older one does not replace that of a newer one."""
     directory, name = cfg["backups"]["directory"], file.partition(".")[0]
@@ -75,8 +80,9 @@ def checks(cfg: ControllerConfig) -> dict[str, Check]:
         return {"last backup": Check(finding.detail, finding)} if expected else {}
     except OSError as exc:
         log_ignored(exc)
-        message = "none is scheduled on this controller yet. Apply kubernetes_controller here"
-    return {"last backup": causes.failed(message, Cause.BACKUP)} if cfg["backups"]["schedule"] else {}
+    command = "salt-run k8s_rollout.deploy" if have_keys(cfg) else "salt-call --local state.apply kubernetes_controller"
+    check = causes.failed("no backup is scheduled on this controller yet", Cause.BACKUP, command=command)
+    return {"last backup": check} if cfg["backups"]["schedule"] else {}
 
 
 def _checks(
@@ -94,7 +100,7 @@ def _checks(
         if finding := tasks.failure_finding(name, state, now, controller):
             yield f"last {name} attempt", Check(finding.detail, finding)
     declared, proven = cfg["backups"], entries[records.PROVEN]
-    if declared["schedule"] and (declared["recipients"] or proven):
+    if declared["schedule"] and (have_keys(cfg) or proven):
         yield "last proven backup", _proof(proven, declared["max_proven_age_h"], now)
 
 
@@ -107,9 +113,9 @@ def _task(cfg: ControllerConfig, succeeded: float, scheduled: float, now: float)
 
 
 def _lacks_keys(cfg: ControllerConfig, taken: Entry) -> bool:
-    """Tell whether a backup that was recorded as a success has no keys, as in release 1.0.0, or without recipients."""
+    """Tell whether a backup that was recorded as a success has no keys, as earlier releases took it."""
     is_complete = not taken or backup.is_complete(os.path.basename(str(taken.get("file"))))
-    return bool(cfg["backups"]["recipients"]) and not is_complete and _client(cfg)["job"].has_master
+    return have_keys(cfg) and not is_complete
 
 
 def _describe(name: str, state: Task, entry: Entry, now: float) -> str:
@@ -125,7 +131,7 @@ def _describe(name: str, state: Task, entry: Entry, now: float) -> str:
 
 def _proof(proven: Entry, max_age_h: float, now: float) -> Check:
     """Check the age of the last proven backup. With a ``max_age_h`` of 0, any age passes."""
-    advice = "Prove the newest: `salt-run k8s_rollout.drill identity=FILE`"
+    advice = "Prove the newest: `salt-run k8s_rollout.drill`"
     message = f"{(now - proven['at']) / HOUR_S:.1f} h old: {proven.get('file')}" if proven else "none was proven yet"
     if not max_age_h or now - tasks.start(proven.get("at", 0), _scheduled_at(), now) <= max_age_h * HOUR_S:
         return Check(message if proven else f"{message}. {advice}")

@@ -19,7 +19,7 @@ from typing import Any, cast
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.machine.backup import part, records, source
+from k8s_core.machine.backup import part, records, room, source
 from k8s_core.machine.generation import disk, keys
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import SnapshotSource
@@ -43,7 +43,8 @@ def main(conf_dir: str, masterless: bool = False) -> int:
     """
     Return the exit status: 0 only if there is a good backup, wherever it was declared to be.
 
-    Nothing can give the backups of a ``masterless`` machine keys, so these are good without.
+    Nothing can give the backups of a ``masterless`` machine keys, so these are good without. With no recipients, such a
+    snapshot is the only backup that is not encrypted.
     """
     began, settings = time.time(), _settings(conf_dir)
     tempfile.tempdir = os.environ.get("RUNTIME_DIRECTORY")  # which systemd removes, with the copies of the credentials in it
@@ -134,7 +135,8 @@ class ScheduledBackup:
 
     def _store(self, began: float) -> tuple[str, dict[str, Any], list[str]]:
         """Return the path of a new backup, the facts of its snapshot, and why it is not a good one."""
-        directory, recipients = self._declared["directory"], self._declared["recipients"]
+        directory = self._declared["directory"]
+        self._addition()  # fails before etcd has any work
         neighbours = self._settings.get("neighbours", ())
         for _ in waiting.attempts(QUORUM_WAIT_S, RETRY_S):
             with suppress(FormulaError):
@@ -145,15 +147,16 @@ class ScheduledBackup:
         self._sources = sources
         _log(*(f"The member at {member.url} {backup.DIVERGED}" for member in sources if member.diverged))
         with _scratch(directory) as scratch:
+            _log(*room.make(self._settings["components"], directory, sources[0]))
             stamp = backups.new_stamp(directory)
             facts = source.save(self._component, f"{scratch}/snapshot.db", sources)
             del facts["sha256"]
-            members, lack = part.for_backup(self._conf_dir, recipients, keys.in_use(self._settings["components"]))
+            recipients, about_keys, members, lack = self._addition()  # after the snapshot, as a rotation may have gone on
             if members:
                 made = tasks.moment(backup.epoch(f"etcd-{stamp}"))
                 document = {"made": made, "node": self._settings["node"], **facts}
                 members = {**members, backup.FACTS: archives.text(json.dumps(document, indent=1) + "\n")}
-            note = backup.note(facts, disk.release(self._component["home"]), complete=bool(members) and not lack)
+            note = backup.note(facts, disk.release(self._component["home"]), complete=bool(members) and not lack) | about_keys
             with suppress(FormulaError, IndexError):  # a schedule may end
                 period = int(calendar.occurrences(self._declared["schedule"], began)[0])
                 note |= {"node": self._settings["node"], "period": period}
@@ -162,6 +165,18 @@ class ScheduledBackup:
         if lack and not self._masterless:
             flaws.append(f"{path} cannot rebuild the cluster: {lack} `salt-run k8s_rollout.deploy` fixes that for later backups.")
         return path, facts, flaws
+
+    def _addition(self) -> part.Addition:
+        """Return what the master's part adds to the backup. Raises FormulaError if the backup would have to stay plain."""
+        addition = part.for_backup(self._conf_dir, self._declared["recipients"], keys.in_use(self._settings["components"]))
+        if not addition.recipients and not self._masterless:
+            raise FormulaError(
+                "No backup was taken: this controller has not got the master's keys, which say to whom backups are encrypted. "
+                "`salt-run k8s_rollout.deploy` fixes that for later backups."
+            )
+        if not addition.recipients and self._declared["destination"]:
+            raise FormulaError(f"No backup was taken: without a master, {KEY}:destination needs {KEY}:recipients.")
+        return addition
 
     def _upload(self, path: str, is_good: bool) -> None:
         config = files.text(os.path.join(self._conf_dir, schedule.RCLONE))

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.machine.backup import packing, part, scheduled, source, transfer
+from k8s_core.machine.backup import packing, part, room, scheduled, source, transfer
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.etcd import exchange, members, snapshot
@@ -81,6 +81,7 @@ def save(components: Components, order: Order) -> dict[str, Any]:
         clients = stamps.sources(components)
         if not clients:
             raise FormulaError("no component of the formula is live here, so etcd cannot be queried")
+        room.require(components, os.path.dirname(path))
         neighbours = etcdctl.neighbours(components["etcd"]) if "etcd" in components else ()
         facts = source.save_compared(clients[0], path, neighbours, bool(order.get("quorum")), order.get("scan", "always"))
     binaries = {name: disk.binary(component["home"]) for name, component in components.items()}
@@ -110,6 +111,8 @@ def expect(cfg: ControllerConfig, order: Order) -> dict[str, Any]:
     transfer.sweep(directory)
     if order["what"] == "keys":
         return transfer.expect(part.path(cfg["conf_dir"]), directory, order)
+    if order.get("spares_etcd"):
+        room.require(cfg["components"], directory, order["room"])
     suffix = {"snapshot": ".gz", "encryption": drill.ENCRYPTION}[order["what"]]
     return transfer.expect(transfer.snapshot_path(cfg["components"], order) + suffix, directory, order)
 

@@ -101,7 +101,7 @@ def _of_tasks(cfg: ControllerConfig) -> Iterable[Metric]:
     entries, now = scheduled.read(cfg), time.time()
     if cfg["backups"]["schedule"]:
         yield Metric("backup_timestamp_seconds", {}, entries[records.TAKEN].get("at", 0))
-        if entries[records.PROVEN] or cfg["backups"]["recipients"]:  # otherwise scheduled backups have no keys to prove
+        if entries[records.PROVEN] or scheduled.have_keys(cfg):
             yield Metric("proven_backup_timestamp_seconds", {}, entries[records.PROVEN].get("at", 0))
     for name, state in scheduled.states(cfg, entries, now).items():
         yield Metric("task_success_timestamp_seconds", {"task": name}, round(state["succeeded"]))

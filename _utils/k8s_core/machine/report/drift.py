@@ -24,6 +24,7 @@ from k8s_core.machine.probe import vip
 from k8s_core.machine.report import health
 from k8s_core.machine.rollout import balancer
 from k8s_core.model.config.derive import schedule
+from k8s_core.model.config.grammar import oncalendar
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import ControllerConfig
 from k8s_core.model.formats import rclone
@@ -50,8 +51,10 @@ def differs(job: Job, config: ControllerConfig, sls: str) -> bool:
 def has_other_backup_settings(config: ControllerConfig) -> bool:
     """Tell whether the key ``backups`` differs from the one with which scheduled backups were set up."""
     path = f"{config['conf_dir']}/{schedule.SETTINGS}"
-    if not (stored := files.load(path).get("backups")) or not config["backups"]["schedule"]:
-        return bool(stored) != bool(config["backups"]["schedule"])
+    if not (stored := files.load(path).get("backups")):  # earlier releases had no schedule by default, so that is no edit
+        return config["backups"]["schedule"] not in ("", oncalendar.DAILY)
+    if not config["backups"]["schedule"]:
+        return True
     return any(stored.get(key, value) != value for key, value in json.loads(config["scheduled"][path])["backups"].items())
 
 

@@ -7,10 +7,12 @@ import os
 import shlex
 import shutil
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import keys, reading, signing, transfer
+from k8s_core.master.backup.identity import path as identity_path
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
@@ -91,13 +93,17 @@ def as_source(file: str) -> str:
     return file if is_name(file) and not os.path.exists(file) else os.path.abspath(file)
 
 
-def unpack(file: str, directory: str, identity: str, signer: str) -> None:
+def unpack(file: str, directory: str, identity: str, signer: str, opts: Mapping[str, Any]) -> None:
     """Write the verified content of a complete backup to a new directory. It needs no pillar."""
     os.mkdir(directory, 0o700)
     try:
-        contents = reading.read(file, os.path.join(directory, backup.SNAPSHOT), identity, signing.trusted("", identity, signer))
+        default = identity_path(opts)
+        signers = signing.trusted("", identity or default, signer)
+        with _naming_identity(_opened_by(file)):
+            contents = reading.read(file, os.path.join(directory, backup.SNAPSHOT), identity, signers, default=default)
         keys.require(contents)
         members = {f"{backup.PKI}/{path}": member for path, member in contents.pki.items()}
+        members |= {f"{backup.FILES}/{path}": member for path, member in contents.files.items()}
         members[backup.FACTS] = archives.text(json.dumps(contents.facts, indent=1) + "\n")
         archives.write_directory(directory, {**members, backup.PILLAR: backup.ArchivedFile(0o600, contents.pillar)})
         for name in material.DIRECTORIES:  # a backup has no empty directories, and a plan would report them as missing
@@ -145,18 +151,37 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
     if target:
         provide(os.path.dirname(target))
         run.cleanup.callback(files.remove, target)
-    signers = signing.trusted(run.config["pki"]["directory"], request.identity, request.signer)
+    # A scheduled drill passes the master's identity, which does not mean that the operator takes the file for encrypted.
+    named, default = "" if request.scheduled else request.identity, identity_path(run.declaration.opts)
+    signers = signing.trusted(run.config["pki"]["directory"], named or default, request.signer)
     copy = find(run, source) if isinstance(source, str) and is_name(source) else source
-    if isinstance(copy, str) or copy["location"] == MASTER:
-        path = copy if isinstance(copy, str) else copy["path"]
-        # Controllers can write to the destination, so a file there is labelled, and thus distrusted, like a fetched one.
-        is_shared = bool(target and run.config["backups"]["destination"] and destination(run).holds(path))
-        return reading.read(path, target, request.identity, signers, path if is_shared else "")
-    label = copy["path"] if copy["location"] == DESTINATION else f"{copy['location']}:{copy['path']}"
-    if backup.is_encrypted(copy["path"]) and not request.identity:  # before a long download
-        raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
-    with _fetched(run, copy) as path:
-        return reading.read(path, target, request.identity, signers, label)
+    with _naming_identity(_opened_by(copy) if isinstance(copy, str) else copy["opened_by"]):
+        if isinstance(copy, str) or copy["location"] == MASTER:
+            path = copy if isinstance(copy, str) else copy["path"]
+            # Controllers can write to the destination, so a file there is labelled, and thus distrusted, like a fetched one.
+            is_shared = bool(target and run.config["backups"]["destination"] and destination(run).holds(path))
+            return reading.read(path, target, named, signers, path if is_shared else "", default)
+        label = copy["path"] if copy["location"] == DESTINATION else f"{copy['location']}:{copy['path']}"
+        if backup.is_encrypted(copy["path"]) and not os.path.isfile(named or default):  # before a long download
+            raise reading.Unopened(f"{label} is encrypted, and there is no file {named or default}.")
+        with _fetched(run, copy) as path:
+            return reading.read(path, target, named, signers, label, default)
+
+
+def _opened_by(path: str) -> str | None:
+    """Return what the note beside a file says about its identity."""
+    directory, file = os.path.split(path)
+    return backup.opened_by(files.load(os.path.join(directory, file.partition(".")[0] + backup.INDEX)))
+
+
+@contextlib.contextmanager
+def _naming_identity(opened_by: str | None) -> Iterator[None]:
+    """Add to a failure to decrypt a backup which file opens it."""
+    try:
+        yield
+    except reading.Unopened as exc:
+        known = opened_by or "the backup.key of the master that made it, or a private key of its backups:recipients"
+        raise FormulaError(f"{exc} It opens with {known}. Name your copy of that file: identity=FILE") from exc
 
 
 @contextlib.contextmanager

@@ -50,7 +50,8 @@ def prove(run: Run, source: str) -> str:
     path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
     run.cleanup.callback(files.remove, path)
     try:
-        transfer.deliver(run, [controller], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
+        snapshot: Order = {**order, "what": "snapshot", "unpacked": contents.size, "spares_etcd": True}
+        transfer.deliver(run, [controller], snapshot, catalog.staged(run))
         files.write(path, go_yaml.dump(document))
         transfer.deliver(run, [controller], {**order, "what": "encryption"}, path)
         result = orders.ask(run.transport, [controller], "drill", order)[controller]

@@ -26,7 +26,7 @@ def require(contents: Contents) -> None:
     if not contents.pki:
         raise FormulaError(
             f"{contents.label} is a snapshot without keys, and cannot rebuild a cluster by itself. `salt-run k8s_rollout.backup` "
-            "makes a complete backup, and so does the schedule if kubernetes_controller:backups:recipients is set."
+            "makes a complete backup."
         )
     if contents.distrust:
         raise FormulaError(contents.distrust)

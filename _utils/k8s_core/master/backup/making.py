@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import catalog, part, signing, transfer
+from k8s_core.master.backup import catalog, identity, part, signing, transfer
+from k8s_core.master.backup.identity import Encryption
 from k8s_core.master.controllers import plan
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions import orders
@@ -22,7 +23,7 @@ from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.order import Scan
 from k8s_core.model.util import net
-from k8s_core.system import age, archives, backups, files
+from k8s_core.system import archives, backups, files
 from k8s_core.system.destination import Upload
 from k8s_core.system.pki import fingerprints
 
@@ -30,7 +31,6 @@ PENDING = ".pending.json"  # the snapshot that is being fetched
 UNFINISHED = (f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.gz*", PENDING, catalog.STAGED, catalog.ENCRYPTION)
 RESUME_S = 3600  # the fetch of an older snapshot is not resumed, because the operator expects current data
 URGENT_S = 60  # for the upload before a repair or an eviction
-NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
 # A snapshot: its ``name``, the ``node`` that has it, ``at`` what time, with which ``keys``, and its ``offer``.
 Pending = dict[str, Any]
 
@@ -46,6 +46,7 @@ class WrittenBackup(NamedTuple):
     controller: str  # that provided the snapshot
     warnings: list[str]
     pruned: list[str]  # messages about the older backups that were pruned
+    opened_by: str | None = None  # the file that decrypts it, as text for messages
 
 
 def require_keys(config: Config, cluster: ClusterStatus) -> None:
@@ -81,22 +82,18 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
 
 def make(run: Run, resume: bool, prune: bool = True, scan: Scan = "without majority") -> WrittenBackup:
     """
-    Take a backup, and store it in ``backups:sets``.
+    Take a backup, and store it encrypted in ``backups:sets``.
 
     With ``resume``, continue to fetch the snapshot of an interrupted backup, if it is recent and no key has changed.
     """
     settings = run.config["backups"]
     controllers, warnings = sources(run.config, run.cluster)
-    encrypt = bool(settings["recipients"]) and (age.is_installed() or bool(settings["destination"]))
-    if encrypt and not age.is_installed():
-        raise FormulaError(age.MISSING)
-    if settings["recipients"] and not encrypt:
-        warnings.append(f"{NOT_ENCRYPTED}: {age.MISSING}")
+    encryption = identity.encryption(run.config, run.declaration.opts)
     catalog.provide(settings["sets"])
-    run.warnings += signing.ensure_key(run.config["pki"]["directory"]) if encrypt else []
+    run.warnings += signing.ensure_key(run.config["pki"]["directory"], encryption)
     errors: list[str] = []
     try:
-        path, pending = _write_first(run, _snapshots(run, controllers, resume, scan, errors), encrypt, warnings, errors)
+        path, pending = _write_first(run, _snapshots(run, controllers, resume, scan, errors), encryption, warnings, errors)
     except (FormulaError, OSError) as exc:
         if not isinstance(exc, Stopped):
             _remove_unfinished(settings["sets"])
@@ -107,7 +104,8 @@ def make(run: Run, resume: bool, prune: bool = True, scan: Scan = "without major
         warnings.append(f"{_owner(run.config, url)}: its etcd member {backup.DIVERGED}")
     if not offer.get("quorum"):
         warnings.append(f"{path} {backup.NO_QUORUM}")
-    return WrittenBackup(path, _origin(run.config, pending), warnings, backups.prune(path, settings["keep"]) if prune else [])
+    pruned = backups.prune(path, settings["keep"]) if prune else []
+    return WrittenBackup(path, _origin(run.config, pending), warnings, pruned, backup.opened_by(encryption.note))
 
 
 def _origin(config: Config, pending: Pending) -> str:
@@ -135,12 +133,12 @@ def upload(run: Run, path: str, urgent: bool = False) -> Upload:
 
 
 def _write_first(
-    run: Run, snapshots: Iterator[Pending], encrypt: bool, warnings: list[str], errors: list[str]
+    run: Run, snapshots: Iterator[Pending], encryption: Encryption, warnings: list[str], errors: list[str]
 ) -> tuple[str, Pending]:
     """Write a backup of the first snapshot that arrives whole. Return the backup's path, and where the snapshot came from."""
     for pending in snapshots:
         try:
-            path = _write(run, pending, encrypt, warnings)
+            path = _write(run, pending, encryption, warnings)
         except Unfetched as exc:
             errors.append(str(exc))
         except Stopped:
@@ -182,7 +180,7 @@ def _keys(run: Run, controller: str) -> Any:
     return json.loads(json.dumps(run.cluster.keys[controller]))
 
 
-def _write(run: Run, pending: Pending, encrypt: bool, warnings: list[str]) -> str:
+def _write(run: Run, pending: Pending, encryption: Encryption, warnings: list[str]) -> str:
     """Write a backup while its snapshot is fetched, and return its path. Raises Unfetched if the snapshot does not arrive."""
     config, offer, controller = run.config, pending["offer"], pending["node"]
     directory, live = config["backups"]["sets"], plan.live_releases(run.cluster)
@@ -198,13 +196,13 @@ def _write(run: Run, pending: Pending, encrypt: bool, warnings: list[str]) -> st
     facts |= {**part.facts(config, offer.get("encryption", [])), "keys": run.cluster.keys}
     members = {
         backup.FACTS: archives.text(json.dumps(facts, indent=1) + "\n"),
-        **(part.seal(config, master_part, facts) if encrypt else master_part.members),
+        **part.seal(config, encryption, master_part, facts),
     }
-    recipients = config["backups"]["recipients"] if encrypt else []
+    recipients, note = encryption.recipients, backup.note(facts, live[API], complete=True) | encryption.note
     path = backups.path_of(directory, pending["name"], members, recipients)
     files.remove(f"{path}.part")  # of a run that was killed
     files.write(os.path.join(directory, PENDING), json.dumps(pending))
-    with backups.storing(path, size, members, recipients, backup.note(facts, live[API], complete=True)) as write:
+    with backups.storing(path, size, members, recipients, note) as write:
         try:
             transfer.stream(run, controller, offer, os.path.join(directory, f".{pending['name']}.db.gz.part"), write)
         except Stopped:

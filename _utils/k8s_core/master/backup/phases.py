@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
+from k8s_core.master.backup import identity
 from k8s_core.master.backup.objects import ExtractObjects
-from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackupKeys, controllers_keep_keys
+from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackupKeys, RemindOfIdentity, controllers_keep_keys
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Run, Step, phase
@@ -15,6 +16,13 @@ KEYS = "Update the keys of scheduled backups"
 
 def have_keys_on_controllers(run: Run) -> bool:
     return controllers_keep_keys(run.config)
+
+
+@phase("")
+def remind_of_identity(run: Run) -> Iterator[Step]:
+    for finding in identity.findings(run.config, run.declaration.opts):
+        problem = finding.problem("master")
+        yield RemindOfIdentity(reminder=f"WARNING: {problem['message']}\n  Next: {problem['next']}")
 
 
 @phase("Take a backup")
@@ -49,6 +57,13 @@ def refresh_keys(run: Run) -> Iterator[Step]:
 def refresh_keys_of_nodes(run: Run) -> Iterator[Step]:
     """Update the keys and the pillar once more, because they include the nodes' host directories and settings."""
     yield RefreshBackupKeys()
+
+
+@phase(KEYS, when=lambda run: have_keys_on_controllers(run) and not run.test)
+def supply_keys(run: Run) -> Iterator[Step]:
+    """Give the master's part to controllers that have none, as after a ``state.apply`` of which the master learned nothing."""
+    if any(status["live"] and not status.get("backup_keys") for status in run.cluster.controllers.values()):
+        yield RefreshBackupKeys(keys_only=True, only_missing=True)
 
 
 @phase("Test the backup")

@@ -17,7 +17,7 @@ import tempfile
 import time
 import zipfile
 import zlib
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import IO, Any, cast
 
 from k8s_core.errors import FormulaError
@@ -45,9 +45,14 @@ DAMAGE = (
 )
 BOLT_MAGIC = {b"\xed\xda\x0c\xed": "<", b"\xed\x0c\xda\xed": ">"}  # with the byte order, at byte 16 of a database
 HASH_BYTES, SECTOR = 32, 512  # etcd appends a SHA-256 to a snapshot, and detects it by the file size modulo SECTOR
+DIRECTORIES = (f"{backup.PKI}/", f"{backup.FILES}/")
 MAX_LAYERS = 4
 EARLY_BLOCKS = 8  # of gzip, which are held until it is known whether they are the snapshot's
 MAX_PART_BYTES = 512 * MIB  # all but the snapshot is held in memory
+
+
+class Unopened(FormulaError):
+    """An encrypted file could not be opened, most likely because the identity is missing or wrong."""
 
 
 class Stream:
@@ -111,7 +116,9 @@ class Gunzipped:
 DECOMPRESSORS = {compression.MAGIC: Gunzipped, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
 
 
-def read(path: str, staged: str = "", identity: str = "", signers: Collection[str] = (), label: str = "") -> Contents:
+def read(
+    path: str, staged: str = "", identity: str = "", signers: Collection[str] = (), label: str = "", default: str = ""
+) -> Contents:
     """
     Verify a file, and return its contents. Raises FormulaError.
 
@@ -122,8 +129,10 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
         on the master and knows to be unencrypted. A controller could have written any other file.
     label
         The name to show for a file that was fetched from elsewhere.
+    default
+        The identity to use if the operator has named none. Unlike ``identity``, it does not say that the file is encrypted.
     """
-    contents = Contents(label or path)
+    contents, is_named, identity = Contents(label or path), bool(identity), identity or default
     try:
         with open(path, "rb") as file, contextlib.ExitStack() as stack:
             if not (size := os.fstat(file.fileno()).st_size):
@@ -133,11 +142,11 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
             contents.taken = f"the file is dated {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(os.path.getmtime(path)))}"
             stream = Stream(file)
             if encrypted := stream.head.lstrip().startswith(age.MAGIC):
-                stream = Stream(stack.enter_context(age.decrypting(file, identity, contents.label)))
+                stream = Stream(stack.enter_context(_decrypting(file, identity, contents.label)))
             elif stream.head.startswith(b"PK\x03\x04"):
                 stream = Stream(_unzipped(stack.enter_context(zipfile.ZipFile(file)), contents.label))
             members = _read_content(_decompressed(stream, contents.label), staged, contents)
-        _read_part(members, contents, identity, signers, is_own=not (encrypted or label or identity or backup.is_encrypted(path)))
+        _read_part(members, contents, identity, signers, is_own=not (encrypted or label or is_named or backup.is_encrypted(path)))
     except PermissionError as exc:
         if exc.filename != path:
             raise
@@ -151,6 +160,20 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
             raise FormulaError(f"{exc.filename or contents.label}: {exc.strerror}") from exc
         raise FormulaError(f"{contents.label} is incomplete or damaged.") from exc
     return contents
+
+
+@contextlib.contextmanager
+def _decrypting(file: IO[bytes], identity: str, label: str) -> Iterator[IO[bytes]]:
+    """Yield the plain content of a file. Raises Unopened if age fails before it has decrypted anything."""
+    is_open = False
+    try:
+        with age.decrypting(file, identity, label) as plain:
+            is_open = bool(cast(io.BufferedReader, plain).peek(1))
+            yield plain
+    except FormulaError as exc:
+        if is_open:
+            raise
+        raise Unopened(str(exc)) from exc
 
 
 def _unzipped(archive: zipfile.ZipFile, label: str) -> IO[bytes]:
@@ -195,7 +218,7 @@ def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict
             name, source = os.path.normpath(member.name), archive.extractfile(member) if member.isreg() else None
             if source is None:
                 continue
-            if name in (backup.FACTS, backup.PILLAR, backup.KEYS, backup.SIGNATURE) or name.startswith(f"{backup.PKI}/"):
+            if name in (backup.FACTS, backup.PILLAR, backup.KEYS, backup.SIGNATURE) or name.startswith(DIRECTORIES):
                 if (held_bytes := held_bytes + member.size) > MAX_PART_BYTES:
                     raise FormulaError(f"{contents.label} has more than {backup.size(MAX_PART_BYTES)} of keys and pillar.")
                 members[name] = ArchivedFile(member.mode & 0o777, source.read())
@@ -261,7 +284,7 @@ def _read_part(
     members: dict[str, ArchivedFile], contents: Contents, identity: str, signers: Collection[str], is_own: bool
 ) -> None:
     """Fill ``contents`` with the archive's facts, keys and pillar. If it has a signed part, ignore unsigned keys and pillars."""
-    contents.facts, signer = _facts(members, contents.label), ""
+    contents.facts, signed_by = _facts(members, contents.label), list[str]()
     unsigned = contents.facts
     if not is_own:
         contents.taken = "its date is not signed"
@@ -269,7 +292,7 @@ def _read_part(
         contents.taken = f"a backup of {str(made)[:40]}"
     if backup.KEYS in members:
         sealed = members[backup.KEYS].data
-        signer = signing.signer(sealed, members.get(backup.SIGNATURE, ArchivedFile(0, b"")).data, contents.label)
+        signed_by = signing.signers(sealed, members.get(backup.SIGNATURE, ArchivedFile(0, b"")).data, contents.label)
         with tempfile.TemporaryFile() as file:
             file.write(sealed)
             file.flush()
@@ -284,12 +307,13 @@ def _read_part(
             contents.taken = f"a scheduled backup with keys signed at {signed.get('sealed')}"
     if contents.facts.get("quorum") is False:
         contents.taken += ", taken WITHOUT A QUORUM"
-    prefix = f"{backup.PKI}/"
-    contents.pki = {name.removeprefix(prefix): file for name, file in members.items() if name.startswith(prefix)}
+    contents.pki, contents.files = (
+        {name.removeprefix(prefix): file for name, file in members.items() if name.startswith(prefix)} for prefix in DIRECTORIES
+    )
     contents.pillar = members.get(backup.PILLAR, ArchivedFile(0, b"")).data
-    if signer and signer not in signers:
-        raise FormulaError(_unknown_signer(contents, signer))
-    if not signer and not is_own and signing.UNSIGNED not in signers:
+    if signed_by and {*signed_by}.isdisjoint(signers):
+        raise FormulaError(_unknown_signer(contents, signed_by[0]))
+    if not signed_by and not is_own and signing.UNSIGNED not in signers:
         contents.distrust = (
             f"The keys and the pillar in {contents.label} are not signed, so a controller could have forged them. If you made "
             f"this file yourself from a backup of the master, add signer={signing.UNSIGNED}."

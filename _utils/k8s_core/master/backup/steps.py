@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError, origin
-from k8s_core.master.backup import catalog, drill, making, part, signing, transfer
+from k8s_core.master.backup import catalog, drill, identity, making, part, signing, transfer
 from k8s_core.master.controllers import plan
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.pki import material
@@ -17,7 +17,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import messages
-from k8s_core.system import age, archives
+from k8s_core.system import archives
 
 SKIP = "backup"  # in ``rollout:ignore``
 
@@ -31,10 +31,11 @@ class WriteBackup(Step):
 
     def execute(self, run: Run) -> Result:
         if run.test:
+            identity.encryption(run.config, run.declaration.opts)
             message = f"A backup would be written to {run.config['backups']['sets']}."
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
-        path, controller, warnings, pruned = making.make(run, resume=True)
-        message = f"Wrote {path} ({backup.size(os.path.getsize(path))}, snapshot from {controller}).{_caution(path)}"
+        path, controller, warnings, pruned, opened_by = making.make(run, resume=True)
+        message = f"Wrote {path} ({backup.size(os.path.getsize(path))}, snapshot from {controller}).\nIt opens with {opened_by}."
         # The controllers' timers fill the destination. A second daily backup there would halve the days that ``keep`` covers.
         is_uploaded = run.config["backups"]["destination"] and not run.request.scheduled
         try:
@@ -78,10 +79,11 @@ class BackUpFirst(Step):
     def execute(self, run: Run) -> Result:
         if run.test:
             making.sources(run.config, run.cluster)
+            identity.encryption(run.config, run.declaration.opts)
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
         # Fresh damage may be the reason for the change, and the command's survey has paused etcd for a scan anyway.
-        path, _, warnings, pruned = making.make(run, resume=False, prune=self.required, scan="always")
+        path, _, warnings, pruned, opened_by = making.make(run, resume=False, prune=self.required, scan="always")
         copy = ""
         try:
             if run.config["backups"]["destination"]:
@@ -89,13 +91,13 @@ class BackUpFirst(Step):
                 copy, pruned = f", and at {upload.path}", [*pruned, *upload.pruned]
         except FormulaError as exc:
             warnings.append(f"{path} was not uploaded: {exc}")
-        message = " ".join([f"The backup from before this change is {path}{copy}.{_caution(path)}", *pruned])
+        message = " ".join([f"The backup from before this change is {path}{copy}. It opens with {opened_by}.", *pruned])
         return Result(message, changes={path: "made"}, warnings=[*warnings, message], fields={"backup": path})
 
 
 def controllers_keep_keys(config: Config) -> bool:
-    """Tell whether scheduled backups include the master's part, which ``RefreshBackupKeys`` delivers."""
-    return bool(config["backups"]["schedule"] and config["backups"]["recipients"])
+    """Tell whether the controllers take backups, which include the master's part, which ``RefreshBackupKeys`` delivers."""
+    return bool(config["backups"]["schedule"])
 
 
 @dataclass(frozen=True)
@@ -108,6 +110,7 @@ class RefreshBackupKeys(Step):
 
     title: str = "Update the keys and pillar of scheduled backups"
     keys_only: bool = False  # a pillar that is not rolled out yet is no reason to replace the part
+    only_missing: bool = False  # no part is replaced
     part = "backup"
 
     def attempt(self, run: Run) -> Result:
@@ -117,18 +120,18 @@ class RefreshBackupKeys(Step):
 
     def execute(self, run: Run) -> Result:
         config, statuses = run.config, run.cluster.controllers
-        if not age.is_installed():
-            raise FormulaError(f"{age.MISSING} Next: `salt-run k8s_rollout.deploy`")
+        encryption = identity.encryption(config, run.declaration.opts)
         if run.test and not material.begun(config["pki"]):
             return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
-        run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
+        run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"], encryption)
         releases = plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster)
         master_part = part.collect(run, releases)
-        digest, compared = master_part.digest(config), 1 if self.keys_only else 2
+        digest, compared = master_part.digest(encryption), 1 if self.keys_only else 2
         digests = {
             minion: status.get("backup_keys", "") for minion, status in statuses.items() if status["live"] or not self.keys_only
         }
         controllers = [minion for minion in digests if digests[minion].split(":")[:compared] != digest.split(":")[:compared]]
+        controllers = [minion for minion in controllers if not (self.only_missing and digests[minion])]
         if not controllers:
             return Result("Up to date.", warnings=master_part.warnings)
         changes = dict.fromkeys(controllers, "the master's part of backups")
@@ -137,7 +140,7 @@ class RefreshBackupKeys(Step):
             return Result(message, run.changed, changes)
         making.require_keys(config, run.cluster)  # otherwise an outdated master would replace correct keys with wrong ones
         with tempfile.NamedTemporaryFile() as file:
-            file.write(archives.pack(part.seal(config, master_part, part.facts(config, _live_encryption(run)))))
+            file.write(archives.pack(part.seal(config, encryption, master_part, part.facts(config, _live_encryption(run)))))
             file.flush()
             transfer.deliver(run, controllers, {"what": "keys"}, file.name)
         for controller in controllers:
@@ -145,8 +148,16 @@ class RefreshBackupKeys(Step):
         return Result(message, changes=changes, warnings=master_part.warnings)
 
 
-def _caution(path: str) -> str:
-    return "" if backup.is_encrypted(path) else " It contains all keys of the cluster, and is not encrypted."
+@dataclass(frozen=True)
+class RemindOfIdentity(Step):
+    """Puts what endangers all backups at the very end of the run's output, however the run ends."""
+
+    title: str = "Check the identity of backups"
+    reminder: str = ""
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        return Result(fields={"reminder": self.reminder})
 
 
 def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:

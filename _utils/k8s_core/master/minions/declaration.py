@@ -183,9 +183,14 @@ class Declaration:
 
     def file_digest(self, source: str, saltenv: str) -> str:
         """Return the SHA-256 of a file on Salt's file server; "" if it is not there."""
+        data = self.file_content(source, saltenv)
+        return "" if data is None else hashlib.sha256(data).hexdigest()
+
+    def file_content(self, source: str, saltenv: str) -> bytes | None:
+        """Return a file of Salt's file server; None if it is not there."""
         path, _, named = source.removeprefix("salt://").partition("?saltenv=")
         location = self._file_server.find_file(path, named or saltenv)["path"]
-        return hashlib.sha256(pathlib.Path(location).read_bytes()).hexdigest() if location else ""
+        return pathlib.Path(location).read_bytes() if location else None
 
     @functools.cached_property
     def _file_server(self) -> Any:

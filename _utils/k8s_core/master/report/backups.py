@@ -1,6 +1,6 @@
 """Renders the list of backups."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from k8s_core.errors import suppress
 from k8s_core.master.report import terminal
@@ -19,7 +19,15 @@ def table(copies: Sequence[Copy], now: float, cluster: str | None = None) -> str
     by_name = grouping.by_key(((copy["name"], backup.is_foreign(copy, cluster)), copy) for copy in oldest_first)
     rows = [_row(name, group, now, is_foreign) for (name, is_foreign), group in by_name.items()]
     places = {copy["location"]: copy["path"].rpartition(copy["name"])[0] for copy in copies}
-    return "\n".join([terminal.table([HEADINGS, *rows]), "", *(f"{name}: {path}" for name, path in places.items())])
+    lines = [f"{name}: {path}" for name, path in places.items()]
+    return "\n".join([terminal.table([HEADINGS, *rows]), "", *lines, *_identities(oldest_first)])
+
+
+def _identities(copies: Sequence[Copy]) -> Iterator[str]:
+    """Yield a line for each file that opens some of the backups. Notes of earlier releases name none."""
+    for opened_by, names in grouping.by_key((copy["opened_by"], copy["name"]) for copy in copies if copy["opened_by"]).items():
+        subject = f"{names[0]} opens" if names[0] == names[-1] else f"{names[0]} to {names[-1]} open"
+        yield f"{subject} with {opened_by}."
 
 
 def _row(name: str, copies: list[Copy], now: float, is_foreign: bool) -> list[str]:

@@ -37,7 +37,7 @@ def summary(record: Record) -> str:
         blocks.append(f"unchanged{' so far' if is_running(record) else ''}: {', '.join(unchanged)}")
     blocks += map(section, [*headed(record, "unknown"), *headed(record, "failures")])
     ending = [verdict(record), *record.get("behind", []), *outage(record)]
-    return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(ending)])
+    return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(ending), *filter(None, [record.get("reminder")])])
 
 
 def failures(record: Record) -> str:

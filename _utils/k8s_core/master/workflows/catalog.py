@@ -20,6 +20,7 @@ from k8s_core.model.runs.request import Workflow
 REHEARSE = (maintenance.check_rehearsable, Survey(), nodes.check_declaration, refusals.refuse_unsafe_change, maintenance.rehearse)
 MIGRATE = (Survey(), maintenance.require_one_release, When(maintenance.are_synced).then(BackUpFirst(), maintenance.migrate))
 DEFRAGMENT = (maintenance.refuse_external_etcd, Survey(), maintenance.defragment)
+BACKUP = (pending.survey_for_backup, WriteBackup(), backups.supply_keys, backups.remind_of_identity)
 WORKER = (manual.prepare, When(backups.have_keys_on_controllers).then(Survey(required=False), backups.refresh_keys))
 
 
@@ -39,7 +40,7 @@ WORKFLOWS = {
     Workflow.ROTATE_ISSUER: CatalogEntry(rotations.ROTATE_ISSUER, "rotation"),
     Workflow.ROTATE_ENCRYPTION: CatalogEntry(rotations.ROTATE_ENCRYPTION, "rotation"),
     Workflow.EVICT: CatalogEntry(rotations.EVICT, "eviction"),
-    Workflow.BACKUP: CatalogEntry([pending.survey_for_backup, WriteBackup()], "backup"),
+    Workflow.BACKUP: CatalogEntry(BACKUP, "backup"),
     Workflow.BACKUPS: CatalogEntry([ListBackups()], "listing"),
     Workflow.DRILL: CatalogEntry([Survey(required=False), backups.drill], "drill"),
     Workflow.EXTRACT: CatalogEntry([Survey(required=False), backups.extract], "extraction"),

@@ -18,11 +18,14 @@ from k8s_core.model.util import clock, encoding
 from k8s_core.model.util.units import MIB
 
 SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
+FILES = "files"  # beside PILLAR: the files of manifests, as ENVIRONMENT/PATH on Salt's file server
 KEYS, SIGNATURE = "master.tar.age", "master.json"  # replace PILLAR and PKI in an encrypted backup
 NAME = re.compile(r"(kubernetes|etcd)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z")  # an etcd-… has no keys
 FILE = re.compile(rf"({NAME.pattern})\.(?:tar|db\.gz)(?:\.age)?")
 INDEX, PROOF = ".json", ".proven"  # suffixes of the files beside a backup: its ``BackupNote``, and when it passed a drill
 RESERVE = 64 * MIB  # the disk space that a backup leaves free
+NAMED_KEYS, NAMED_LENGTH = 16, 80  # of the recipients in a note
+LEAST_KEPT = 2  # good backups that stay even if the disk has no room for another one
 STAMP = "%Y%m%dT%H%M%SZ"
 ANY_STAMP = f"{'[0-9]' * 8}T{'[0-9]' * 6}Z"  # as a glob pattern; an operator's file with a similar name must not match
 DIVERGED = "does not have the data of the cluster's majority."
@@ -42,6 +45,7 @@ class Contents:
     taken: str = ""  # when the backup was taken, as text for messages
     facts: dict[str, Any] = field(default_factory=dict)
     pki: dict[str, ArchivedFile] = field(default_factory=dict, repr=False)  # by the path below pki:directory
+    files: dict[str, ArchivedFile] = field(default_factory=dict, repr=False)  # by the path below FILES
     pillar: bytes = field(default=b"", repr=False)
     size: int = 0  # of the snapshot, unpacked
     distrust: str = ""  # why a controller could have planted ``pki`` and ``pillar``
@@ -76,6 +80,9 @@ class BackupNote(TypedDict, total=False):
     size: int
     node: str  # the controller whose timer took it
     period: int  # when the next backup was due; the same for all controllers that act on one scheduled time
+    recipients: list[str]  # the public keys that it is encrypted to, ``abridged``
+    identity: str  # the path of the master's identity, if that opens it
+    identity_stored: bool  # the operator had confirmed a copy of that identity
 
 
 class Listing(TypedDict):
@@ -100,6 +107,7 @@ class Copy(TypedDict):
     cluster: str | None
     quorum: bool | None
     unreadable_note: bool
+    opened_by: str | None  # the file that decrypts it, as text for messages
 
 
 def rank(members: Sequence[SnapshotSource], declared: int, known: Mapping[str, Any]) -> list[SnapshotSource]:
@@ -159,6 +167,22 @@ def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> Backu
     }
 
 
+def abridged(recipients: Sequence[str]) -> list[str]:
+    """Return enough of the public keys to recognize them. A note must stay small, and some keys have thousands of characters."""
+    return [" ".join(key.split()[:2])[:NAMED_LENGTH] for key in recipients[:NAMED_KEYS]]
+
+
+def opened_by(index: Mapping[str, Any]) -> str | None:
+    """Return which file decrypts a backup, from its note, which any controller can write. None if the note does not say."""
+    listed, path = index.get("recipients"), index.get("identity")
+    keys = [key for key in listed if re.fullmatch(r"[\w +/=-]+", str(key))] if isinstance(listed, list) else []
+    if not (names := " or ".join(abridged([*map(str, keys)]))):
+        return None
+    if not (isinstance(path, str) and path.isprintable()):
+        return f"the private key of {names}"
+    return f"{path} (public key {names})" if len(keys) == 1 else f"{path}, or another private key of {names}"
+
+
 def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mapping[str, str]) -> list[Copy]:
     """Return the backups among the files of a ``Listing``, oldest first. Files that were only partly copied are skipped."""
     listed: list[Copy] = []
@@ -175,7 +199,7 @@ def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mappi
             "release": index["release"] if re.fullmatch(r"\d[\w.+-]{0,30}", str(index.get("release"))) else None,
             "complete": is_complete(name) and index.get("complete") is not False, "proven": proven[0] if proven else None,
             "cluster": _owner(index)[0], "quorum": index["quorum"] if type(index.get("quorum")) is bool else None,
-            "unreadable_note": name + INDEX in sizes and not index,
+            "unreadable_note": name + INDEX in sizes and not index, "opened_by": opened_by(index),
         })  # fmt: skip
     return sorted(listed, key=lambda copy: copy["made"])
 
@@ -237,7 +261,8 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
 
     A backup counts or expires only if its note names the same cluster as ``newest``, and its date is not later: a wrong clock
     must not push the good backups out. Nothing expires if ``newest`` was taken outside the quorum, and no complete backup expires
-    if ``newest`` is incomplete. The last backup that passed a drill always stays.
+    if ``newest`` is incomplete. The last backup that passed a drill always stays. Until the identity of ``newest`` is stored
+    elsewhere, so does every backup that opens without it: plain ones, and those for other recipients.
     """
     notes = {file.removesuffix(INDEX): _index(text) for file, text in listing["notes"].items() if file.endswith(INDEX)}
     owner = _owner(notes.get(newest, {}))
@@ -250,10 +275,31 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     kept = {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
     if not complete:
         kept |= {name for name, copy in stored.items() if copy["complete"]}
+    if notes[newest].get("identity_stored") is False:
+        kept |= {name for name in names if notes[name].get("recipients") != notes[newest].get("recipients")}
     old = {name for name in names - kept if peers[keep - 1 :] and made(name) < made(peers[-keep])}
     files = [file for file in listing["sizes"] if file.partition(".")[0] in old and is_ours(file)]
     # The notes are deleted last, because a backup that is left without its note would never expire.
     return sorted(files, key=lambda file: (file.endswith(INDEX), file))
+
+
+def expendable(listing: Listing, owner: SnapshotSource, needed: int) -> list[str]:
+    """
+    Return the files of the oldest backups of ``owner``'s cluster whose deletion frees ``needed`` bytes; [] if none do.
+
+    It spares all that ``expired`` spares, and the last ``LEAST_KEPT`` good backups.
+    """
+    own = [
+        copy
+        for copy in copies("", "", **listing)
+        if copy["quorum"] and _owner(_index(listing["notes"][copy["name"] + INDEX])) == (owner.cluster, owner.etcd_cluster)
+    ]
+    good = [copy["name"] for copy in own if copy["complete"]] or [copy["name"] for copy in own]
+    for keep in range(len(good), LEAST_KEPT - 1, -1):
+        files = expired(listing, keep, good[-1])
+        if sum(listing["sizes"][file] for file in files) >= needed:
+            return files
+    return []
 
 
 def _one_per_period(names: Sequence[str], notes: Mapping[str, Mapping[str, Any]]) -> list[str]:

@@ -112,7 +112,7 @@ def _of_controller(cfg: Declared, facts: dict[str, Any], local: Components) -> C
 
 def _packages(cfg: Declared) -> dict[str, list[str]]:
     backups, has_balancer = cfg["backups"], cfg["endpoint"]["managed"] and cfg["rollout"]["mode"] == "automatic"
-    tools = {"age": backups["recipients"], "rclone": backups["destination"]} if backups["schedule"] else {}
+    tools = {"age": True, "rclone": backups["destination"]} if backups["schedule"] else {}
     return {"endpoint": ["haproxy", "keepalived"] if has_balancer else [], "backups": [name for name in tools if tools[name]]}
 
 

@@ -31,6 +31,7 @@ class Order(TypedDict, total=False):
     size: int
     unpacked: int  # further bytes that the file needs on the controller
     room: int
+    spares_etcd: bool  # the file must leave etcd's reserve free, which a restore need not
     sha256: str
     sha256s: list[str]
     path: str

@@ -189,4 +189,5 @@ class Record(TypedDict, total=False):
     awaits: str  # while it runs: the present step
     changing: Message  # while a step that changes machines runs: that step
     turn: str  # until it has the run lock: the run that holds it
+    reminder: str  # what endangers all backups; it is printed last
     behind: list[str]  # added by ``k8s_rollout.last``: a sentence on each run that waits for the lock

@@ -15,6 +15,7 @@ from k8s_core.model.config.grammar.kinds import Invalid, outline
 
 EXPECTED = 'a time as systemd\'s OnCalendar has it, such as "02:00", daily or "*-*-* 00/6:00"'
 PAST = "is in the past, so it would never run again. Write * for the year"
+DAILY = "02:30"  # of backups, by default: after the master's own backup, and before its drill
 LONGEST = 500
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 SHORTHANDS = {
@@ -81,6 +82,12 @@ def check(value: Any, today: datetime.date = datetime.date.min) -> str:
     if not any(event.dates(today)):
         raise Invalid(PAST)
     return schedule
+
+
+def check_unless_off(value: Any) -> str:
+    """Return "" for a schedule that is turned off, and otherwise ``check`` it. YAML reads an unquoted `off` as false."""
+    is_off = value is False or isinstance(value, str) and value.strip().lower() in ("", "off")
+    return "" if is_off else check(DAILY if value is None else value)
 
 
 def parse(schedule: str) -> Event:

@@ -6,14 +6,12 @@ from typing import Any
 
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar.kinds import IS_NOT, Invalid, Json, Many, Scalar, outline
+from k8s_core.model.util import bech32
 
 PATTERN = r"age1[0-9a-z]{20,}|ssh-(ed25519|rsa) [A-Za-z0-9+/=]{20,}( .*)?"
 BEFORE_KEY = re.compile(r"[,;\s](?=age1[0-9a-z]{20}|ssh-(?:ed25519|rsa) )")  # the comment of an SSH key may have commas
 NATIVE, NATIVE_LENGTH = "age", 62
 LEAST_RSA_BITS = 2048  # that age takes
-# Bech32, as BIP 173 defines it.
-ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
-GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 
 
 class Recipients(Many):
@@ -45,15 +43,7 @@ def _parse(value: Any) -> str:
 
 
 def _is_intact_age(key: str) -> bool:
-    prefix, _, data = key.rpartition("1")
-    if not {*data} <= {*ALPHABET} or prefix == NATIVE and len(key) != NATIVE_LENGTH:
-        return False
-    checksum = 1
-    for symbol in (*(ord(char) >> 5 for char in prefix), 0, *(ord(char) & 31 for char in prefix), *map(ALPHABET.index, data)):
-        top, checksum = checksum >> 25, (checksum & 0x1FFFFFF) << 5 ^ symbol
-        for bit, word in enumerate(GENERATOR):
-            checksum ^= word * (top >> bit & 1)
-    return checksum == 1
+    return bech32.is_intact(key) and (bool(plugin(key)) or len(key) == NATIVE_LENGTH)
 
 
 def _is_intact_ssh(key: str) -> bool:

@@ -337,7 +337,7 @@ destination = Scalar(
     STRING,
     "expected {words}",  # a URL may have a password in it
 )
-calendar = Scalar(oncalendar.EXPECTED, oncalendar.check, STRING, IS_NOT)
+calendar = Scalar(oncalendar.EXPECTED, oncalendar.check_unless_off, {"anyOf": [STRING, {"enum": [False, None]}]}, IS_NOT)
 file_name = matching("the name of a file", FILE_NAME, EXPECTED)
 worker_file = matching(
     "the name of a file in /etc/kubernetes, without a directory. For containerd, see `registries` and `proxy`",

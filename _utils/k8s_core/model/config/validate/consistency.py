@@ -54,8 +54,6 @@ def of_keys(cfg: Declared) -> list[str]:
 
 def _destination(cfg: Declared) -> Iterator[str]:
     backups, key = cfg["backups"], f"{PILLAR}:backups"
-    if backups["destination"] and not backups["recipients"]:
-        yield f"{key}:destination: needs {key}:recipients, because a backup has all keys of the cluster. See docs/backup.md."
     remote = re.match(r"(\w[\w-]*):(?!//)", backups["destination"])
     if remote and remote[1] not in backups["remotes"]:
         yield f"{key}:destination: {key}:remotes has no remote {remote[1]}. Declare it there, with its type and credentials."
