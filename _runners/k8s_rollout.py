@@ -14,6 +14,7 @@ k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.backup import catalog
+from k8s_core.master.backup import identity as backup_identity
 from k8s_core.master.commands import execution
 from k8s_core.master.commands import fleet as several
 from k8s_core.master.commands import history as past
@@ -509,9 +510,8 @@ def backup(**common: Any) -> Record:
     cluster, pillar, test, saltenv, pillarenv, ignore
         See ``deploy``. The output and the record are the same, too.
 
-    The file is written to ``backups:sets``, encrypted for ``backups:recipients``, and copied to ``backups:destination``. Old
-    backups are pruned. Without recipients, the file is not encrypted, and anyone who has it controls the cluster. Run the same
-    command to resume an interrupted transfer.
+    The file is written to ``backups:sets``, encrypted for ``backups:recipients`` or else the master's identity, and copied to
+    ``backups:destination``. Old backups are pruned. Run the same command to resume an interrupted transfer.
 
     CLI Example:
 
@@ -542,6 +542,31 @@ def backups(cluster: KnownName = None, pillar: Overrides = None, *, ignore: Chec
 
 
 @RUNNER.command()
+def identity(stored: Test = None, cluster: OptionalName = None, **environments: Any) -> Record:
+    """
+    Show the master's identity, the file that opens its backups: its path, its public key, and whether a copy is stored elsewhere.
+
+    stored
+        True: record that you have stored a copy away from the master and the controllers. Until then, ``status`` reports a
+        problem. The record holds for this key only. False: withdraw it.
+    cluster, saltenv, pillarenv
+        Ignored: all clusters of a master share the identity, and this command reads no pillar.
+
+    With ``--out=json``, the fields are ``identity``, ``recipient`` and ``stored``. Exits with 1 if there is no identity.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.identity
+        salt-run k8s_rollout.identity stored=True
+    """
+    text, fields = backup_identity.show(__opts__, stored)
+    RUNNER.show(text)
+    return RUNNER.answer(cast(Record, {"retcode": 0, **fields}))
+
+
+@RUNNER.command()
 def drill(file: OptionalName = None, identity: Name = "", signer: Name = "", **common: Any) -> Record:
     """
     Test a backup: start an API server on it in a sandbox on one controller, and read all encrypted data with the backup's keys.
@@ -561,7 +586,7 @@ def drill(file: OptionalName = None, identity: Name = "", signer: Name = "", **c
 
     .. code-block:: bash
 
-        salt-run k8s_rollout.drill identity=/srv/kubernetes_controller/backup.key
+        salt-run k8s_rollout.drill
     """
     source = {"file": catalog.as_source(file)} if file else {}
     return _run(Workflow.DRILL, source=source, identity=identity, signer=signer, **common)
@@ -602,7 +627,7 @@ def extract(
 
     .. code-block:: bash
 
-        salt-run k8s_rollout.extract kubernetes-20261217T020000Z namespace=shop identity=/srv/kubernetes_controller/backup.key
+        salt-run k8s_rollout.extract kubernetes-20261217T020000Z namespace=shop
         salt-run k8s_rollout.extract kubernetes-20261217T020000Z namespace=shop kind=secret name=db output=/tmp/db.yaml
     """
     selection = Selection(*(tuple(dict.fromkeys(words or ())) for words in (namespace, kind, name)))
@@ -617,8 +642,8 @@ def unpack(
     file: Name, directory: Annotated[str, arguments.output_path], identity: Name = "", signer: Name = "", **environments: Any
 ) -> str | Record:
     """
-    Verify a backup and extract ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json``, to set up a new master
-    (docs/restore.md).
+    Verify a backup and extract ``pillar.sls``, ``pki/``, ``files/``, ``etcd.db.gz`` and ``facts.json``, to set up a new
+    master (docs/restore.md).
 
     file
         Path of the backup.
@@ -638,7 +663,7 @@ def unpack(
         salt-run k8s_rollout.unpack kubernetes-20261217T020000Z.tar.age /srv/kubernetes_controller/unpacked identity=backup.key
     """
     with files.naming(directory):
-        catalog.unpack(os.path.abspath(file), os.path.abspath(directory), identity, signer)
+        catalog.unpack(os.path.abspath(file), os.path.abspath(directory), identity, signer, __opts__)
     return os.path.abspath(directory)
 
 
@@ -669,7 +694,8 @@ def restore(
     former
         Instead of ``file``: the token that confirmed an earlier restore. Brings back the data that it moved aside.
     identity
-        Path on the master of the private key that decrypts a backup. The key never leaves the master.
+        Path on the master of the private key that decrypts a backup (default: the master's identity). The key never
+        leaves the master.
     signer
         Names the key with which a master signed the backup's keys and pillar. Required only if neither this master nor the
         identity file knows that key; the refusal then prints the value to check. ``none`` accepts an unsigned backup.
@@ -685,7 +711,7 @@ def restore(
 
     .. code-block:: bash
 
-        salt-run k8s_rollout.restore kubernetes-20261217T020000Z identity=/srv/kubernetes_controller/backup.key
+        salt-run k8s_rollout.restore kubernetes-20261217T020000Z
         salt-run k8s_rollout.restore /srv/kubernetes_controller/backups/etcd.db confirm=20261217T203000Z
         salt-run k8s_rollout.restore from=controller-1
         salt-run k8s_rollout.restore former=20261217T203000Z

@@ -85,7 +85,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: no backup of the last nine days has passed a drill
-          run: salt-run k8s_rollout.drill identity=FILE
+          run: salt-run k8s_rollout.drill
 
       - alert: ControllerTaskOverdue
         expr: time() > kubernetes_controller_task_due_timestamp_seconds

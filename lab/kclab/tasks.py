@@ -12,6 +12,8 @@ def install(node):
     """Set up the running master as docs/install.md says, but with timers that fire only in almost a week."""
     remove(node)
     node.exec([*TOOL, *distant_schedules()])
+    # As `k8s_rollout.identity stored=True` does, which would have to wait for the master's modules.
+    node.write(f"{IDENTITY}.stored", node.exec(["age-keygen", "-y", IDENTITY]).stdout)
 
 
 def distant_schedules():

@@ -795,9 +795,9 @@ def test_program_is_installed_once_and_systemd_is_reloaded(node, declared, apply
     assert (result.result, len(reloads)) == ((None, 0) if testmode else (True, 1))
 
 
-def test_recipient_without_its_plugin_fails_the_rollout(node, declared, tmp_path):
+def test_recipient_without_its_plugin_fails_the_rollout(node, declared, own, tmp_path):
     node.reset({"kubernetes_controller": declared})
     node.fake(processes.systemctl, return_value="no")
     recipient = "age1yubikey1qwqhctldvfg2jnmr2h7cqfhxvd9mxq7v5zxvlwfjz8a7rvnqjwszq3kdqp7"
     result = node.state("k8s_etcd.backup_program", str(tmp_path), recipients=[recipient])
-    assert (result.result, "backups:recipients" in result.comment, [*tmp_path.glob("backup*")]) == (False, True, [])
+    assert (result.result, "backups:recipients" in result.comment, [*tmp_path.glob("backup*")]) == (False, True, [Path(own.path)])

@@ -3,11 +3,10 @@
 import base64
 import json
 import re
-import tarfile
 
 import pytest
 
-from tests.support.nodes.stored import SETS, Poll, differing, last_set, objects, runner
+from tests.support.nodes.stored import SETS, Poll, differing, last_set, objects, runner, unpacked
 from tests.support.nodes.variants import UNREHEARSED
 
 
@@ -18,15 +17,17 @@ def cluster(disposable_shared):
 
 @pytest.fixture
 def scheduled(cluster):
-    """The cluster with scheduled backups; afterwards without."""
+    """The cluster with scheduled backups; afterwards they are turned off, and on again."""
     cluster.pillar({"backups": {"schedule": "02:00", "command": 'cp "$1" /root/offsite'}})
     answers = cluster.apply(sls="kubernetes_controller.backups")
     assert all(answer.ok for answer in answers.values()), {minion: answer.failures for minion, answer in answers.items()}
     yield cluster
-    cluster.pillar(None)
+    cluster.pillar({"backups": {"schedule": False}})
     answers = cluster.apply(sls="kubernetes_controller.backups")
     assert all(answer.ok and answer.changes for answer in answers.values())
     assert not (cluster.nodes[0].root / "etc/systemd/system/kubernetes-backup.timer").exists()
+    cluster.pillar(None)
+    runner(cluster, "k8s_rollout.deploy")
 
 
 def test_a_scheduled_backup_is_taken_without_master_and_minion_and_health_knows_it(scheduled):
@@ -36,11 +37,13 @@ def test_a_scheduled_backup_is_taken_without_master_and_minion_and_health_knows_
     node.exec(["systemctl", "start", "kubernetes-backup"])
     node.exec(["systemctl", "start", "salt-minion"])
     scheduled.lab.boot()  # waits until all minions answer
-    assert (node.root / "root/offsite").read_bytes()[:2] == b"\x1f\x8b"
+    assert (node.root / "root/offsite").read_bytes().startswith(b"age-encryption.org/")
     assert node.exec(["systemctl", "is-active", "kubernetes-backup.timer"]).stdout.strip() == "active"
     other = scheduled.nodes[1].name
     said = scheduled.salt("k8s_health.status", target=other)[other]["last backup"]
-    assert re.match(r"ok +0\.\d h old: /var/backups/kubernetes_controller/scheduled/etcd-.*\.db\.gz on controller-1$", said)
+    assert re.match(
+        r"ok +0\.\d h old: /var/backups/kubernetes_controller/scheduled/kubernetes-.*\.tar\.age on controller-1$", said
+    )
 
 
 @pytest.fixture(scope="module")
@@ -57,9 +60,9 @@ def made(cluster):
 def test_one_file_has_all_that_a_cluster_is_made_of(cluster, made):
     master, (path, _) = cluster.lab.master, made
     assert master.exec(["stat", "-c", "%a", SETS, path]).stdout.split() == ["700", "600"]
-    with tarfile.open(master.root / path[1:]) as archive:
-        assert {"etcd.db.gz", "pillar.sls", "pki/authorities/kubernetes-ca.key", "pki/cluster.json"} <= set(archive.getnames())
-        facts = json.load(archive.extractfile("facts.json"))
+    files = unpacked(cluster, (master.root / path[1:]).read_bytes())
+    assert {"etcd.db.gz", "pillar.sls", "pki/authorities/kubernetes-ca.key", "pki/cluster.json"} <= set(files)
+    facts = json.loads(files["facts.json"])
     assert facts["totalKey"] > 100 and set(facts["binaries"]) == set(cluster.homes)
     for node in cluster.nodes:
         assert not list(node.root.glob("var/backups/kubernetes_controller/restore-*")), "a snapshot was left on a node"

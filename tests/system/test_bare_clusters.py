@@ -6,7 +6,6 @@ The tests go on from each other, on one lab.
 
 import json
 import shutil
-import tarfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -14,6 +13,7 @@ import yaml
 from kclab import master
 
 from tests.support import COMMAND_TIMEOUT_S
+from tests.support.nodes.stored import unpacked
 
 HOME = master.HOME.lstrip("/")
 CLUSTERS = {"eu": "controller-1", "us": "controller-2"}
@@ -135,9 +135,8 @@ def test_all_steps_of_a_command_are_for_the_cluster_that_it_names(fleet):
     done = fleet.all.orchestrate(f"pillar={json.dumps({'scheduled': True, 'kubernetes_controller_cluster': 'eu'})}", sls=renew)
     assert done.returncode == 0, done.stdout
     assert fleet.run("backup", "eu")[0] == 0
-    (path,) = (fleet.root / HOME / "clusters/eu/backups").glob("*.tar")
-    with tarfile.open(path) as archive:
-        declared = yaml.safe_load(archive.extractfile("pillar.sls").read())["kubernetes_controller"]
+    (path,) = (fleet.root / HOME / "clusters/eu/backups").glob("*.tar.age")
+    declared = yaml.safe_load(unpacked(fleet.all, path.read_bytes())["pillar.sls"])["kubernetes_controller"]
     assert list(declared["controllers"]) == ["controller-1"]
     status, said = fleet.run("worker", "worker-9", "10.8.0.209", "cluster=eu")
     assert status == 0, said

@@ -247,7 +247,7 @@ def test_other_port_and_backend_are_refused_and_the_printed_steps_lead_there(clu
 def test_restore_of_a_backup_from_before_that_change_leaves_the_annotations_current(cluster):
     annotation = "flannel.alpha.coreos.com/backend-type"
     cluster.kubectl("annotate", "--overwrite", "node", "worker-2", f"{annotation}=vxlan")
-    backup = re.search(r"Wrote (/\S+\.tar) ", run(cluster, "backup"))[1]
+    backup = re.search(r"Wrote (/\S+\.tar\.age) ", run(cluster, "backup"))[1]
     command = re.search(r"To restore: \S+ \S+ (\S+ confirm=\w+)", run(cluster, "restore", backup))[1]
     run(cluster, "restore", *shlex.split(command))
     cluster.wait_for("the annotation", lambda: f"{annotation}: host-gw" in cluster.kubectl("describe", "node", "worker-2").stdout)

@@ -178,7 +178,7 @@ def test_a_cluster_on_ipv6_gets_ipv4_as_its_second_family(alone):
 def test_a_scheduled_backup_is_taken_on_ipv6(alone):
     node = alone.nodes[0]
     node.exec(["systemctl", "start", "kubernetes-backup"])
-    assert list((node.root / "var/backups/kubernetes_controller/scheduled").glob("etcd-*.db.gz"))
+    assert list((node.root / "var/backups/kubernetes_controller/scheduled").glob("kubernetes-*.tar.age"))
 
 
 def test_a_worker_joins_on_ipv6(alone):

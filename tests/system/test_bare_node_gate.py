@@ -200,7 +200,7 @@ def test_rotation_stops_at_the_first_kubelet_that_does_not_return(cluster):
 
 
 def test_restore_on_another_machine_brings_the_workers_along(cluster):
-    backup = re.search(r"Wrote (/\S+\.tar) ", run(cluster, "backup"))[1]
+    backup = re.search(r"Wrote (/\S+\.tar\.age) ", run(cluster, "backup"))[1]
     cluster.lab.nodes[0].kill()
     cluster.pillar({"controllers": {"controller-1": None, "controller-2": "10.8.0.102"}})
     command = re.search(r"To restore: \S+ \S+ (\S+ confirm=\w+)", run(cluster, "restore", backup))[1]

@@ -15,7 +15,7 @@ from kclab import packages
 
 from tests.support import COMMAND_TIMEOUT_S
 from tests.support.nodes import new_master, s3
-from tests.support.nodes.new_master import KUBECONFIG, OPERATORS, PKI, SET, another_master, trust_it
+from tests.support.nodes.new_master import KUBECONFIG, OPERATORS, PKI, another_master, trust_it
 from tests.support.nodes.stored import ACCESS, differing, last_set, objects
 from tests.support.nodes.variants import SHORT_REHEARSAL, variant
 
@@ -66,7 +66,7 @@ def test_older_master_is_refused_until_it_has_the_key(cluster, code_blocks, requ
 
 @pytest.fixture(scope="module")
 def scheduled(cluster):
-    """The cluster with encrypted backups on a schedule and an S3 bucket, set up as docs/backup.md says."""
+    """The cluster with a recipient of its own and an S3 bucket, set up as docs/backup.md says."""
     master = cluster.lab.master
     install_tools(cluster)
     master.exec(["age-keygen", "-o", IDENTITY])
@@ -174,8 +174,7 @@ def test_restore_from_the_file_alone(cluster, backup, code_blocks):
     master, identity = cluster.lab.master, (cluster.lab.master.root / IDENTITY[1:]).read_text()
     cluster.lab.reset()
     packages.offer(cluster.lab, [])
-    with another_master(cluster, backup, code_blocks, name=f"{SET}.age") as docs:
-        master.write("/root/backup.key", identity, 0o600)
+    with another_master(cluster, backup, code_blocks, identity) as docs:
         docs.run("new: master")
         trust_it(cluster, docs.blocks)
         question = docs.run("new: restore")

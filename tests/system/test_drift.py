@@ -112,7 +112,8 @@ def test_deploy_restores_an_object(site):
     ("section", "unit"), [("backups", "kubernetes-backup.timer"), ("endpoint", "kubernetes-keepalived.service")]
 )
 def test_what_is_no_longer_declared_is_found(site, section, unit):
-    site.pillar({key: value for key, value in DECLARED.items() if key != section})
+    others = {key: value for key, value in DECLARED.items() if key != section}
+    site.pillar(others | ({"backups": {"schedule": False}} if section == "backups" else {}))
     try:
         survey = ["k8s_controller.survey", "[]", "{pending: true}", "view={source: pillar}"]
         status = site.salt("k8s_controller.call", *survey, target=NODE)[NODE]

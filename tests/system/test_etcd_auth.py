@@ -138,7 +138,7 @@ def scheduled_backup(component, directory):
     }
     settings = {"node": "controller-1", "place": 0, "controllers": 1, "backups": declared, "client": client, "components": {}}
     (directory.parent / schedule.SETTINGS).write_text(json.dumps(settings))
-    return timer.main(str(directory.parent))
+    return timer.main(str(directory.parent), masterless=True)
 
 
 def test_scheduled_backup_with_the_role(api_server, tmp_path):

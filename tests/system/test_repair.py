@@ -4,7 +4,6 @@ import concurrent.futures
 import gzip
 import json
 import re
-import tarfile
 
 import pytest
 
@@ -79,13 +78,9 @@ def test_removed_member_returns(cluster):
     repair(cluster, problem(cluster, "MemberRemoved"))
 
 
-def written_keys(path):
+def written_keys(cluster, path):
     """Return which side of the split the snapshot in a backup has."""
-    if path.suffix == ".tar":
-        with tarfile.open(path) as archive:
-            data = gzip.decompress(archive.extractfile("etcd.db.gz").read())
-    else:
-        data = gzip.decompress(path.read_bytes())
+    data = gzip.decompress(stored.unpacked(cluster, path.read_bytes())["etcd.db.gz"])
     return [key for key in ("/only-here", "/of-the-majority") if key.encode() in data]
 
 
@@ -113,15 +108,15 @@ def test_member_restored_alone_gives_no_backup_and_is_rebuilt(cluster):
     output = run(cluster, "backup").stdout
     assert re.search("snapshot from controller-[23]", output) and f"{node.name}: its etcd member does not have the data" in output
     node.exec(["systemctl", "start", "kubernetes-backup.service"])
-    (scheduled,) = (node.root / "var/backups/scheduled").glob("*.db.gz")
-    assert [*map(written_keys, (scheduled, max(sets.glob("*.tar"))))] == [["/of-the-majority"]] * 2
+    (scheduled,) = (node.root / "var/backups/scheduled").glob("*.tar.age")
+    assert [written_keys(cluster, path) for path in (scheduled, max(sets.glob("*.tar.age")))] == [["/of-the-majority"]] * 2
 
-    before = {*sets.glob("*.tar")}
+    before = {*sets.glob("*.tar.age")}
     # A deploy would refuse these edits, and they do not concern the repair.
     cluster.pillar({"scheduler": {"settings": {"no-such-flag": 1}}, "cluster": {"pod_cidr": "10.201.0.0/16"}})
     assert "would be missing from the cluster" in run(cluster, "repair").stdout
     (place,) = set(re.findall(r"previous etcd data are in (\S+)\. Writes that only", repair(cluster, entry)))
-    assert [*map(written_keys, {*sets.glob("*.tar")} - before)] == [["/of-the-majority"]]
+    assert [written_keys(cluster, path) for path in {*sets.glob("*.tar.age")} - before] == [["/of-the-majority"]]
     assert place.startswith("/var/lib/etcd.before-repair-")
     assert not etcdctl(node, "get /only-here").strip()
     cluster.pillar()

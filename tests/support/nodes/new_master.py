@@ -1,7 +1,6 @@
 """A salt-master as packages install it, in the place of the lab's own, with what docs/install.md says to do there."""
 
 import contextlib
-import re
 import shutil
 import subprocess
 import time
@@ -28,7 +27,7 @@ KEYS = "etc/salt/pki/master"
 OWNED = [f"/{KEYS}", "/var/cache/salt/master", "/var/log/salt", "/var/run/salt"]
 PKI = "/srv/kubernetes_controller/pki"
 KUBECONFIG, OPERATORS = f"{PKI}/admin/kubeconfig", "/root/.kube/config"
-SET = "kubernetes-STAMP.tar"  # as the docs name it
+SET = "kubernetes-STAMP.tar.age"  # as the docs name it
 MINIONS = ["etc/salt/minion", "etc/salt/pki/minion/minion_master.pub"]
 
 
@@ -142,22 +141,22 @@ def accept(lab):
 
 
 @contextlib.contextmanager
-def another_master(cluster, made, code_blocks, name=SET):
-    """A new salt-master of packages, set up by the manual, with the set in /root; the docs' blocks by their names."""
+def another_master(cluster, made, code_blocks, identity=""):
+    """
+    A new salt-master of packages, set up by the manual, with a backup in /root; the docs' blocks by their names.
+
+    The ``identity`` beside the backup is by default that of the lab's master.
+    """
     lab = cluster.lab
+    identity = identity or (lab.master.root / tasks.IDENTITY[1:]).read_text()
     former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
     blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/restore.md")}
     try:
         with installed(lab, keys=False) as master:
             configure(master, code_blocks("docs/install.md"))
-            (master.root / "root" / name).write_bytes(made.content)
-
-            def run_block(block):
-                """The docs show an encrypted backup. A plain one has no suffix and needs no identity."""
-                text = blocks[block] if name != SET else re.sub(r"\.age\b| backup\.key| identity=\S+", "", blocks[block])
-                return run(master, f"cd /root\n{text}")
-
-            yield SimpleNamespace(run=run_block, blocks=blocks)
+            (master.root / "root" / SET).write_bytes(made.content)
+            master.write("/root/backup.key", identity, 0o600)
+            yield SimpleNamespace(run=lambda block: run(master, f"cd /root\n{blocks[block]}"), blocks=blocks)
     finally:
         for node in cluster.nodes:
             for path, text in former[node.name].items():

@@ -56,7 +56,19 @@ def confirmed(cluster, *words):
 
 def last_set(cluster):
     """Return the path of the newest set on the master."""
-    return cluster.lab.master.exec(["bash", "-c", f"ls {SETS}/kubernetes-*.tar | tail -n 1"]).stdout.strip()
+    return cluster.lab.master.exec(["bash", "-c", f"ls {SETS}/kubernetes-*.tar* | tail -n 1"]).stdout.strip()
+
+
+def unpacked(cluster, content):
+    """Return the files in a backup that is encrypted to the identity of the lab's master, by their paths."""
+    master = cluster.lab.master
+    directory = master.root / "root/unpacked"
+    (master.root / "root/packed").write_bytes(content)
+    try:
+        runner(cluster, "k8s_rollout.unpack", "/root/packed", "/root/unpacked")
+        return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+    finally:
+        master.exec(["rm", "-rf", "/root/packed", "/root/unpacked"])
 
 
 class Poll(threading.Thread):

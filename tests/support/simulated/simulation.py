@@ -42,6 +42,7 @@ from k8s_core.model.util import messages
 from k8s_core.system.pki import expiry, fingerprints, issue
 from tests.support import master_settings
 from tests.support.simulated import (
+    simulated_age,
     simulated_data,
     simulated_dns,
     simulated_leftovers,
@@ -136,6 +137,7 @@ class Machine:
     deployed: dict = field(default_factory=dict)  # its own copies of the pillar, by component
     pinned: tuple = field(default=(None, None), compare=False)  # the name of a deploy, and the copy with which it began
     settings: dict = field(default_factory=dict)  # the keys of the pillar that the SLS objects and backups have applied
+    backup_keys: str = ""  # the digest of its copy of the master's part of backups
 
 
 class Refused(Exception):
@@ -261,6 +263,7 @@ class Cluster:
             mock.patch.multiple(minion_keys, **keys),
             mock.patch.object(making, "make", make),
             mock.patch.multiple(transfer, stream=simulated_data.stream, deliver=simulated_data.deliver),
+            simulated_age.installed(),
             _fast(),
             simulated_pillar.cached(),
             self._clock(),
@@ -465,7 +468,7 @@ class Cluster:
         self.backups += 1
         if self.backup_error:
             raise errors.FormulaError(self.backup_error)
-        return making.WrittenBackup("/backups/kubernetes.tar", nodes[0], warnings, [])
+        return making.WrittenBackup("/backups/kubernetes.tar.age", nodes[0], warnings, [], str(self.identity))
 
     def _member_changes(self, lost=()):
         known = bootstrap.traces(bootstrap.parsed((self.directory / bootstrap.FILE).read_text()))
@@ -651,6 +654,7 @@ class Cluster:
             "good": [*live],
             "data": machine.data is not None,
             "keys": self.keys(node),
+            "backup_keys": machine.backup_keys,
             "restore": dict(machine.note),
             "adoption": dict.fromkeys(machine.live if machine.is_adopted else (), "adopted"),
             **({"pending": self.pending(node), "untrusted": [*machine.untrusted]} if pending else {}),

@@ -177,7 +177,7 @@ def _components(config: ControllerConfig) -> ControllerStatus:
         "programs": [pins.installed(download, binaries.fetched(download)) for download in config["downloads"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
         "keys": keys.in_use(components),
-        "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
+        "backup_keys": part.digest(config["conf_dir"]),
         "due": decision.due(components),
         "health": health(components),
         "restore": hold.last_note(components),

@@ -12,7 +12,7 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.adoption import leftovers
 from k8s_core.master.adoption.steps import is_finished
-from k8s_core.master.backup import catalog, offsite
+from k8s_core.master.backup import catalog, identity, offsite
 from k8s_core.master.diagnosis import schedule
 from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
@@ -141,6 +141,7 @@ class ShowStatus(Step):
         for name in filter(log.schedule, task_log.WORKFLOWS):  # the master judges its own tasks; controllers have only a copy
             problems = [problem for problem in problems if problem["cause"] not in tasks.CAUSES[name]]
             findings += tasks.findings(name, states[name], now)
+        findings += identity.findings(run.config, run.declaration.opts)
         uploaded: Copy | None = None
         try:
             if listing:

@@ -35,6 +35,7 @@ CONTROL_PLANE = (
 
 DEPLOY = (
     RENEW_AFTER_FAILURE,
+    backups.remind_of_identity,
     controllers.survey,
     approval.check,
     nodes.check_declaration,

@@ -9,7 +9,16 @@ in ``consistency``. The values are plain dictionaries, because they pass through
 
 from typing import Annotated, Any, Literal, TypedDict, get_args
 
-from k8s_core.model.config.grammar import compounds, condition_values, dns_values, kinds, node_values, object_values, values
+from k8s_core.model.config.grammar import (
+    compounds,
+    condition_values,
+    dns_values,
+    kinds,
+    node_values,
+    object_values,
+    oncalendar,
+    values,
+)
 from k8s_core.model.config.grammar.flags import Flags
 from k8s_core.model.config.grammar.kinds import Many, Section, Table, TableEntry
 from k8s_core.model.config.grammar.recipients import recipients
@@ -183,22 +192,22 @@ class Rollout(ComponentRollout):
 
 
 class Backups(TypedDict):
-    #: When a controller takes a backup, in the syntax of systemd's `OnCalendar`, such as `"02:00"`. Empty: no scheduled backups.
-    schedule: Annotated[str, optional(values.calendar), ""]
+    #: When a controller takes a backup, in the syntax of systemd's `OnCalendar`, such as `"02:00"`. `off`: no scheduled backups
+    #: and drills, also on the master.
+    schedule: Annotated[str, values.calendar, oncalendar.DAILY]
     #: The directory in which a controller stores the scheduled backups that it takes. It is created with mode 0700 if it is
     #: missing.
     directory: Annotated[str, directory, "/var/backups/kubernetes_controller/scheduled"]
     #: How many backups to keep in each location: on a controller, on the master and at the destination. The newest complete
     #: backup, and the newest that passed a drill, are kept as well.
     keep: Annotated[int, number(least=1), 14]
-    #: The age or SSH public keys to encrypt backups to. Install `age` on the master. Without recipients, the master's backups are
-    #: not encrypted, and scheduled backups are plain etcd snapshots without the cluster's keys.
+    #: The age or SSH public keys to encrypt backups to. Empty: the master's identity, which `k8s_rollout.identity` shows.
     recipients: Annotated[list[str], recipients, []]
     #: A shell command that the controller runs as root after each scheduled backup, with the backup's path as `$1`. If the
     #: command fails, the backup counts as failed, and the next controller takes one.
     command: Annotated[str, optional(values.text), ""]
     #: Where backups are uploaded, verified and pruned: a directory that the master and all controllers have mounted, or
-    #: `REMOTE:PATH` with a name from `remotes`. It requires `recipients`, and `rclone` on the master.
+    #: `REMOTE:PATH` with a name from `remotes`. It requires `rclone` on the master.
     destination: Annotated[str, optional(values.destination), ""]
     # The resolved configuration has only the names of the remotes, because their options contain credentials.
     #: The options of each rclone remote, by its name, such as `offsite: {type: s3, provider: AWS}`.

@@ -102,6 +102,8 @@ class Cause(str, enum.Enum):
     DRILL_FAILED = "DrillFailed"
     DRILL = "DrillOverdue"
     BACKUP_UNPROVEN = "BackupUnproven"
+    BACKUP_IMPOSSIBLE = "BackupCannotBeEncrypted"
+    IDENTITY_NOT_STORED = "IdentityNotStored"
     TIMEOUT = "CheckTimeout"
     CHECK_FAILED = "CheckFailed"
     REFUSED = "ChangeRefused"  # the last two come from the preflight, and concern a change that does not run yet
@@ -141,6 +143,7 @@ NODE, NO_PODS = "A node is not ready", "A node is ready but does not work"
 NO_TRAFFIC, NO_DNS = "Pod networking fails", "Cluster DNS is down"
 EXPIRED, LEFT = "Certificates have expired or expire soon", "A certificate left by kubeadm expires"
 STALE, UNATTENDED = "A backup fails or is overdue", "A renewal or drill fails or is overdue"
+IDENTITY = "The identity of backups is missing or not stored"
 UNCHECKED = "A check could not run"
 EVICTED_KEY = "The key of an evicted machine still encrypts"
 NO_RESTART = "Restart no API server: it may not become ready."
@@ -289,7 +292,9 @@ TABLE = {
     Cause.UPLOAD: Advice("", BACKUP_LOG, STALE, needs=(BACKUPS,)),
     Cause.DRILL_FAILED: Advice("", RUN + "scheduled drill", UNATTENDED),
     Cause.DRILL: Advice("", RUN + "scheduled drill", UNATTENDED),
-    Cause.BACKUP_UNPROVEN: Advice("A drill of an encrypted backup needs identity=FILE.", RUN + "drill", STALE),
+    Cause.BACKUP_UNPROVEN: Advice("", RUN + "drill", STALE),
+    Cause.BACKUP_IMPOSSIBLE: Advice("", "{words}", IDENTITY),
+    Cause.IDENTITY_NOT_STORED: Advice("", RUN + "identity stored=True", IDENTITY),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s={subject}", UNCHECKED),
     Cause.CHECK_FAILED: Advice("", RUN + "support", UNCHECKED),
     Cause.REFUSED: Advice("", RUN + "plan", "A rollout fails"),
@@ -313,7 +318,7 @@ RUNBOOK_PAGES = {
         ADDRESS,
     ),
     "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", FULL, DIFFER),
-    "docs/runbook-keys.md": (EVICTED_KEY, EXPIRED, LEFT, STALE, UNATTENDED),
+    "docs/runbook-keys.md": (EVICTED_KEY, EXPIRED, LEFT, STALE, IDENTITY, UNATTENDED),
     "docs/runbook-nodes.md": (NODE, NO_PODS, NO_TRAFFIC, NO_DNS),
     "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
 }

@@ -139,7 +139,7 @@ def backup(world):
     call = now()
 
     def record(process):
-        world.backup = re.search(r"Wrote (/\S+\.tar) ", process.output)[1]
+        world.backup = re.search(r"Wrote (/\S+\.tar\.age) ", process.output)[1]
         world.record("backup", call)
 
     def verify():

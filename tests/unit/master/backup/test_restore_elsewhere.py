@@ -39,7 +39,7 @@ def test_one_machine_that_is_left_serves_alone(cluster):
 
 
 def test_backup_is_restored_on_machines_with_other_ids_and_addresses(cluster):
-    (backup,) = (cluster.state / "sets").glob("*.tar")
+    (backup,) = (cluster.state / "sets").glob("*.tar.age")
     writes, nodes = [*cluster.etcd.writes], ["c4", "c5", "c6"]
     cluster.machines |= {node: Machine(responds=False) for node in cluster.nodes}
     cluster.directory.rename(cluster.directory.with_name("lost"))

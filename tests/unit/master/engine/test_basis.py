@@ -78,7 +78,7 @@ def restore(cluster, source, **arguments):
 
 
 def backup(cluster):
-    return {"file": str(max((cluster.state / "sets").glob("*.tar")))}
+    return {"file": str(max((cluster.state / "sets").glob("*.tar.age")))}
 
 
 def taken(trace):

@@ -138,7 +138,7 @@ def test_request_to_stop_waits_in_an_eviction(cluster, step):
 
 
 def test_new_master_adopts_keys_on_confirmation(cluster):
-    (backup,) = (cluster.state / "sets").glob("*.tar")
+    (backup,) = (cluster.state / "sets").glob("*.tar.age")
     source, keys = {"file": str(backup)}, tree(cluster.directory)
     cluster.directory.rename(cluster.directory.with_name("lost"))
     own = cluster.directory / "cluster.json"
@@ -155,7 +155,7 @@ def test_new_master_adopts_keys_on_confirmation(cluster):
 
 
 def test_new_master_refuses_keys_from_before_an_eviction(cluster):
-    (backup,) = (cluster.state / "sets").glob("*.tar")
+    (backup,) = (cluster.state / "sets").glob("*.tar.age")
     cluster.declare(NODES[:2])
     assert cluster.run("evict", evict="c3", confirm=True).errors == []
     cluster.directory.rename(cluster.directory.with_name("lost"))

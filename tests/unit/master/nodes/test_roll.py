@@ -295,7 +295,7 @@ def test_restore_on_other_machines_brings_kubelets_and_server(cluster):
         cluster.machines[name] = Machine(responds=False, is_on=False)
     cluster.kubelets.delete(None, "w4")
     cluster.declare(["c3"])
-    source = {"file": str(next(cluster.state.glob("sets/*.tar")))}
+    source = {"file": str(next(cluster.state.glob("sets/*.tar.age")))}
     token = re.search(r"confirm=(\w+)", cluster.run("restore", source=source).text)[1]
     assert (cluster.run("restore", source=source, token=token).errors, working(cluster)) == ([], [*WORKERS, "c3"])
 

@@ -81,7 +81,7 @@ def bring_etcd_files(directory, authority):
 
 def prepare(directory, workflow, case, authority):
     founded = case.get("founded", NODES)
-    cluster = Cluster(directory, founded or NODES, case.get("before"))
+    cluster = Cluster(directory, founded or NODES, {"backups": {"schedule": False}, **case.get("before", {})})
     if not cluster.config["etcd"]["managed"]:
         bring_etcd_files(directory, authority)
     assert not founded or cluster.run("deploy").errors == []

@@ -5,6 +5,7 @@
 #   updated: workers on which the operator has run the commands that those earlier ones printed
 #   backup_error: why no backup can be made                 leftovers: the days that kubeadm's certificates have left
 #   earlier: commands that ran before                         responses: of the nodes, by function
+# Scheduled backups are off, unless a case has them.
 # A step is a subclass of Step, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
 parts:
   - &certificates [Survey, IssueCertificates, AwaitCertificates]
@@ -30,7 +31,7 @@ parts:
   - &upgrade {release: 1.37.3, etcd: {settings: {snapshot-count: 5000}}}
   - &flag {apiserver: {settings: {v: 3}}}
   - &endpoint {endpoint: {managed: true, address: 10.8.0.100}}
-  - &scheduled {backups: {schedule: daily, recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]}}
+  - &scheduled {backups: {schedule: daily}}
   - &external {etcd: {managed: false, servers: ["https://10.8.0.9:2379"]}}
 
 deploy:
@@ -59,9 +60,6 @@ deploy:
   nothing to do, scheduled backups:
     before: *scheduled
     steps: [*planned, KeepCertificates, Report, *record, RefreshBackupKeys]
-  scheduled backups without recipients:
-    pillar: {<<: *flag, backups: {schedule: daily}}
-    steps: *deploy-of-a-flag
   one flag:
     pillar: *flag
     steps: *deploy-of-a-flag
