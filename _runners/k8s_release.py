@@ -52,8 +52,8 @@ def pin(
     **environments: Any,
 ) -> str | Record:
     """
-    Generate pillar entries that pin the checksums of a release. Once they are in the pillar, controllers and workers refuse a
-    download that differs (docs/air-gap.md).
+    Generate pillar entries that pin the checksums of a release. The master pins each program at its first use anyway, so you
+    need this only to verify signatures before that, or for a mirror with plain HTTP (docs/air-gap.md).
 
     release
         Kubernetes release, such as ``1.37.2`` (default: the release in the pillar).

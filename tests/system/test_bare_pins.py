@@ -25,7 +25,7 @@ def cluster(bare_shared):
     worker.declare(lab, flannel=True, coredns=False)
     cluster = variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=1)
     cluster.pillar(unpinned(workers={"worker-2": None}))
-    for node in lab.nodes[2:]:
+    for node in lab.nodes[1:]:
         node.kill()
     cluster.first_output = run(cluster, "deploy")
     lab.master.write(f"{SWAPPED}/{KUBERNETES}/kubectl", OTHER)
@@ -51,7 +51,7 @@ def recorded(cluster):
 def programs(cluster):
     """Return the processes of the programs and the identity of their files, which a restart or a download would change."""
     script = "pgrep -a '^(kube|etcd|flanneld)'; find /opt -path '*/bin/*' -type f ! -name '.*' -printf '%i %C@ %p\n'"
-    return [node.exec(["sh", "-c", script]).stdout for node in (cluster.lab.nodes[1], cluster.lab.workers[0])]
+    return [node.exec(["sh", "-c", script]).stdout for node in (cluster.nodes[0], cluster.lab.workers[0])]
 
 
 def test_first_deploy_pins_every_program_without_a_warning(cluster):
@@ -81,7 +81,7 @@ def test_later_worker_refuses_another_flanneld(cluster):
 
 
 def test_state_apply_refuses_another_kubectl_until_the_pillar_pins_it(cluster):
-    node, path = cluster.lab.nodes[1], f"/opt/kubernetes/{master.RELEASE}/bin/kubectl"
+    node, path = cluster.nodes[0], f"/opt/kubernetes/{master.RELEASE}/bin/kubectl"
     node.exec(["rm", path])
     cluster.pillar({"binaries": {"mirror": MIRROR}})
     states = cluster.apply(sls="kubernetes_controller.binaries", target=node.name)[node.name]
