@@ -246,7 +246,7 @@ def run_production_pillar(site):
     mirrors = {"binaries": {"mirror": new_master.MIRROR}, "etcd": {"mirror": f"{new_master.MIRROR}/etcd"}}
     adapt_to_lab(site, mirrors, {"backups": {"destination": DESTINATION, "remotes": {"offsite": None}}})
     # The lab's mirror is plain HTTP, so the deploy would refuse any download that this does not pin.
-    site.run(site.blocks["production: pins"].replace("path=", "verify=False path="))
+    site.run("salt-run k8s_release.pin verify=False path=/srv/pillar/kubernetes_pins.sls")
     assign(site, "kubernetes_pins")
     site.run(site.blocks["production: deploy"])
     site.run(install_kubectl(site) + "".join(site.blocks["pods: commands"].splitlines(keepends=True)[1:]))

@@ -84,7 +84,8 @@ class Binaries(TypedDict):
     #: an entry in `checksums`.
     mirror: Annotated[str, values.mirror, "https://dl.k8s.io"]
     #: Pinned checksums by file name, each as `sha256:HEX`, `sha512:HEX`, bare hex or `{amd64: HEX, arm64: HEX}`. A file without
-    #: an entry is checked against the checksum that the mirror publishes. `salt-run k8s_release.pin` generates the entries.
+    #: an entry must match the checksum that the mirror publishes, and the one that the master has recorded at its first use.
+    #: `salt-run k8s_release.pin` generates the entries.
     checksums: Annotated[dict[str, str | dict[str, str]], Table(compounds.checksum), {}]
     #: The path of a file, on each controller and worker, with the only CAs to trust for downloads, including etcd's. Empty: trust
     #: the system's CAs.
@@ -343,8 +344,8 @@ class Etcd(ComponentSection):
     release: Annotated[str, values.release, "3.7.3"]
     #: The base URL of etcd's downloads, which must serve `/vRELEASE/etcd-vRELEASE-linux-ARCH.tar.gz`.
     mirror: Annotated[str, values.mirror, "https://github.com/etcd-io/etcd/releases/download"]
-    #: Pinned checksums by archive name, such as `etcd-v3.7.3-linux-amd64.tar.gz: sha256:HEX`. An archive without an entry is
-    #: checked against the mirror's `SHA256SUMS`.
+    #: Pinned checksums by archive name, such as `etcd-v3.7.3-linux-amd64.tar.gz: sha256:HEX`. An archive without an entry must
+    #: match the mirror's `SHA256SUMS`, and the checksum that the master has recorded at its first use.
     checksums: Annotated[dict[str, str], Table(values.word), {}]
     #: The directory in which controllers keep etcd's binaries, below `RELEASE/bin/`.
     release_dir: Annotated[str, directory, "/opt/etcd"]
@@ -636,7 +637,7 @@ class Flannel(TypedDict):
     #: The MTU of pods. Empty: that of the interface with the node's address, less the header of the tunnel. A change also
     #: reaches the pods that run.
     mtu: Annotated[int | str, optional(number("bytes", 576, 65535)), ""]
-    #: The base URL of flanneld's downloads, which must serve `/vRELEASE/flanneld-ARCH`. Flannel publishes no checksum, so pin
+    #: The base URL of flanneld's downloads, which must serve `/vRELEASE/flanneld-ARCH`. With an `http://` mirror, pin
     #: `flanneld-RELEASE.ARCH` in `binaries:checksums`.
     mirror: Annotated[str, values.mirror, "https://github.com/flannel-io/flannel/releases/download"]
     #: Additional command-line flags of flanneld, written like a component's `settings`. Its unit, net-conf and CNI list are
