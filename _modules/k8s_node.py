@@ -4,6 +4,7 @@ or change Node objects. ``k8s_core.model.nodes.node_reports`` describes the resu
 """
 
 import contextlib
+import json
 import os
 from typing import Any
 
@@ -17,7 +18,7 @@ from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine
 from k8s_core.machine.operations import boot
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
-from k8s_core.model.config.node_schema import SHARE, Dns, DnsServer, Marks
+from k8s_core.model.config.node_schema import MANIFEST, SHARE, Dns, DnsServer, Marks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import WaveCondition
 from k8s_core.model.config.types import Component, Download
@@ -108,9 +109,9 @@ def manages_runtime(socket: str) -> bool:
     return machine.installs_runtime(socket)
 
 
-def needs(question: SurveyRequest) -> machine.Needs:
+def needs() -> machine.Needs:
     """Internal. Return what the SLS ``runtime`` has to install or configure on this node."""
-    return machine.needs(CALL, question)
+    return machine.needs(CALL, json.loads(salt_minion.opened(CALL, CALL.pillar)[SHARE][MANIFEST]))
 
 
 def exposed() -> list[str]:

@@ -6,7 +6,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError, NotYetAvailable
-from k8s_core.system.loader import __opts__, __pillar__
+from k8s_core.system import salt_minion
+from k8s_core.system.loader import JOB, __opts__
 from k8s_core.system.pki import kubeconfig
 
 
@@ -62,7 +63,8 @@ def managed(
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
     try:
-        wanted = kubeconfig.from_references(server, cluster, user, authority, certificate, key, embed=embed, pillar=__pillar__)
+        pillar = salt_minion.opened(JOB, JOB.pillar)
+        wanted = kubeconfig.from_references(server, cluster, user, authority, certificate, key, embed=embed, pillar=pillar)
         changes = kubeconfig.differences(name, wanted, mode=mode, user=owner, group=group)
     except (FormulaError, OSError) as exc:
         if __opts__["test"] and mended_before and isinstance(exc, NotYetAvailable):

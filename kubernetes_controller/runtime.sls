@@ -3,7 +3,7 @@
     whose survey reports one of them as missing. #}
 {% from "kubernetes_controller/macros.jinja" import fail with context %}
 {% set manifest = pillar.get("kubernetes_worker", {}).get("node.json") %}
-{% set needs = salt["k8s_node.needs"](manifest | load_json) if manifest and "k8s_node.needs" in salt else {} %}
+{% set needs = salt["k8s_node.needs"]() if manifest and "k8s_node.needs" in salt else {} %}
 {% if not needs %}
 
 This node has its files and modules from the master:

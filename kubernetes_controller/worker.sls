@@ -48,7 +48,10 @@ The API responds at the worker's new endpoint:
 {{ (directory ~ "/" ~ name ~ " is the one from the master") | yaml_dquote }}:
   file.managed:
     - name: {{ (directory ~ "/" ~ name) | yaml_dquote }}
-    - contents_pillar: {{ ("kubernetes_worker:" ~ name) | yaml_dquote }}
+    - source: salt://kubernetes_controller/files/worker/from_pillar.py
+    - template: py
+    - context:
+        file_name: {{ name | yaml_dquote }}
     - mode: "0600"
     - makedirs: True
     - show_changes: False

@@ -149,9 +149,9 @@ def test_second_machine_with_the_id_of_a_worker_starts_no_kubelet(new_minion, ma
 def test_a_worker_that_is_a_minion_gets_the_files_of_its_pillar(new_minion, made):
     chunks, errors = worker_at(WORKER["address"], new_minion, made, synced=False).low("kubernetes_controller.worker")
     assert errors == []
-    files = {chunk["name"]: chunk["contents_pillar"] for chunk in chunks if chunk["fun"] == "managed"}
+    files = {chunk["name"]: chunk["context"]["file_name"] for chunk in chunks if chunk["fun"] == "managed"}
     assert sorted(name.rpartition("/")[2] for name in files) == FILES
-    assert files["/etc/systemd/system/kubelet.service"] == "kubernetes_worker:kubelet.service"
+    assert files["/etc/systemd/system/kubelet.service"] == "kubelet.service"
     assert [chunk["name"] for chunk in chunks if chunk["state"] == "service"] == ["kubelet.service", "kube-proxy.service"]
 
 

@@ -24,7 +24,8 @@ def test_stale_pin_and_new_series_are_named():
 
 
 def test_contributing_lists_each_module_of_salt_that_the_formula_imports():
-    sources = [path for part in ("_utils", "_modules", "_states", "_runners", "tools") for path in (ROOT / part).rglob("*.py")]
+    parts = ("_utils", "_modules", "_states", "_pillar", "_runners", "tools")
+    sources = [path for part in parts for path in (ROOT / part).rglob("*.py")]
     pattern = re.compile(r"^\s*(?:import|from) (salt\b[\w.]*)", re.MULTILINE)
     imported = {name for path in sources for name in pattern.findall(path.read_text())}
     section = (ROOT / "CONTRIBUTING.md").read_text().partition("## Salt's internals")[2].partition("\n## ")[0]

@@ -31,7 +31,7 @@ def directory(tmp_path_factory, helpers):
     for name in ("formula", "pillar", "pki"):
         (directory / name).mkdir()
     # Links: a file root as wide as the checkout would make Salt walk all that lies in it.
-    for part in ("kubernetes_controller", "_utils", "_modules", "_states", "_runners"):
+    for part in ("kubernetes_controller", "_utils", "_modules", "_states", "_pillar", "_runners"):
         (directory / "formula" / part).symlink_to(helpers.root / part)
     (directory / "pillar/top.sls").write_text(yaml.safe_dump({"base": {"*": ["declared"]}}))
     return directory

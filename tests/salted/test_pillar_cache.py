@@ -23,7 +23,7 @@ def salted(salt_factories, tmp_path_factory, helpers, new_salted):
     directory = tmp_path_factory.mktemp("cached")
     for name in ("formula", "pillar", "pki"):
         (directory / name).mkdir()
-    for part in ("kubernetes_controller", "_utils", "_modules", "_states", "_runners"):
+    for part in ("kubernetes_controller", "_utils", "_modules", "_states", "_pillar", "_runners"):
         (directory / "formula" / part).symlink_to(helpers.root / part)
     (directory / "pillar/top.sls").write_text(yaml.safe_dump({"base": {"*": ["declared"]}}))
     settings = {

@@ -27,7 +27,7 @@ CONTROLLERS, PKI, DEPLOY = (f"kubernetes_controller.orchestrate.{name}" for name
 SURVEY = "Survey the controllers"
 CERTIFICATES = "Issue the certificates"
 STEPS = {CONTROLLERS: [SURVEY], PKI: [SURVEY, CERTIFICATES, "Deliver the certificates"]}
-PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
+PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_pillar", "_runners")
 SETTINGS = {"enable_fqdns_grains": False, "enable_gpu_grains": False, "pillarenv": "base"}
 REACTION = """
 react:

@@ -18,7 +18,7 @@ import yaml
 
 from tests.support import ROOT
 
-PRODUCT = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains", "tools", "FORMULA")
+PRODUCT = ("kubernetes_controller", "_modules", "_states", "_pillar", "_runners", "_utils", "_grains", "tools", "FORMULA")
 
 
 def digest(paths):

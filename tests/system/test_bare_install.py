@@ -324,7 +324,14 @@ def test_spm(site):
     site.run(site.blocks["spm: build"])
     site.run(site.blocks["spm: install"])
     home = site.master.root / "srv/spm/salt"
-    assert {path.name for path in home.iterdir()} == {"kubernetes_controller", "_modules", "_runners", "_states", "_utils"}
+    assert {path.name for path in home.iterdir()} == {
+        "kubernetes_controller",
+        "_modules",
+        "_pillar",
+        "_runners",
+        "_states",
+        "_utils",
+    }
     for name in ("docs/runbook.md", "docs/runbook-etcd.md", "monitoring/kubernetes_controller.rules.yaml"):
         assert (home / "kubernetes_controller" / name).is_file()
     roll_out(site)

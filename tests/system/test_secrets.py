@@ -1,5 +1,6 @@
 """No key, token or Secret lies, or goes, where it does not belong: after rollouts that end well, and that do not."""
 
+import gzip
 import hashlib
 import json
 import tarfile
@@ -7,12 +8,13 @@ import uuid
 
 import pytest
 import yaml
+from kclab import master as lab_master
 
-from tests.support import TIMEOUT_S
+from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
 from tests.support.nodes import leaks
 from tests.support.nodes.faults.table import over
 
-PKI = "srv/kubernetes_controller/pki"
+PKI, SHARE = "srv/kubernetes_controller/pki", "kubernetes_controller_pki"
 KEY = {"pillar": "kubernetes_controller_pki:encryption-key1"}
 # A key where a configuration belongs: whoever complains of what he read there must not tell it.
 GARBAGE = {
@@ -172,7 +174,7 @@ def test_support_archive_has_no_secret(cluster, given):
 # -- what a minion gets ------------------------------------------------------------------------------------------------
 
 ASK = """
-import hashlib, json, sys
+import hashlib, json, runpy, sys
 import salt.channel.client, salt.config, salt.loader, salt.minion
 opts = salt.config.minion_config("/etc/salt/minion")
 opts.update(salt.minion.resolve_dns(opts))
@@ -186,6 +188,7 @@ def pillar(minion):
             "extra_minion_data": {}, "ver": "2", "cmd": "_pillar"}
     with salt.channel.client.ReqChannel.factory(opts) as channel:
         found = channel.crypted_transfer_decode_dictentry(Load(load), dictkey="pillar", timeout=10, tries=1)
+    found = runpy.run_path(opts["extension_modules"] + "/utils/k8s_core/system/sealed_pillar.py")["opened"](found, opts)
     return {name: hashlib.sha256(text.encode()).hexdigest() for name, text in found["kubernetes_controller_pki"].items()}
 mine = pillar(opts["id"])
 try:
@@ -240,3 +243,52 @@ def test_a_minion_finds_no_key_by_the_masters_file_server_and_publishes_nothing(
     assert not any(said["files"][1:])
     assert not said["published"] and not said["run"]
     node.exec(["rm", "/var/tmp/stolen"])
+
+
+# -- what Salt's own commands show -------------------------------------------------------------------------------------
+
+
+def test_printed_pillars_and_a_backup_leave_no_key_in_the_clear(cluster):
+    master = cluster.lab.master
+    with leaks.watched(cluster) as watch:
+        for function in ("pillar.items", "pillar.data", "pillar.raw"):
+            pillars = cluster.salt(function)
+            watch.said(json.dumps(pillars))
+            assert [node.name for node in cluster.nodes if "apiserver.key" not in pillars[node.name][SHARE]] == []
+        assert "apiserver.key" in watch.said(cluster.lab.salt_run("pillar.show_pillar", "controller-1")).stdout
+        watch.said(cluster.lab.salt_run("k8s_rollout.backup", timeout=COMMAND_TIMEOUT_S))
+    leaks.nowhere(cluster, watch)  # all files of all machines, so also the job cache and the cached pillars
+    backups = [path for path in (master.root / "srv/kubernetes_controller/backups").rglob("*") if path.is_file()]
+    assert any(path.stat().st_size > 10_000 for path in backups)
+    for path in backups:
+        data = gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
+        assert leaks.given_away(watch.known, data) == [], path
+
+
+def test_controller_with_a_new_salt_key_goes_on_without_a_restart(disposable):
+    lab, node = disposable.lab, disposable.nodes[-1]
+    before, keys = disposable.processes(), node.root / "etc/salt/pki/minion"
+    former = {path: path.read_text() for path in keys.glob("minion.p*")}
+    accepted = lab.master.root / f"etc/salt/pki/master/minions/{node.name}"
+
+    def connect():
+        node.exec(["systemctl", "restart", "salt-minion"])
+        lab_master.wait_for_minions(lab.master, [node], TIMEOUT_S)
+
+    try:
+        node.exec(["sh", "-c", "systemctl stop salt-minion; rm /etc/salt/pki/minion/minion.p*"])
+        lab.master.exec(["salt-key", "-y", "-d", node.name])
+        node.exec(["systemctl", "start", "salt-minion"])
+        disposable.wait_for("the new key", lambda: node.name in lab.master.exec(["salt-key", "-l", "pre"]).stdout)
+        assert f"salt-key -a {node.name}" in lab.salt_run("k8s_rollout.status", check=False).stdout
+        lab.master.exec(["salt-key", "-y", "-a", node.name])
+        connect()
+        assert accepted.read_text().strip() != former[keys / "minion.pub"].strip()
+        states = disposable.apply(target=node.name)[node.name]
+        assert states.ok, states.failures
+        assert disposable.orchestrate().returncode == 0
+        assert not disposable.renewed(before)
+    finally:  # the lab knows one key for each machine
+        for path, text in {**former, accepted: former[keys / "minion.pub"]}.items():
+            path.write_text(text)
+        connect()

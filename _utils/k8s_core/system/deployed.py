@@ -24,7 +24,7 @@ from k8s_core.model.runs import needs
 from k8s_core.model.runs import view as views
 from k8s_core.model.runs.view import DEPLOYED, VIEW, View
 from k8s_core.model.util.job import Job
-from k8s_core.system import files, rendering
+from k8s_core.system import files, rendering, salt_minion, sealed_pillar
 from k8s_core.system.salt_minion import ERRORS
 
 DIRECTORY = "var/lib/kubernetes-controller"  # below Salt's root_dir. No pillar key moves it, as it is read before any
@@ -58,15 +58,21 @@ def own(job: Job) -> Copies:
     return {name: copy for name in ORDER if (copy := _parsed(files.text(_path(job, name))))}
 
 
-def of_master(pillar: Mapping[str, Any]) -> PillarCopy | None:
+def of_master(job: Job, pillar: Mapping[str, Any]) -> PillarCopy | None:
     """Return the copy that the master has handed out at the end of the last deploy."""
-    return _parsed(value_at(pillar, pillar_copy.SHARE, pillar_copy.FILE))
+    return _parsed(value_at(salt_minion.opened(job, pillar), pillar_copy.SHARE, pillar_copy.FILE))
+
+
+def is_unsealed(job: Job, pillar: Mapping[str, Any]) -> bool:
+    """Tell whether the master hands out secrets in the clear, although it could seal them. No site's pillar has this file."""
+    can_be_sealed = job.has_master and job.opts.get("key_type", "rsa") in sealed_pillar.KEY_TYPES
+    return can_be_sealed and isinstance(value_at(pillar, pillar_copy.SHARE, pillar_copy.FILE), str)
 
 
 def copies(job: Job, pillar: Mapping[str, Any]) -> Copies:
     """Return the deployed configuration of each component for which one is known. Only the master knows the machines."""
     known = own(job)
-    if common := of_master(pillar):
+    if common := of_master(job, pillar):
         known = {name: copy.taking(common, MACHINES) for name, copy in (dict.fromkeys(ORDER, common) | known).items()}
     return {name: reissued.taken(copy, pillar) for name, copy in known.items()}
 
@@ -96,7 +102,8 @@ def edited(job: Job, copy: PillarCopy, pillar: Mapping[str, Any]) -> PillarCopy:
 def referenced(job: Job, key: str, component: str = API) -> Any:
     """Return the value of a pillar key that a component refers to; None if there is none."""
     known = of_job(job, job.pillar)
-    return salt.utils.data.traverse_dict_and_list(known[component].pillar if component in known else dict(job.pillar), key)
+    pillar = known[component].pillar if component in known else dict(salt_minion.opened(job, job.pillar))
+    return salt.utils.data.traverse_dict_and_list(pillar, key)
 
 
 def common(known: Copies) -> PillarCopy:
@@ -131,7 +138,7 @@ def edits(job: Job, pillar: Mapping[str, Any]) -> Edits:
     present = None
     with suppress(ConfigError):
         present = None if ERRORS in pillar else pillar_copy.of(pillar, {})
-    return needs.edits(present, [*own(job).values()], of_master(pillar))
+    return needs.edits(present, [*own(job).values()], of_master(job, pillar))
 
 
 def _parsed(text: object) -> PillarCopy | None:

@@ -25,6 +25,7 @@ from k8s_core.model.config.parse import limits, spellings
 from k8s_core.model.config.parse.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.util.encoding import BOM
+from k8s_core.system import sealed_pillar
 from k8s_core.system.salt_minion import ERRORS
 
 log = logging.getLogger(__name__)
@@ -61,13 +62,13 @@ def compile_pillar(
     warn: bool = True,
 ) -> dict[str, Any]:
     """
-    Compile a pillar on the master, bypassing the pillar cache. Raises ``Unrendered`` with a sentence for each broken file.
+    Compile a pillar on the master, unsealed and without the cache. Raises ``Unrendered`` with a sentence for each broken file.
 
     A broken file that is included only for named clusters does not raise. Their pillars have the sentences as ``ERRORS`` then.
     Without ``warn``, nothing is logged about doubtful spellings.
     """
     # Salt writes into the options, and starts from the pillar that they hold.
-    options = {**opts, "pillar": {}, "pillar_safe_render_error": True}
+    options = {**opts, "pillar": {}, "pillar_safe_render_error": True, sealed_pillar.IN_THE_CLEAR: True}
     compiler = _Compiler(options, dict(grains), minion_id, saltenv, pillarenv=pillarenv)
     try:
         with _discreet_log(warn):

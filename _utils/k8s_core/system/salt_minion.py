@@ -8,9 +8,10 @@ from typing import Any, cast
 import salt.pillar
 import salt.utils.state
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.util.job import Job
+from k8s_core.system import sealed_pillar
 
 DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
 ENVIRONMENT = "k8s_environment"
@@ -26,6 +27,14 @@ def present_pillar(job: Job) -> dict[str, Any]:
     """
     with compiler(job) as source:
         return cast(dict[str, Any], source.compile_pillar())
+
+
+def opened(job: Job, pillar: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a pillar of this minion with the master's sealed files in the clear. Raises ConfigError."""
+    try:
+        return sealed_pillar.opened(pillar, job.opts)
+    except sealed_pillar.Unopened as exc:
+        raise ConfigError([str(exc)]) from None
 
 
 def refresh(job: Job) -> Mapping[str, Any]:

@@ -24,11 +24,10 @@ from tests.support.nodes.watching import Watching
 
 PKI = "srv/kubernetes_controller/pki"
 RECORD, UNIT = "/var/tmp/event-record", "event-record"
-# The generations of a controller; on the master the certificates, the operator's kubeconfig, and the pillar that Salt
-# keeps of each minion (`minion_data_cache`), which only the master's user may read.
+# The generations of a controller; on the master the certificates, and the operator's kubeconfig. No cache of Salt's.
 HOMES = {
     "controller": re.compile(r"var/lib/[\w-]+/generations/"),
-    "master": re.compile(rf"{PKI}/|srv/kubernetes_controller/backups/|root/\.kube/config$|var/cache/salt/master/pillar/"),
+    "master": re.compile(rf"{PKI}/|srv/kubernetes_controller/backups/|root/\.kube/config$"),
 }
 ELSEWHERE = ("run", "tmp", "dev/shm")  # file systems of their own
 TAP = """

@@ -26,7 +26,7 @@ from k8s_core.model.keys import configuration
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part, repaired
 from k8s_core.model.util import encoding, messages
-from k8s_core.system import checksums, deployed, files, run
+from k8s_core.system import checksums, deployed, files, run, salt_minion
 from k8s_core.system.pki import kubeconfig
 
 DRAFT = "/run/kubernetes-controller-draft"
@@ -211,7 +211,7 @@ def _pillar(component: Component, reference: str) -> str | None:
     """Return the text under a key of the pillar; None if there is nothing."""
     share, _, name = reference.partition(":")
     if share == component["pki"]["pillar"]:
-        value = fields.value_at(component["job"].pillar, share, name)
+        value = fields.value_at(salt_minion.opened(component["job"], component["job"].pillar), share, name)
     else:
         value = deployed.referenced(component["job"], reference, component["name"])
     if isinstance(value, (bytes, str)):

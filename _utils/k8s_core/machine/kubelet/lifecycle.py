@@ -244,7 +244,7 @@ def _keep_copy(path: str) -> None:
 
 def delivered(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
     """Return the files of this node's pillar, which must have the ``expected`` fingerprints. Raises FormulaError."""
-    share = salt_minion.present_pillar(job).get(SHARE)
+    share = salt_minion.opened(job, salt_minion.present_pillar(job)).get(SHARE)
     texts = {name: str(share[name]) for name in expected if name in share} if isinstance(share, Mapping) else {}
     if node_reports.fingerprints(texts, True) != expected:
         raise FormulaError(UNDELIVERED)

@@ -48,7 +48,9 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     if remaining_s and any(outage.kind is outages.OutageKind.HANGING for outage in dead.values()):
         remaining_s /= 2  # requests to the API hang on that member until the API server drops it, and the cause is known
     with outages.known(dead):
-        return {**_report(cfg, timeout_s and max(remaining_s or 0, LEAST_S)), "edits": deployed.edits(job, present)}
+        report = _report(cfg, timeout_s and max(remaining_s or 0, LEAST_S))
+    unsealed = [Finding(Cause.UNSEALED)] if deployed.is_unsealed(job, present) else []
+    return {**report, "findings": report["findings"] + unsealed, "edits": deployed.edits(job, present)}
 
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:

@@ -5,6 +5,7 @@ from typing import Any
 
 import salt.utils.yaml
 
+from k8s_core.errors import ConfigError
 from k8s_core.machine.generation import disk
 from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import masking, node_schema
@@ -25,7 +26,10 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
     """Collect a controller's data for a bug report. The pillar is not resolved, so this also works where it is invalid."""
     releases = {name: disk.release(home) for name, home in homes.items()}
     report: dict[str, Any] = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
-    present = salt_minion.refresh(job)
+    try:
+        present = salt_minion.opened(job, salt_minion.refresh(job))
+    except ConfigError:
+        return report | {"missing": ["journals: its Salt key does not open its pillar, so its secrets cannot be masked"]}
     if ERRORS in present or not present.get(PILLAR):
         return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
     text = job.functions["cp.get_file_str"](salt_minion.DEFAULTS, saltenv=salt_minion.saltenv(job))

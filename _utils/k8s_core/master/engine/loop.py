@@ -10,12 +10,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import salt.utils.msgpack
-from salt.exceptions import CommandExecutionError
+from salt.exceptions import CommandExecutionError, SaltException
 
 from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.engine import basis, health, operations
 from k8s_core.master.engine.reporter import Observer, Reporter
 from k8s_core.master.engine.step import Phase, Phases, Run, Step, When, refusal, warning
+from k8s_core.master.minions import sealing
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.state import restoring
@@ -65,6 +66,9 @@ def run(workflow: Phases, request: Request, declaration: Declaration, reporter: 
         except FormulaError as exc:
             reporter.refused(refusal(VALID_PILLAR, str(exc)))
             return
+        if not request.test and request.workflow not in READ_ONLY:
+            with suppress(SaltException, OSError):  # that must not keep certificates from being renewed; the status reports it
+                sealing.ensure(declaration.formula, config["pki"], transport)
         context = Run(request, config, declaration, transport, stop_requested, reporter.note, lambda: flush(config), chosen)
         transport.on_wait = lambda minions, activity: reporter.waiting(minions, activity, stop_requested(), bool(context.outage))
         stack.enter_context(context.cleanup)

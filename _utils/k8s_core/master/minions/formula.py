@@ -21,6 +21,8 @@ from k8s_core.system import pillar, run, salt_minion, synced
 
 log = logging.getLogger(__name__)
 
+SEALER = "_pillar/file_tree.py"
+
 
 @dataclass(frozen=True)
 class Formula:
@@ -30,6 +32,7 @@ class Formula:
     defaults: dict[str, Any]
     code: Mapping[str, bytes]  # by the path below extension_modules
     runners: Mapping[str, bytes] = field(default_factory=dict)  # likewise
+    sealer: str = ""  # the source of SEALER
 
     @classmethod
     def read(cls, opts: Mapping[str, Any], saltenv: str) -> "Formula":
@@ -51,7 +54,8 @@ class Formula:
         paths = [path for path in listed if path.startswith(prefixes) and path.endswith(".py")]
         code = {path.removeprefix("_"): data for path in paths if (data := content(path)) is not None}
         runners = {path: code.pop(path) for path in list(code) if path.startswith("runners/")}
-        return cls(saltenv, TABLE.completed(salt.utils.yaml.safe_load(defaults.decode())), code, runners)
+        sealer = (content(SEALER) or b"").decode()
+        return cls(saltenv, TABLE.completed(salt.utils.yaml.safe_load(defaults.decode())), code, runners, sealer)
 
     def matches(self, digests: Mapping[str, str]) -> bool:
         """Tell whether a machine whose files have these digests has the formula's code. Additional files are ignored."""

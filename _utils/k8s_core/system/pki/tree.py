@@ -18,6 +18,12 @@ def machines(directory: str) -> list[str]:
     return sorted(name for name in glob.glob("*", root_dir=hosts) if not is_foreign(directory, name))
 
 
+def all_machines(directory: str) -> list[str]:
+    """Return the minions that have a directory of this cluster, or an archived one."""
+    archived = map(machine_of, glob.glob(f"kept/*/{HOSTS}/*", root_dir=directory))
+    return sorted({*machines(directory), *archived})
+
+
 def is_foreign(directory: str, minion: str) -> bool:
     """Tell whether ``hosts/MINION`` is a link that another cluster has made, even if its target is gone."""
     path = os.path.join(directory, HOSTS, minion)
