@@ -25,7 +25,7 @@ RECORDS = "/var/log/kubernetes_controller"
 KUBECONFIG = "/root/.kube/config"
 SESSION_KEY_BYTES = 24 + 32  # AES-192 and HMAC-SHA256
 # What Salt looks for in a formula; a file root as wide as the checkout would make it walk .git and the lab too.
-FORMULA_PARTS = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains", "tools")
+FORMULA_PARTS = ("kubernetes_controller", "_modules", "_states", "_pillar", "_runners", "_utils", "_grains", "tools")
 
 MASTER_CONFIG = f"""\
 interface: {ADDRESS}

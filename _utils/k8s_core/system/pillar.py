@@ -60,6 +60,7 @@ def load(
     elif pillar is None:
         pillar = salt_minion.refresh(job) if fresh else job.pillar
     try:
+        salt_minion.opened(job, pillar)  # one error, before anything is touched, for a minion with another Salt key
         copies = deployed.of_job(job, pillar)
         if len(copies) < len(ORDER) and not deployed.view(job).get("is_renewal"):
             limits.check(pillar.get(PILLAR), PILLAR)
@@ -224,7 +225,7 @@ def used(job: Job, present: Mapping[str, Any]) -> UsedPillar:
         "has_extra_data": bool(job.opts.get("pass_to_ext_pillars")),
         "share": share,
         # The rest of a job reads the loader's pillar, so this also shows whether ``refresh`` has reached that.
-        "fingerprints": pillar_parts.fingerprints({key: job.pillar.get(key) for key in present}, share),
+        "fingerprints": pillar_parts.fingerprints(salt_minion.opened(job, {key: job.pillar.get(key) for key in present}), share),
     }
 
 

@@ -60,10 +60,8 @@ def _content(sealed: str, path: str) -> "str | bytes":
     """Return a file as Salt delivers it: as text, unless it is no UTF-8."""
     wrapped, nonce, encrypted = map(base64.b64decode, sealed.split("."))
     data = AESGCM(_key(wrapped, path)).decrypt(nonce, encrypted, None)
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return data
+    text = data.decode(errors="replace")
+    return text if text.encode() == data else data
 
 
 @functools.lru_cache(maxsize=8)  # all files of one pillar have the same key

@@ -8,7 +8,7 @@ from typing import Any
 from cryptography import x509
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.machine.backup import part
 from k8s_core.machine.clients import readiness
 from k8s_core.machine.cluster import identity
@@ -62,7 +62,10 @@ def survey(
         "saltenv": salt_minion.saltenv(job),
         "errors": job.functions["k8s_salt.errors"](),
     }
-    present = salt_minion.refresh(job)
+    try:
+        present = salt_minion.opened(job, salt_minion.refresh(job))
+    except ConfigError as exc:
+        return {**status, "errors": [*status["errors"], *exc.errors]}
     if deployed.view(job)["source"] == "deployed":
         status["edits"] = deployed.edits(job, present)
     elif pinned := deployed.pinned(job):

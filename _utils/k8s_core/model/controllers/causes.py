@@ -88,6 +88,7 @@ class Cause(str, enum.Enum):
     CERTIFICATE = "CertificateExpiring"
     LEFTOVER = "LeftoverCertificateDue"
     LEFTOVER_IN_USE = "LeftoverCertificateInUse"
+    UNSEALED = "SecretsUnsealed"
     CLOCK = "ClockSkew"
     ENDPOINT = "Endpoint"
     TIMER_MISSING = "TimerMissing"
@@ -143,9 +144,13 @@ NODE, NO_PODS = "A node is not ready", "A node is ready but does not work"
 NO_TRAFFIC, NO_DNS = "Pod networking fails", "Cluster DNS is down"
 EXPIRED, LEFT = "Certificates have expired or expire soon", "A certificate left by kubeadm expires"
 STALE, UNATTENDED = "A backup fails or is overdue", "A renewal or drill fails or is overdue"
+<<<<<<< Updated upstream
 IDENTITY = "The identity of backups is missing or not stored"
 UNCHECKED = "A check could not run"
 EVICTED_KEY = "The key of an evicted machine still encrypts"
+=======
+UNCHECKED, UNSEALED = "A check could not run", "Secrets are not sealed"
+>>>>>>> Stashed changes
 NO_RESTART = "Restart no API server: it may not become ready."
 OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
@@ -279,6 +284,7 @@ TABLE = {
     Cause.CERTIFICATE: Advice("", RUN + "renew", EXPIRED),
     Cause.LEFTOVER: Advice("Renew these files of the former installer, or delete them:", RUN + "renew_leftovers", LEFT),
     Cause.LEFTOVER_IN_USE: Advice("It needs a restart:", "salt {node} cmd.run {subject}", LEFT),
+    Cause.UNSEALED: Advice("`pillar.items` would print this machine's private keys.", RUN + "renew", UNSEALED),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", ADDRESS),
     Cause.TIMER_MISSING: Advice("", "tools/configure-master --tasks-only", UNATTENDED),  # each master has its own path
@@ -320,7 +326,7 @@ RUNBOOK_PAGES = {
     "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", FULL, DIFFER),
     "docs/runbook-keys.md": (EVICTED_KEY, EXPIRED, LEFT, STALE, IDENTITY, UNATTENDED),
     "docs/runbook-nodes.md": (NODE, NO_PODS, NO_TRAFFIC, NO_DNS),
-    "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED),
+    "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED, UNSEALED),
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
