@@ -144,13 +144,10 @@ NODE, NO_PODS = "A node is not ready", "A node is ready but does not work"
 NO_TRAFFIC, NO_DNS = "Pod networking fails", "Cluster DNS is down"
 EXPIRED, LEFT = "Certificates have expired or expire soon", "A certificate left by kubeadm expires"
 STALE, UNATTENDED = "A backup fails or is overdue", "A renewal or drill fails or is overdue"
-<<<<<<< Updated upstream
 IDENTITY = "The identity of backups is missing or not stored"
 UNCHECKED = "A check could not run"
 EVICTED_KEY = "The key of an evicted machine still encrypts"
-=======
-UNCHECKED, UNSEALED = "A check could not run", "Secrets are not sealed"
->>>>>>> Stashed changes
+UNSEALED = "Secrets are not sealed"
 NO_RESTART = "Restart no API server: it may not become ready."
 OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
