@@ -71,7 +71,7 @@ def apply_files(cluster: Cluster, api: Api, files: dict[str, list[Any]]) -> dict
     pillar = {name: yaml.safe_dump_all(documents) for name, documents in files.items()}
     job = SimpleNamespace(pillar=pillar, context={}, is_function=False)
     with mock.patch.object(manifests, "Client", lambda *_, **__: api):
-        return manifests.converge(job, None, cluster.config, "apply")
+        return manifests.converge(job, None, cluster.config | {"components": {"kube-apiserver": {"files": {}}}}, "apply")
 
 
 def declare_deaf_image(cluster: Cluster) -> None:

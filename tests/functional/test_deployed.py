@@ -479,6 +479,14 @@ def test_controller_without_a_copy_keeps_its_release_and_controllers(updated, de
     assert [updated.renew(name).changes for name in SLS] == [{}, {}]
 
 
+def test_controller_without_a_copy_gets_the_admission_configuration_only_from_a_deploy(controller):
+    controller.deploy({"apiserver": {"pod_security": "none"}})
+    shutil.rmtree(controller.directory)
+    del controller.pillar[PILLAR]["apiserver"]["pod_security"]
+    assert API not in controller.survey(DEPLOYED, pending=True)["undeployed"]
+    assert controller.apply(API, test=True).changes["files"] == {"pod-security-defaults.yaml": "added"}
+
+
 def test_controller_without_a_copy_reports_what_may_be_an_edit(updated):
     updated.edit(FLAG, {"backups": {"schedule": "daily"}})
     undeployed = updated.survey(DEPLOYED, pending=True)["undeployed"]

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.machine.etcd import hold
-from k8s_core.machine.generation import store
+from k8s_core.machine.generation import enforcement, store
 from k8s_core.machine.rehearsal import baseline
 from k8s_core.system import processes
 from tests.support.simulated.simulated_sandbox import Simulation, agents, stored
@@ -217,3 +217,17 @@ def test_pass_on_the_data_from_before_a_restore_does_not_count(components, simul
     assert is_refused_for(rehearse(), "violates PodSecurity")
     simulation.admit = lambda plane, pod: ""
     assert rehearse().result and rehearse().comment == "No rehearsal is needed."
+
+
+@pytest.mark.parametrize(("mode", "is_listed"), [("auto", True), ("warn", False), ("enforce", False)])
+def test_deploy_lists_what_enforcement_would_refuse_until_the_operator_has_chosen(
+    components, simulation, rehearse, mode, is_listed
+):
+    Path(enforcement.record_path(components()["kube-apiserver"])).write_text('{"enforces": false}')
+    for daemon_set in simulation.cluster.data["daemonsets"].values():
+        daemon_set["spec"]["template"]["spec"]["hostNetwork"] = True
+    for pod in simulation.cluster.data["pods"].values():
+        pod["spec"]["hostNetwork"] = True
+    result = rehearse({"apiserver": {**CHANGE["apiserver"], "pod_security": mode}})
+    assert result.result, result.comment
+    assert ("DaemonSet agent (hostNetwork)" in str(result.warnings)) is is_listed

@@ -7,6 +7,7 @@ from unittest import mock
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.machine.clients import progress, readiness
+from k8s_core.machine.cluster import founding
 from k8s_core.machine.etcd import restart_lock, snapshot
 from k8s_core.machine.generation import build, disk, service, store
 from k8s_core.machine.preflight import published
@@ -41,6 +42,7 @@ class Systemd:
         self.tell = minion.fake(progress.tell, lambda job, name, step, said, **facts: self.steps.append(step))
         self.rehearsal = minion.fake(steps.alone, return_value={})
         self.published = minion.fake(published.publish, return_value=True)
+        self.founding = minion.fake(founding.learn)
         self.snapshot = minion.fake(snapshot.keep, return_value="/a/snapshot.db")
 
     @property

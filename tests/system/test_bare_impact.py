@@ -9,7 +9,7 @@ from kclab import master, worker
 
 from tests.support.nodes import busy, webhook
 from tests.support.nodes.busy import flags, manifest, once, report, run
-from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, merge, variant
+from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, merge, variant
 
 BASELINE = busy.pod_security("baseline", "default")
 RENAMED_SCHEDULER = busy.profiles({"schedulerName": "bin-packing"})
@@ -66,7 +66,7 @@ def cluster(bare_shared):
     lab = bare_shared.lab
     lab.boot_with_mirror(workers=1, kubelets=True)
     worker.declare(lab)
-    cluster = variant(bare_shared, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, controllers=1)
+    cluster = variant(bare_shared, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, NO_POD_SECURITY, controllers=1)
     for node in lab.nodes[1:]:
         node.kill()
     run(cluster, "deploy")

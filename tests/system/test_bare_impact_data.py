@@ -10,7 +10,7 @@ from k8s_core.machine.rehearsal import baseline, sandbox
 from k8s_core.model.util.units import MIB
 from tests.support.nodes import busy
 from tests.support.nodes.busy import document, flags, manifest, once, report, run
-from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, variant
+from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, variant
 
 ADMISSION = "admissionregistration.k8s.io/v1"
 PATIENT = {"rollout": {"rehearsal": {"timeout_s": 300}}}
@@ -19,7 +19,7 @@ TOLERANT = {"tolerations": [{"key": key, "operator": "Exists"} for key in (busy.
 
 @pytest.fixture(scope="module")
 def cluster(bare_shared):
-    cluster = variant(bare_shared, NO_SHUTDOWN_DELAY, PATIENT, controllers=1)
+    cluster = variant(bare_shared, NO_SHUTDOWN_DELAY, NO_POD_SECURITY, PATIENT, controllers=1)
     for node in cluster.lab.nodes[1:]:
         node.kill()
     run(cluster, "deploy")

@@ -9,7 +9,7 @@ from kclab.master import RELEASE
 
 from tests.support.nodes import busy
 from tests.support.nodes.busy import document, flags, manifest, once, report, run
-from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, variant
+from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, variant
 from tests.support.nodes.watching import Watching
 from tests.support.prepare import PREVIOUS_RELEASE
 
@@ -129,7 +129,7 @@ def cluster(bare_shared):
     binaries.ensure(kubernetes=[PREVIOUS_RELEASE], workers=[PREVIOUS_RELEASE])
     lab.boot_with_mirror(workers=1)
     worker.declare(lab)
-    cluster = variant(bare_shared, NO_SHUTDOWN_DELAY, {"worker": {"release": PREVIOUS_RELEASE}}, controllers=1)
+    cluster = variant(bare_shared, NO_SHUTDOWN_DELAY, NO_POD_SECURITY, {"worker": {"release": PREVIOUS_RELEASE}}, controllers=1)
     for node in lab.nodes[1:]:
         node.kill()
     cluster.pillar({"release": PREVIOUS_RELEASE})

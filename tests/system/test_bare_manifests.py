@@ -54,6 +54,12 @@ spec:
           volumeMounts: [{{name: programs, mountPath: /programs}}, {{name: definition, mountPath: /definition}}]
       volumes: [{{name: programs, hostPath: {{path: {worker.PROGRAMS}}}}}, {{name: definition, configMap: {{name: definition}}}}]
 """
+LABELLED = """\
+---
+apiVersion: v1
+kind: Namespace
+metadata: {name: operator, labels: {pod-security.kubernetes.io/enforce: privileged}}
+"""
 NETWORK = worker.POD_NETWORK.read_text()
 
 
@@ -84,9 +90,18 @@ def test_broken_file_is_refused_before_anything_is_installed(cluster):
     assert cluster.nodes[0].exec(["systemctl", "is-active", "kube-apiserver"], check=False).returncode
 
 
+def test_file_whose_pods_would_be_refused_names_the_label_before_anything_is_installed(cluster):
+    serve(cluster, "network", NETWORK)
+    serve(cluster, "operator", OPERATOR)
+    for command in ("plan", "deploy"):
+        output = run(cluster, command, status=1)
+        assert "Job operator (hostPath)" in output and "the label pod-security.kubernetes.io/enforce=privileged" in output
+    assert cluster.nodes[0].exec(["systemctl", "is-active", "kube-apiserver"], check=False).returncode
+
+
 def test_one_deploy_ends_with_ready_nodes_dns_and_the_resource_of_an_operator(cluster):
     serve(cluster, "network", "\ufeff" + NETWORK.replace("\n", "\r\n"))
-    serve(cluster, "operator", OPERATOR)
+    serve(cluster, "operator", OPERATOR + LABELLED)
     output = run(cluster, "deploy")
     assert "NotReady" not in output and "Let pods onto worker-1, worker-2" in output
     cluster.kubectl("wait", "--for=condition=Ready", "--timeout=0", "nodes", "--all")

@@ -14,7 +14,7 @@ from kclab.master import RELEASE, wait_for_minions
 from tests.support.nodes import busy, by_hand, probes, webhook
 from tests.support.nodes.kubelets import NODES, WORKERS, objects, once, pids, run
 from tests.support.nodes.signals import signalled
-from tests.support.nodes.variants import SHORT_REHEARSAL, merge, variant
+from tests.support.nodes.variants import SHORT_REHEARSAL, UNENFORCED, merge, variant
 from tests.support.prepare import PREVIOUS_RELEASE
 
 SHARED = {"endpoint": {"managed": True, "address": "10.8.0.100"}}
@@ -31,7 +31,7 @@ def cluster(bare_shared):
     packages.offer(lab, ["haproxy", "keepalived"])
     worker.declare(lab)
     lab.nodes[2].kill()
-    yield variant(bare_shared, SHARED, SHORT_REHEARSAL, TIMEOUTS, controllers=2)
+    yield variant(bare_shared, SHARED, SHORT_REHEARSAL, TIMEOUTS, UNENFORCED, controllers=2)
     lab.pillar(None)
     lab.remove_kubelets()
 
@@ -131,7 +131,8 @@ def test_change_after_which_no_pod_starts_is_rolled_back(cluster, service):
 
 def test_change_that_harms_a_workload_is_refused(cluster, service):
     before = cluster.processes()
-    cluster.pillar(busy.pod_security("baseline"))
+    cluster.kubectl("label", "namespace", "default", f"{busy.LEVEL}-")
+    cluster.pillar(busy.ENFORCED)
     output = run(cluster, "deploy", status=1)
     cluster.pillar()
     assert output.count('Deployment default/web: new pods would not be admitted as before: violates PodSecurity "baseline') == 1

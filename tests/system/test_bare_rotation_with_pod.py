@@ -7,6 +7,7 @@ import pytest
 import yaml
 from kclab import worker
 
+from tests.support.nodes import busy
 from tests.support.nodes.signals import signalled
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 from tests.support.nodes.watching import Watching
@@ -49,6 +50,7 @@ def cluster_with_worker(bare, request):
 
 
 def start_pod(cluster):
+    busy.allow_host_access(cluster.kubectl)
     cluster.kubectl("delete", "pod", "client", "--ignore-not-found")
     cluster.kubectl("create", "-f", "-", input=json.dumps(POD))
     cluster.kubectl("wait", "pod/client", "--for=condition=Ready", "--timeout=180s")

@@ -13,7 +13,7 @@ def test_tour(bare, code_blocks):
     print(process.stdout)
     assert process.returncode == 0
     refusal, rollback, restore = process.stdout.split("\nexit status 1\n")
-    assert "Deployment default/node-agent: new pods would not be admitted" in refusal
+    assert "Deployment kube-system/node-agent: new pods would not be admitted" in refusal
     assert "rolled back" in rollback
     assert "These would be lost: configmaps/default/too-late." in restore
     assert bare.kubectl("get", "configmaps", "-o", "name").stdout.split() == ["configmap/kube-root-ca.crt", "configmap/precious"]

@@ -92,6 +92,19 @@ def test_a_user_may_do_what_a_role_says_and_nothing_else(cluster, namespace):
     assert exit_status(cluster, "--as", "jane", "auth", "can-i", "list", "pods") == 1
 
 
+def test_the_role_edit_gives_no_access_to_a_machine(cluster, namespace):
+    as_alice = ("-n", namespace, "--as", "alice")
+    cluster.kubectl("-n", namespace, "create", "rolebinding", "alice", "--clusterrole=edit", "--user=alice")
+    overrides = json.dumps({"spec": {"volumes": [{"name": "root", "hostPath": {"path": "/"}}]}})
+    for node in cluster.nodes:
+        start = (*as_alice, f"--server=https://{node.address}:6443", "run", "pod", "--image=any", "--dry-run=server")
+        cluster.wait_for("an ordinary pod", lambda start=start: not exit_status(cluster, *start))
+        refused = cluster.kubectl(*start, f"--overrides={overrides}", check=False)
+        assert 'violates PodSecurity "baseline:latest": hostPath volumes' in refused.stderr and refused.returncode == 1
+    label = ("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=privileged")
+    assert 'User "alice" cannot patch resource "namespaces"' in cluster.kubectl(*as_alice, *label, check=False).stderr
+
+
 # -- identities -------------------------------------------------------------------------------------------------------
 
 

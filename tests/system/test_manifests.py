@@ -12,7 +12,10 @@ import yaml
 from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import manifests, objects
-from k8s_core.machine.generation import live
+from k8s_core.machine.generation import difference, live
+from k8s_core.model.checks import pod_security
+from k8s_core.model.checks.pod_security import LABEL
+from k8s_core.model.config.derive.pod_security import FILE, FLAG, document
 from k8s_core.model.objects import outcome
 from k8s_core.system import pillar, waiting
 from tests.support import TIMEOUT_S
@@ -61,12 +64,13 @@ def client(real_binaries, authorities, material, tmp_path_factory):
         "requestheader-client-ca-file": authorities["front-proxy"].crt,
         "service-account-key-file": material["service-account.pub"],
         "service-account-signing-key-file": material["service-account.key"],
+        FLAG: yaml.safe_dump(document(is_enforced=True)),
     }  # fmt: skip
     for name, text in texts.items():
         (directory / name).write_text(text)
     flags = {name: str(directory / name) for name in texts} | {
         "etcd-servers": etcd, "bind-address": "127.0.0.1", "advertise-address": "127.0.0.1", "secure-port": port,
-        "allow-privileged": "true", "endpoint-reconciler-type": "none",
+        "allow-privileged": "true", "endpoint-reconciler-type": "none", "disable-admission-plugins": "ServiceAccount",
         "service-account-issuer": "https://issuer", "service-cluster-ip-range": "10.32.0.0/16",
         "requestheader-username-headers": "X-Remote-User", "requestheader-group-headers": "X-Remote-Group",
     }  # fmt: skip
@@ -97,7 +101,7 @@ class Site:
         self.client, self.minion, self.name = client, minion, f"file-{next(NUMBERS)}"
         self.group, self.path = f"{self.name}.example.com", root / f"{self.name}.yaml"
         self.entry = {"source": f"salt://{self.path.name}", "namespace": self.name}
-        self.settings = {}
+        self.settings, self.admission = {}, {FILE: {"pod_security": "warn"}}
 
     def run(self, text=None, task="apply", wait_s=0, **entry):
         if text is not None:
@@ -108,6 +112,7 @@ class Site:
     @property
     def config(self):
         others = {"objects": {}, "coredns": {"managed": False}, "flannel": {"managed": False}, "rollout": {"ignore": []}}
+        others["components"] = {"kube-apiserver": {"home": "/nowhere", "files": self.admission}}
         return {"manifests": {self.name: self.entry}, **others, **self.settings}
 
     def url(self, resource, root="/api/v1"):
@@ -328,3 +333,106 @@ def test_state_reports_the_same_changes_in_test_mode_and_none_in_a_second_run(si
     assert preview.changes == real.changes == {site.name: f"+ Namespace {site.name}\n+ ConfigMap a"} and not second.changes
     site.path.unlink()
     assert site.minion.state("k8s_object.files_applied", "a", api=API).result is False
+
+
+# -- Pod Security -------------------------------------------------------------------------------------------------------
+
+
+def namespace(name, level):
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": {LABEL: level} if level else {}}}
+
+
+@pytest.fixture
+def enforcing(site):
+    site.admission = {FILE: {"pod_security": "enforce"}}
+    site.minion.fake(difference.differences, return_value={})
+    return site
+
+
+def context(**fields):
+    return {"securityContext": fields}
+
+
+POD_SETTINGS = [
+    *({key: True} for key in ("hostNetwork", "hostPID", "hostIPC")),
+    {"volumes": [{"name": "a", "hostPath": {"path": "/"}}]},
+    {"volumes": [{"name": "a", "nfs": {"server": "a", "path": "/"}}]},
+    {"initContainers": [{"name": "first", "image": "a", **context(privileged=True)}]},
+    *(context(sysctls=[{"name": name, "value": "1"}]) for name in (*pod_security.SYSCTLS, "net.core.somaxconn")),
+    *(context(seLinuxOptions={"type": name}) for name in (*pod_security.SELINUX_TYPES, "spc_t")),
+    context(seccompProfile={"type": "Unconfined"}),
+]
+CONTAINER_SETTINGS = [
+    {},
+    *(context(privileged=value) for value in (True, False)),
+    *({"ports": [{"containerPort": 80, "hostPort": port}]} for port in (0, 80)),
+    *(context(capabilities={"add": [name]}) for name in (*pod_security.CAPABILITIES, "NET_RAW", "SYS_ADMIN", "ALL")),
+    *(
+        context(**{key: {"type": name}})
+        for key in ("seccompProfile", "appArmorProfile")
+        for name in ("Unconfined", "RuntimeDefault")
+    ),
+    *(context(seLinuxOptions={key: "s0"}) for key in ("user", "role", "level")),
+    *({"livenessProbe": {"tcpSocket": {"port": 80, "host": host}}} for host in ("", "10.0.0.1")),
+    {"lifecycle": {"preStop": {"httpGet": {"port": 80, "host": "10.0.0.1"}}}},
+    context(runAsUser=0, allowPrivilegeEscalation=True),
+]
+
+
+def test_rules_of_baseline_agree_with_the_api_server(client):
+    main = {"name": "main", "image": "a"}
+    specs = [{"containers": [main], **own} for own in POD_SETTINGS] + [{"containers": [main | own]} for own in CONTAINER_SETTINGS]
+    specs.append({"hostUsers": False, "containers": [main | context(procMount="Unmasked")]})
+    pods = [{"metadata": {"name": "a"}, "spec": spec} for spec in specs]
+    for profile in ("unconfined", "runtime/default", "localhost/own"):
+        metadata = {"name": "a", "annotations": {f"{pod_security.APPARMOR}main": profile}}
+        pods.append({"metadata": metadata, "spec": {"containers": [main]}})
+    for pod in pods:
+        response = apiserver.request(API, "/api/v1/namespaces/default/pods?dryRun=All", "POST", json.dumps(pod))
+        assert response["status"] == (403 if pod_security.beyond_baseline(pod) else 201), (pod, response["body"])
+        client.call("/api/v1/namespaces/kube-system/pods?dryRun=All", "POST", pod)
+
+
+@pytest.mark.parametrize("task", ["read", "compare", "apply"])
+def test_file_that_needs_more_than_baseline_names_the_entry_that_labels_its_new_namespace(enforcing, task):
+    fault = enforcing.run(network(), task)["fault"]
+    assert f"DaemonSet agent (hostPath): the Pod Security level of the namespace {enforcing.name} allows no such pods" in fault
+    assert enforcing.client.find(f"/api/v1/namespaces/{enforcing.name}") is None
+    enforcing.settings = {"objects": yaml.safe_load(fault.split("`")[-2])}
+    assert [*enforcing.settings["objects"].values()] == [namespace(enforcing.name, "privileged")]
+    assert outcome.errors(enforcing.run(task=task)) == []
+
+
+def test_namespace_of_the_file_gets_its_label_there(enforcing):
+    fault = enforcing.run(f"{network()}{json.dumps(namespace(enforcing.name, ''))}", "compare")["fault"]
+    assert fault.endswith(f"the label {LABEL}=privileged in objects:{enforcing.name}, document 2 (line 6).")
+    assert outcome.errors(enforcing.run(f"{network()}{json.dumps(namespace(enforcing.name, 'privileged'))}")) == []
+
+
+@pytest.mark.parametrize("is_own_configuration", [False, True])
+@pytest.mark.parametrize(("level", "text", "enough"), [("", network(), "privileged"), ("restricted", workload(), "baseline")])
+def test_existing_namespace_gets_the_least_label_from_kubectl(enforcing, is_own_configuration, level, text, enough):
+    if is_own_configuration:
+        enforcing.admission = {}
+    objects.apply(API, namespace(enforcing.name, level))
+    fault = enforcing.run(text, "compare")["fault"]
+    assert fault.endswith(f"`kubectl label --overwrite namespace {enforcing.name} {LABEL}={enough}`.")
+    objects.apply(API, namespace(enforcing.name, enough))
+    assert waiting.until(lambda: not outcome.errors(enforcing.run()), TIMEOUT_S, 0.2)
+
+
+def test_own_configuration_that_is_about_to_change_refuses_no_file(enforcing):
+    enforcing.admission = {}
+    enforcing.minion.fake(difference.differences, return_value={"files": {"admission.yaml": "changed"}})
+    objects.apply(API, namespace(enforcing.name, ""))
+    assert enforcing.run(network(), "compare")["fault"] == ""
+
+
+def test_kube_system_needs_no_label(enforcing):
+    assert enforcing.run(network(), "compare", namespace="kube-system")["fault"] == ""
+
+
+def test_workload_that_is_applied_already_holds_up_no_deploy(site):
+    assert outcome.errors(site.run(network())) == []
+    site.admission = {FILE: {"pod_security": "enforce"}}
+    assert site.run(task="compare") == outcome.blank() | {"is_network": True}

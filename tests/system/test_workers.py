@@ -15,7 +15,7 @@ import pytest
 from kclab import packages, worker
 
 from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
-from tests.support.nodes import by_hand, credentials, leaks
+from tests.support.nodes import busy, by_hand, credentials, leaks
 from tests.support.nodes.credentials import ALL, Client, Sampler, a_kubelet_lets_in
 from tests.support.nodes.variants import UNREHEARSED
 from tests.support.nodes.watching import Watching
@@ -77,6 +77,7 @@ def workers(cluster):
 def web(cluster, workers):
     """A Deployment with a pod on each worker, behind a Service; returns {worker: pod}."""
     cluster.token()  # the default service account is there
+    busy.allow_host_access(cluster.kubectl)
     cluster.kubectl("apply", "-f", "-", input=WEB)
     cluster.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
     columns = "custom-columns=NODE:.spec.nodeName,NAME:.metadata.name"

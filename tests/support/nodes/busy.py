@@ -10,6 +10,13 @@ VERSIONS = {"CronJob": "batch/v1", "Job": "batch/v1", "ReplicationController": "
 CONTAINER = {"name": "main", "image": worker.POD_IMAGE, "command": ["sleep", "86400"]}
 PHANTOM = "phantom"  # a Node without a kubelet, on which pods cost nothing
 ON_PHANTOM = {"nodeSelector": {"kubernetes.io/hostname": PHANTOM}, "tolerations": [{"operator": "Exists"}]}
+ENFORCED = {"apiserver": {"pod_security": "enforce"}}
+LEVEL = "pod-security.kubernetes.io/enforce"
+
+
+def allow_host_access(kubectl):
+    """Let the pods of the namespace default use their node's files, ports and network."""
+    kubectl("label", "--overwrite", "namespace", "default", f"{LEVEL}=privileged")
 
 
 def flags(section, **settings):

@@ -4,6 +4,8 @@ UNREHEARSED = {"rollout": {"rehearsal": {"enabled": False}}}
 SHORT_REHEARSAL = {"rollout": {"rehearsal": {"window_s": 1}}}
 # Without a load balancer, nobody needs the notice. On a running cluster, this flag itself restarts the API servers.
 NO_SHUTDOWN_DELAY = {"apiserver": {"settings": {"shutdown-delay-duration": "0s"}}}
+# A cluster that admits all pods, as one of release 1.3.0 does. The second leaves room for a test's own admission configuration.
+UNENFORCED, NO_POD_SECURITY = ({"apiserver": {"pod_security": mode}} for mode in ("warn", "none"))
 
 
 def merge(base, *layers):

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from kclab import worker
 
 from tests.support import TIMEOUT_S
+from tests.support.nodes import busy
 from tests.support.nodes.watching import Watching
 
 SERVER = """
@@ -97,6 +98,7 @@ def serve(kubectl, replicas=2):
     (certificate, key), apply = pair(), functools.partial(_apply, kubectl)
     selector, template = {"matchLabels": LABELS}, {"metadata": {"labels": LABELS}, "spec": POD}
     ports = [{"name": "http", "port": 80, "targetPort": 8080}, {"name": "https", "port": 443, "targetPort": 8443}]
+    busy.allow_host_access(kubectl)
     apply("v1", "Secret", stringData={"pair.pem": (certificate + key).decode()})
     apply("apps/v1", "Deployment", spec={"replicas": replicas, "selector": selector, "template": template})
     apply("policy/v1", "PodDisruptionBudget", spec={"minAvailable": 1, "selector": selector})
@@ -117,6 +119,7 @@ def start_client(cluster, program, **fields):
         "volumes": [{"name": name, "hostPath": {"path": path}} for name, (path, _) in HOST.items()],
     }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": spec | fields}
+    busy.allow_host_access(cluster.kubectl)
     cluster.kubectl("create", "--filename=-", input=json.dumps(pod))
     cluster.wait_for("the client's first line", lambda: cluster.kubectl("logs", "client", check=False).stdout)
 

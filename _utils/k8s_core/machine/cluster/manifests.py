@@ -13,12 +13,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from k8s_core.machine.clients.apiserver import NO_ANSWER, TOO_MANY, ApiError, Client, Object
-from k8s_core.machine.cluster import objects
+from k8s_core.machine.cluster import namespaces, objects
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
-from k8s_core.model.config.sections import ManifestFile, Shared
-from k8s_core.model.config.types import Instance
-from k8s_core.model.objects import documents, outcome
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import ManifestFile
+from k8s_core.model.config.types import ControllerConfig, Instance
+from k8s_core.model.objects import documents, levels, outcome
 from k8s_core.model.objects.documents import Manifest, Stage
 from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.model.util import clock, messages
@@ -56,7 +57,12 @@ class _File:
 
 
 def converge(
-    job: Job, api: Instance, config: Shared, task: Task, wait_s: float | None = 0, digests: Mapping[str, str] | None = None
+    job: Job,
+    api: Instance,
+    config: ControllerConfig,
+    task: Task,
+    wait_s: float | None = 0,
+    digests: Mapping[str, str] | None = None,
 ) -> dict[str, FileReport]:
     """
     Do a task with all files, and return the report of each. Raises FormulaError if the API server does not respond.
@@ -82,6 +88,12 @@ def converge(
                     f"{documents.subject(own.entry, entries[own.entry])}, {own.place}: {own.label} would install a pod network "
                     f"beside flannel:managed. Keep one of them. {messages.override({'ignore': [*ignore, 'pod-network']})}"
                 )
+        declared = [*documents.reserved(config), *manifests]
+        admission = namespaces.admission(job, config["components"][API], None if task == "read" else client, declared)
+        recorded = {name: file.recorded for name, file in files.items()}
+        changed = [own for own in manifests if recorded[own.entry].get(own.identity) != own.digest]
+        for name, fault in levels.faults(changed, admission).items():
+            faults.setdefault(name, f"{documents.subject(name, entries[name])}, {fault}")
         manifests = [own for own in manifests if own.entry not in faults]
         for name, file in files.items():
             has_network = any(own.installs_network for own in manifests if own.entry == name)

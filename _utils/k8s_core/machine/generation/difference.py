@@ -17,10 +17,7 @@ from k8s_core.system.pki import kubeconfig
 FIXED = ("start", "unit")
 NOT_SHOWN = "changed (secret, not shown)"
 # Configurations that are shown, unless one of them has a key like SECRET_KEY.
-PUBLIC = re.compile(
-    r"^kind: (?:Policy|KubeSchedulerConfiguration|AuthenticationConfiguration|AuthorizationConfiguration|TracingConfiguration)$",
-    re.M,
-)
+PUBLIC = re.compile(r"^kind: (?:Policy|(?:KubeScheduler|Admission|Authentication|Authorization|Tracing)Configuration)$", re.M)
 SECRET_KEY = re.compile(r"^[\s-]*\w*(?:token|password|secret|credential|keyData)\w*:", re.M | re.I)
 PAIR = re.compile(r"client-(?:certificate|key)-data: .*")  # in a kubeconfig
 VARIABLE = re.compile(r"^(Environment|SetCredential\w*)=.*$", re.M)

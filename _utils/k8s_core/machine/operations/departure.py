@@ -6,7 +6,7 @@ import os
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import revision
 from k8s_core.machine.etcd import datadir, hold, members, restart_lock, survey
-from k8s_core.machine.generation import adoption, disk, service, store
+from k8s_core.machine.generation import adoption, disk, enforcement, service, store
 from k8s_core.machine.rollout import connections
 from k8s_core.model.backups.backup import ANY_STAMP
 from k8s_core.model.config.types import Component
@@ -16,7 +16,10 @@ from k8s_core.model.util import messages
 from k8s_core.system import files, processes
 from k8s_core.system.waiting import Deadline
 
-RECORDS = ("rehearsed.json", "failed.json", "identity.json", "published.json", connections.FILE, revision.FILE, bootstrap.FILE)
+RECORDS = (
+    *("rehearsed.json", "failed.json", "identity.json", "published.json"),
+    *(connections.FILE, revision.FILE, bootstrap.FILE, enforcement.FILE),
+)
 OURS = ("generations", "live", "good", *RECORDS)
 ASIDE = "removed"  # in the name of a directory with what an uninstall has moved away, before the time
 

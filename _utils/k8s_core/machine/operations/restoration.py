@@ -10,7 +10,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.backup import transfer
 from k8s_core.machine.clients import etcdctl, progress, readiness
-from k8s_core.machine.cluster import encrypted, identity
+from k8s_core.machine.cluster import encrypted, founding, identity
 from k8s_core.machine.etcd import exchange, hold, leader, members, quota, snapshot
 from k8s_core.machine.generation import disk, keys, service
 from k8s_core.machine.operations import preview
@@ -156,6 +156,7 @@ def start(components: Components, order: Order) -> dict[str, Any]:
                 hold.disarm(etcd)
                 hold.note_served(etcd)
             identity.remember(components[name])
+            founding.learn(components[name])
         if name == "kube-apiserver":
             ready, stopped = time.time(), hold.noted(etcd, order["name"]).get("stopped")
             downtime_s = ready - stopped if stopped else None

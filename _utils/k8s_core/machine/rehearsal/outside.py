@@ -124,11 +124,11 @@ def _entries(document: dict[str, Any], key: str) -> list[dict[str, Any]]:
 def _admit_images(api: Component, path: str) -> None:
     """Let an unreachable ImagePolicyWebhook admit each pod, in the admission configuration or the file that it names."""
     admission = _document(path)
-    for plugin in _entries(admission, "plugins"):
+    for plugin in (entry for entry in _entries(admission, "plugins") if entry.get("name") == "ImagePolicyWebhook"):
         own = str(plugin.get("path")).replace(f"{api['stands_for']}/live", f"{api['home']}/live")
         options = plugin.get("configuration") or _document(own)
         policy = options.get("imagePolicy") if isinstance(options, dict) else None
-        if plugin.get("name") == "ImagePolicyWebhook" and isinstance(policy, dict):
+        if isinstance(policy, dict):
             policy["defaultAllow"] = True
             _rewrite(api, *((path, admission) if plugin.get("configuration") else (own, options)))
 

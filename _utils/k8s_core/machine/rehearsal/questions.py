@@ -11,7 +11,7 @@ from k8s_core.machine.clients import apiserver
 from k8s_core.machine.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiError, Client, Object
 from k8s_core.machine.cluster.admission import GROUP
 from k8s_core.machine.rehearsal.canaries import Canaries
-from k8s_core.model.checks import workloads
+from k8s_core.model.checks import pod_security, workloads
 from k8s_core.model.checks.impact import TIMEOUT, WITHOUT_DEFAULTS, Answers, Check, Question, Subject
 from k8s_core.model.checks.workloads import KINDS, Workload
 from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
@@ -72,6 +72,7 @@ class Inquiry:
         self._workloads: dict[Subject, Workload] = {}
         self._placements: list[tuple[Workload, Object, str]] = []  # the arguments of ``Canaries.expect_scheduler``
         self._nodes: list[str] = []
+        self._levels: dict[str, str] = {}  # of Pod Security, by namespace
         self._services: list[Subject] = []
         self._began = 0.0  # just before the clients started
         self._ran_s: dict[Check, float] = {}  # for how long they had run at most when a check was made
@@ -100,6 +101,7 @@ class Inquiry:
                 self._workloads[subject] = workload
         with Client(api, TRIES) as client, self.live.client:
             self._nodes = [node["metadata"]["name"] for node in _items(client, "/api/v1/nodes")]
+            self._levels = {own["metadata"]["name"]: pod_security.level_of(own) for own in _items(client, "/api/v1/namespaces")}
             self._services = [*filter(self._is_asked, _services(client))]
             for node in workloads.spread(self._nodes, KUBELETS):
                 if self._is_asked(Subject("Node", "", node)):
@@ -143,6 +145,11 @@ class Inquiry:
                 # The other sandbox may have seen only the beginning of what has happened to all pods here.
                 of_all = self.answers.errors[question._replace(aspect="")] if question.subject in after else workloads.DELETED
                 self.answers.errors[question] = of_all
+
+    def unenforced(self) -> list[str]:
+        """Return a warning that lists the workloads which the Pod Security level ``baseline`` would refuse, if there are any."""
+        pods = ((subject, workloads.sample(workload)) for subject, workload in self._workloads.items())
+        return pod_security.describe_unenforced(pods, self._levels)
 
     def _await(self, check: Check) -> None:
         waiting.pause(max(0, self._working + self._due_s.get(check, 0) - time.monotonic()))

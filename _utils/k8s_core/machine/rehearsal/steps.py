@@ -15,7 +15,7 @@ from k8s_core.machine.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.machine.clients.etcdctl import Access
 from k8s_core.machine.cluster import encrypted, identity
 from k8s_core.machine.etcd import quota, snapshot
-from k8s_core.machine.generation import adoption, disk, live, store
+from k8s_core.machine.generation import adoption, disk, enforcement, live, store
 from k8s_core.machine.probe import gate, storage
 from k8s_core.machine.rehearsal import baseline, exercises, outside, release, sandbox, stamps, verdict
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
@@ -92,6 +92,8 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
             raise
         if inquiry and data:
             report = impact.compare(inquiry.answers, _live_answers(components, generations, names, inquiry, spare))
+            if enforcement.only_warns(components[API], unless_chosen=not preview):
+                result["warnings"] += inquiry.unenforced()
             result = verdict.judge(components[API], names, result, report)
         elif is_due and components[API]["rehearsal"]["data"] != "empty":
             result["warnings"].append(UNCHECKED)

@@ -15,7 +15,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, FormulaError, NotYetAvailable, describe, log_ignored, suppress
 from k8s_core.machine.clients import apiserver, etcdctl, progress, readiness
-from k8s_core.machine.cluster import admission, identity, revision
+from k8s_core.machine.cluster import admission, founding, identity, revision
 from k8s_core.machine.etcd import datadir, hold, leader, members, quota, restart_lock, snapshot
 from k8s_core.machine.generation import adoption, difference, disk, owners, renewal, service, store
 from k8s_core.machine.preflight import published, versions
@@ -173,6 +173,8 @@ def _fix_owners(component: Component, test: bool) -> Changes:
 def _run(component: Component, ownership: Changes, test: bool) -> StateReturn:
     name = component["name"]
     try:
+        if not test:
+            founding.learn(component)
         plan, changes = decision.compare(component)
     except (CommandExecutionError, OSError) as exc:
         if test and isinstance(exc, NotYetAvailable):
@@ -589,6 +591,7 @@ def _mark_good(component: Component, generation: str) -> None:
     stamps.forget(component)
     store.prune(component["home"], component["keep_generations"])
     identity.remember(component)
+    founding.learn(component)
     revision.checkpoint(component)
     _publish(component["job"])
 

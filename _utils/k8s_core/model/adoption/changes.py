@@ -16,6 +16,7 @@ OF_CLIENTS = ("cluster-signing-", "client-ca-file", "requestheader-", *KUBECONFI
 MAX_VALUE = 60  # a longer value is left out of the list of changes
 # The reason for each change, by prefixes of flag names. The first match counts.
 REASONS = {
+    ("admission-control-config-file",): "Pods beyond the Pod Security level baseline get a warning, and are still admitted.",
     ("audit-log-path",): "The audit log needs a directory of its own. Earlier logs stay where they are.",
     ("audit-",): "The formula keeps an audit log.",
     ("cluster-signing-",): (

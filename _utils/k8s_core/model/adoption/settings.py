@@ -14,6 +14,7 @@ from k8s_core.model.adoption.ledger import Entries
 from k8s_core.model.checks import guarantees
 from k8s_core.model.config import masking
 from k8s_core.model.config.components import FIRST_START
+from k8s_core.model.config.derive import pod_security
 from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
@@ -106,7 +107,7 @@ class SectionBuilder:
 
     def _is_replaced(self, flag: str) -> bool:
         name, default = self.default["name"], str(self.default["settings"].get(flag))
-        is_made = default.startswith(f"{self.default['home']}/live/") and flag not in DOCUMENTS
+        is_made = default.startswith(f"{self.default['home']}/live/") and flag not in (*DOCUMENTS, pod_security.FLAG)
         is_obsolete = name == "etcd" and flag in OBSOLETE
         return is_made or is_obsolete or flag in (*REPLACED[name], "cluster-signing-cert-file", "cluster-signing-key-file")
 

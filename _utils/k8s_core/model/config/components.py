@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from k8s_core.model.config import sections
-from k8s_core.model.config.derive import certificates, election
+from k8s_core.model.config.derive import certificates, election, pod_security
 from k8s_core.model.config.grammar import flags, values
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, ComponentKey, ComponentName, listed
@@ -57,6 +57,8 @@ def _component(
 ) -> tuple[Component, list[str]]:
     """Return a component and its errors."""
     own = defaults[key]
+    if key == "apiserver":
+        cfg = {**cfg, "apiserver": pod_security.with_file(cfg["apiserver"])}
     declared, owner, here = cfg[key], cfg["etcd"] if key == "etcd" else cfg, f"{PILLAR}:{key}"
     home, port = sections.homes(cfg)[key], cfg["etcd"]["client_port"] if key == "etcd" else cfg[key]["port"]
     words = {**words, "live": f"{home}/live", "port": port, "user": declared["user"], "group": declared["group"]}

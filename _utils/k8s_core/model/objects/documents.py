@@ -72,6 +72,11 @@ class Manifest:
         return str(self.body["metadata"].get("namespace") or self.default_namespace)
 
     @property
+    def is_implied(self) -> bool:
+        """Tell whether this is a Namespace that a file's entry only names. The ``entry`` of an inline object is its whole key."""
+        return not self.place and ":" not in self.entry
+
+    @property
     def is_custom(self) -> bool:
         return "." in self.group and not self.group.endswith(".k8s.io")
 

@@ -5,7 +5,7 @@ silent:
   - 'apiserver: {files: {audit-policy.yaml: {yaml: {metadata: {name: a}, rules: [{level: None, resources: [{resources: [pods/log]}]}, {level: Metadata}]}}}}'
   - 'apiserver: {settings: {audit-policy-file: "{live}/a.yaml"}, files: {a.yaml: {pillar: "site:a"}}}'
   - 'apiserver: {settings: {admission-control-config-file: "{live}/a.yaml"}, files: {a.yaml: {pillar: "site:a"}, b.yaml: {yaml: {a: b}}}}'
-  - 'apiserver: {settings: {admission-control-config-file: "{live}/a.yaml", enable-admission-plugins: [NodeRestriction, PodNodeSelector]}, files: {a.yaml: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodNodeSelector, path: b.yaml}]}}, b.yaml: {yaml: {podNodeSelectorPluginConfig: {a: b}}}}}'
+  - 'apiserver: {pod_security: none, settings: {admission-control-config-file: "{live}/a.yaml", enable-admission-plugins: [NodeRestriction, PodNodeSelector]}, files: {a.yaml: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodNodeSelector, path: b.yaml}]}}, b.yaml: {yaml: {podNodeSelectorPluginConfig: {a: b}}}}}'
   - 'apiserver: {unit: {Service: {Environment: {NO_PROXY: "localhost,{pod_cidr},.svc"}}}}'
   - 'objects: {a: {apiVersion: v1, kind: Service, metadata: {name: a}, spec: {clusterIP: None}, data: "/{id} ${domain}"}}'
   - 'worker: {files: {kubelet.yaml: {memoryManagerPolicy: None, maxPods: 254}}, proxy: "http://squid:3128"}'
@@ -69,9 +69,10 @@ notes:
   'apiserver: {files: {authentication.yaml: {yaml: {jwt: [{issuer: {certificateAuthority: /etc/kubernetes/oidc-ca.crt}}]}}}}': "takes the CA's certificate in PEM itself"
   'apiserver: {files: {authentication.yaml: {yaml: {jwt: [{issuer: {certificateAuthority: "{live}/ca.crt"}}]}}}}': "not a path"
   'apiserver: {settings: {audit-webhook-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: v1, kind: Config, users: [{user: {tokenfile: a}}]}}}}': "(nearest: tokenFile)"
-  'apiserver: {settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodSecurty, path: /a}]}}}}': "(nearest: PodSecurity)"
-  'apiserver: {settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: EventRateLimit, path: /a}]}}}}': "EventRateLimit is not enabled"
-  'apiserver: {settings: {admission-control-config-file: "{live}/a", enable-admission-plugins: [NodeRestriction, ImagePolicyWebhook]}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: ImagePolicyWebhook, configuration: {imagePolicy: {allowedTTL: 5}}}]}}}}': "configuration:imagePolicy:allowedTTL"
+  'apiserver: {pod_security: none, settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodSecurty, path: /a}]}}}}': "(nearest: PodSecurity)"
+  'apiserver: {pod_security: none, settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: EventRateLimit, path: /a}]}}}}': "EventRateLimit is not enabled"
+  'apiserver: {pod_security: none, settings: {admission-control-config-file: "{live}/a", enable-admission-plugins: [NodeRestriction, ImagePolicyWebhook]}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: ImagePolicyWebhook, configuration: {imagePolicy: {allowedTTL: 5}}}]}}}}': "configuration:imagePolicy:allowedTTL"
+  'apiserver: {settings: {admission-control-config-file: "{live}/a"}, files: {a: {yaml: {apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: ResourceQuota, path: /a}]}}}}': "has no entry PodSecurity"
   'apiserver: {settings: {audit-log-path: null}, files: {audit-policy.yaml: {yaml: {rules: [{level: Metadata}]}}}}': "neither audit-log-path"
   # Files of nodes
   'worker: {files: {a.yaml: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}}': "where nothing reads it"

@@ -52,8 +52,8 @@ def running(
     defaults: Mapping[str, Any], pillar: Mapping[str, Any], sections: Iterable[str], read: Callable[[str], str]
 ) -> str | None:
     """Return the release of the first installed one among the components of these sections; None if there is none."""
-    homes = [_home(defaults, pillar, section) for section in sections]
-    return next(filter(None, (of_start(read(f"{home}/live/start")) for home in homes)), None)
+    homes = [home(defaults, pillar, section) for section in sections]
+    return next(filter(None, (of_start(read(f"{path}/live/start")) for path in homes)), None)
 
 
 def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:
@@ -66,7 +66,7 @@ def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def _home(defaults: Mapping[str, Any], pillar: Mapping[str, Any], section: str) -> str:
+def home(defaults: Mapping[str, Any], pillar: Mapping[str, Any], section: str) -> str:
     """Return the directory of a component's generations."""
     layers = [pillar.get(section), defaults[section], pillar, defaults] if section != "apiserver" else [pillar, defaults]
     return next(str(layer["conf_dir"]) for layer in layers if isinstance(layer, dict) and layer.get("conf_dir"))
