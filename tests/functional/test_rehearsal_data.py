@@ -224,8 +224,6 @@ def test_deploy_lists_what_enforcement_would_refuse_until_the_operator_has_chose
     components, simulation, rehearse, mode, is_listed
 ):
     Path(enforcement.record_path(components()["kube-apiserver"])).write_text('{"enforces": false}')
-    for daemon_set in simulation.cluster.data["daemonsets"].values():
-        daemon_set["spec"]["template"]["spec"]["hostNetwork"] = True
     for pod in simulation.cluster.data["pods"].values():
         pod["spec"]["hostNetwork"] = True
     result = rehearse({"apiserver": {**CHANGE["apiserver"], "pod_security": mode}})

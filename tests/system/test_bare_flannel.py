@@ -9,6 +9,7 @@ import subprocess
 import pytest
 from kclab import addons, network, worker
 
+from tests.support.nodes import busy
 from tests.support.nodes.two_workers import WORKERS, problems, run, shell, spec, started, status
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
 
@@ -39,6 +40,7 @@ def cluster(bare_shared):
     for node in lab.nodes[2:]:
         node.kill()
     cluster.first_output = run(cluster, "deploy")
+    busy.allow_host_access(cluster.kubectl)
     items = [entry | {"metadata": {"name": "page"}} for entry in PAGE]
     cluster.kubectl("apply", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
     yield cluster

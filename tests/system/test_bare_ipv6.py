@@ -12,7 +12,7 @@ import pytest
 import yaml
 from kclab import master, network, packages, worker
 
-from tests.support.nodes import vrrp
+from tests.support.nodes import busy, vrrp
 from tests.support.nodes.variants import SHORT_REHEARSAL, variant
 
 PODS, SERVICES = {4: "10.200.0.0/16", 6: "fd10:200::/48"}, {4: "10.32.0.0/16", 6: "fd10:32::/112"}
@@ -192,6 +192,7 @@ def test_a_worker_joins_on_ipv6(alone):
     alone.wait_for("the Service", lambda: node.exec(ask, check=False).stdout == "ok")
     worker.connect(alone.lab)
     alone.token()  # the default service account is there
+    busy.allow_host_access(alone.kubectl)
     pod = ["run", "hello", f"--image={worker.POD_IMAGE}", "--restart=Never", '--overrides={"spec": {"hostNetwork": true}}']
     alone.kubectl(*pod, "--", "echo", "hello")
     alone.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s", "pod/hello")

@@ -4,7 +4,6 @@ import contextlib
 import gzip
 import json
 import os
-import socket
 import subprocess
 from types import SimpleNamespace
 
@@ -18,22 +17,9 @@ from k8s_core.machine.generation import store
 from k8s_core.machine.rehearsal import sandbox, scratch
 from k8s_core.model.config.derive import schedule
 from k8s_core.system import run
+from tests.support.loopback import free_url, running
 
 GRANTS = {"objects": ["/registry/"], "locks": ["/registry/", "/kubernetes_controller/"]}  # user: its prefixes
-
-
-def free_url(scheme):
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"{scheme}://127.0.0.1:{listener.getsockname()[1]}"
-
-
-@contextlib.contextmanager
-def running(command):
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            yield
-        finally:
-            process.kill()
 
 
 @pytest.fixture(scope="module")

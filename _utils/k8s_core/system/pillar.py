@@ -13,7 +13,7 @@ import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import assumed, pillar_copy, resolve
-from k8s_core.model.config.derive import certificates, releases
+from k8s_core.model.config.derive import certificates, pod_security, releases
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import with_overrides
@@ -288,7 +288,7 @@ def _load(
 def _resolve(
     job: Job, defaults: dict[str, Any], declared: Any, facts: dict[str, Any], pillar: Mapping[str, Any], is_sure: bool = True
 ) -> ControllerConfig:
-    kept = releases.kept(defaults, declared, files.text)
+    kept = releases.kept(defaults if is_sure else pod_security.kept(defaults, declared, files.text), declared, files.text)
     cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
     remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")

@@ -16,9 +16,10 @@ from collections.abc import Iterator
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, suppress
-from k8s_core.machine.generation import adoption, disk, forecast, script
+from k8s_core.machine.generation import adoption, disk, enforcement, forecast, script
 from k8s_core.machine.generation.disk import Files, GenerationFile
 from k8s_core.model.config import sections
+from k8s_core.model.config.derive import pod_security
 from k8s_core.model.config.parse import fields
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.formats import go_yaml
@@ -152,6 +153,8 @@ def _file(component: Component, name: str, file: sections.DeclaredFile) -> Files
             file["encryption"], lambda key: forecast.secret(component, key) or _material(component, key).strip()
         )
         text = _yaml(document)
+    elif "pod_security" in file:
+        text = _yaml(pod_security.document(enforcement.default_level(component) == pod_security.BASELINE))
     elif "yaml" in file:
         text = _yaml(file["yaml"])
     elif "pillar" in file:

@@ -38,6 +38,7 @@ Override = Literal[
 NODE_OVERRIDES: tuple[Override, ...] = (
     "drain", "unmanaged-pods", "node-gate", "last-worker", "displaced-pods", "used-runtimes", "local-volumes",
 )  # fmt: skip
+PodSecurity = Literal["auto", "enforce", "warn", "none"]
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}
 
@@ -265,6 +266,7 @@ class DeclaredFile(TypedDict, total=False):
     mode: Annotated[str, values.mode]  #: The file's permissions. Default: `"0640"`.
     #: The name of a private key. If `pki` yields several certificates, only the one that matches this key is written.
     fits: Annotated[str, values.material]
+    pod_security: PodSecurity  # in a component: the source of the formula's admission configuration
 
 
 class DeclaredPair(TypedDict, total=False):
@@ -282,7 +284,8 @@ class Probe(TypedDict, total=False):
     by_flags: bool  # in a component: the lease was derived from the flags
 
 
-FILE = section(DeclaredFile, TableEntry, sources=("pki", "yaml", "text", "config", "encryption", "kubeconfig", "pillar"))
+SOURCES = ("pki", "yaml", "text", "config", "encryption", "kubeconfig", "pillar")
+FILE = section(DeclaredFile, TableEntry, without=["pod_security"], sources=SOURCES)
 PAIR = section(DeclaredPair, TableEntry)
 SERVER_PROBE, LEADER_PROBE = section(Probe, without=["lease", "by_flags"]), section(Probe, without=["by_flags"])
 
@@ -315,6 +318,11 @@ class ApiServer(ComponentSection):
     #: The API server's HTTPS port. To change it, follow docs/networking.md. A change restarts the API server, the controller
     #: manager and the scheduler.
     port: Annotated[int, port, 6443]
+    #: What happens to a pod that needs more than the Pod Security level `baseline`, in a namespace without a label other than
+    #: `kube-system` (docs/pod-security.md). `enforce`: it is refused. `warn`: it gets a warning, and a note in the audit log.
+    #: `auto`: `enforce` in a cluster that release 2.0.0 or later has created, and `warn` in any other. `none`: the formula gives
+    #: the API server no admission configuration. A change of the effect restarts the API server.
+    pod_security: Annotated[PodSecurity, "auto"]
     probe: Annotated[Probe, SERVER_PROBE]  #: How the component's health is checked.
 
 

@@ -33,7 +33,7 @@ def settings(resolve, component, given):
 def test_defaults_alone_are_enough_but_for_the_controllers(resolve, defaults):
     components = resolve()["components"]
     assert list(components) == ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-    assert set(components["kube-apiserver"]["settings"]) == set(defaults["apiserver"]["settings"])
+    assert set(components["kube-apiserver"]["settings"]) == {*defaults["apiserver"]["settings"], "admission-control-config-file"}
 
 
 def test_dictionaries_merge_and_lists_and_scalars_replace(resolve):

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.model.config.advice import documents, stray_texts
-from k8s_core.model.config.derive import certificates, election
+from k8s_core.model.config.derive import certificates, election, pod_security
 from k8s_core.model.config.grammar import flags, oncalendar, recipients
 from k8s_core.model.config.grammar.kinds import RENAMED
 from k8s_core.model.config.parse import placeholders, remotes
@@ -58,7 +58,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
         )
     warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
     warnings += [*_backups(cfg), *remotes.notes(pillar.get("backups", {}).get("remotes", {}))]
-    warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg), *nesting.notes(cfg)]
+    warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg), *nesting.notes(cfg), *pod_security.notes(cfg)]
     warnings += [*_even(cfg), *_for_one_run(cfg), *_replaced(cfg), *_killed(cfg), *_unused(cfg, pillar)]
     named = {*map(key_of, warnings)}  # a note that knows the key says more
     return unaccepted(cfg, dict.fromkeys([*warnings, *(note for note in stray_texts.notes(pillar) if key_of(note) not in named)]))
