@@ -152,7 +152,7 @@ def test_backup_is_listed_and_unpacked_whole(stored, tmp_path):
     sets = str(stored / "pki-backup-state/sets")
     (copy,) = backup.copies("master", sets, **backups.scan(sets))
     assert (copy["complete"], copy["release"], copy["unreadable_note"]) == (True, "1.37.2", False)
-    catalog.unpack(copy["path"], str(unpacked := tmp_path / "unpacked"), "", "")
+    catalog.unpack(copy["path"], str(unpacked := tmp_path / "unpacked"), "", "", {})
     with tarfile.open(copy["path"]) as archive:
         written = {member.name: archive.extractfile(member).read() for member in archive if member.isreg()}
     assert json.loads((unpacked / backup.FACTS).read_text()) == json.loads(written.pop(backup.FACTS))

@@ -17,7 +17,7 @@ import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.generation import keys, store
-from k8s_core.master.backup import restoration, transfer
+from k8s_core.master.backup import identity, restoration, transfer
 from k8s_core.master.backup.restore import AdoptKeys, CheckConfirmation
 from k8s_core.master.backup.restore_preview import OpenBackup, TrySnapshot
 from k8s_core.master.backup.steps import WriteBackup
@@ -28,7 +28,10 @@ from k8s_core.master.minions import orders
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.pki import rotation
 from k8s_core.master.state import restoring
+from k8s_core.model.backups import backup as layout
 from k8s_core.system import pillar
+from tests.support import master_settings
+from tests.support.simulated import simulated_age
 
 PKI = "kubernetes_controller_pki"
 KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
@@ -42,6 +45,7 @@ def cluster(steps, node, minions, resolve, components, declared, tmp_path, monke
     """A master, and controllers whose live generations are real. Only Salt's transport and etcd are replaced."""
     root, directory = tmp_path / "pki", tmp_path / "sets"
     monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": declared})
+    monkeypatch.setattr(identity, "USUAL", str(master_settings.write(tmp_path / "settings")))
     this = SimpleNamespace(root=root, layers=[], keys=None, answers={}, faults={}, steps=[])
     this.config = lambda: resolve({"pki": {"directory": str(root)}, "backups": {"sets": str(directory)}}, *this.layers, node=None)
 
@@ -99,17 +103,27 @@ def cluster(steps, node, minions, resolve, components, declared, tmp_path, monke
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
     this.backup, this.confirm = backup, confirm
-    this.sets = lambda: sorted(directory.glob("*.tar"))
+    this.sets = lambda: sorted(directory.glob("*.tar*"))
     this.ask = lambda file: steps.attempt(TrySnapshot("Try", {"file": str(file)}), this.config())
     this.plan = lambda: restoring.plan(str(directory))
     deploy()
-    return this
+    with simulated_age.installed():
+        yield this
 
 
-def rewrite(path, changes, earlier_release=False):
-    """Replace or remove (None) files in a set."""
-    with tarfile.open(path) as archive:
+def files_in(data):
+    """Return the files of an encrypted backup, with those of the master's part in its place."""
+    with tarfile.open(fileobj=simulated_age.opened(data)) as archive:
         members = {member.name: archive.extractfile(member).read() for member in archive if member.isreg()}
+    members.pop(layout.SIGNATURE, None)
+    masters_part = members.pop(layout.KEYS, None)
+    return members | (files_in(masters_part) if masters_part else {})
+
+
+def rewrite(encrypted, changes, earlier_release=False):
+    """Turn a backup into a plain one, in which files are replaced or removed (None). Return its path."""
+    members, path = files_in(encrypted.read_bytes()), encrypted.with_suffix("")
+    encrypted.unlink()
     if earlier_release:
         facts = json.loads(members["facts.json"])
         changes = {**changes, "facts.json": json.dumps({key: value for key, value in facts.items() if key != "keys"})}
@@ -119,6 +133,7 @@ def rewrite(path, changes, earlier_release=False):
                 entry = tarfile.TarInfo(name)
                 entry.size = len(data)
                 archive.addfile(entry, io.BytesIO(data))
+    return path
 
 
 def rotate(node, cluster, name, steps=("trust", "sign", "drop", "end")):
@@ -211,7 +226,7 @@ def test_backup_works_at_each_step_of_a_rotation(cluster):
 def test_set_with_wrong_key_fails_its_test(cluster, key, earlier_release):
     cluster.backup()
     (path,) = cluster.sets()
-    rewrite(path, {"pki/shared/encryption-key1": key}, earlier_release)
+    path = rewrite(path, {"pki/shared/encryption-key1": key}, earlier_release)
     ret = cluster.ask(path)
     assert (ret.result, "shared/encryption-key1" in ret.comment, cluster.plan()) == (False, True, {})
     assert {*path.parent.iterdir()} == {path, path.with_suffix(".json")}
@@ -221,7 +236,7 @@ def test_set_with_wrong_key_fails_its_test(cluster, key, earlier_release):
 def test_set_from_before_rotations_passes(cluster, node, earlier_release):
     cluster.backup()
     (path,) = cluster.sets()
-    rewrite(path, {}, earlier_release)
+    path = rewrite(path, {}, earlier_release)
     rotate(node, cluster, "kubernetes")
     cluster.deploy(KEY2)
     ret = cluster.ask(path)
@@ -284,9 +299,7 @@ def test_backup_has_the_keys_behind_links(cluster, tmp_path):
     (cluster.root / "circle").symlink_to(".")
     cluster.root.symlink_to(cluster.root.rename(tmp_path / "volume"))
     assert cluster.backup().result is True
-    with tarfile.open(cluster.sets()[0]) as archive:
-        assert archive.getmember("pki/shared/encryption-key1").isreg()
-        assert archive.extractfile("pki/shared/encryption-key1").read() == secret
+    assert files_in(cluster.sets()[0].read_bytes())["pki/shared/encryption-key1"] == secret
 
 
 def test_backup_has_the_pillar_of_its_named_cluster(steps, cluster, monkeypatch):
@@ -295,8 +308,8 @@ def test_backup_has_the_pillar_of_its_named_cluster(steps, cluster, monkeypatch)
     steps.run.request = replace(steps.run.request, cluster="b")
     ret = cluster.backup()
     assert ret.result is True, ret.comment
-    with tarfile.open(cluster.sets()[0]) as archive:
-        assert yaml.safe_load(archive.extractfile("pillar.sls"))["kubernetes_controller"]["controllers"] == {"b": "10.8.1.98"}
+    saved = yaml.safe_load(files_in(cluster.sets()[0].read_bytes())["pillar.sls"])
+    assert saved["kubernetes_controller"]["controllers"] == {"b": "10.8.1.98"}
 
 
 def test_backup_fails_if_nobody_answers(cluster, testmode):

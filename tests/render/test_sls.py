@@ -292,7 +292,7 @@ ENDED = {
     ("sls", "ended"), [("backups", [*ENDED][:1]), ("endpoint", [*ENDED][1:]), ("handover", [*ENDED][1:]), ("clean", [*ENDED])]
 )
 def test_undeclared_units_are_removed_unless_cleaning_is_refused(rendering, sls, ended):
-    one = rendering({"rollout": {"ignore": ["declared"]}})
+    one = rendering({"rollout": {"ignore": ["declared"]}, "backups": {"schedule": False}})
     one.fake("file.file_exists", return_value=True)
     high = one.render(f"kubernetes_controller.{sls}")[1]
     for state_id in ended:

@@ -34,7 +34,7 @@ PROGRAMS = {
     "contract/test_newest_release.py": ["git"],
     "privileged": ["age", "age-keygen", "rclone", "ip", "ps", "systemd-analyze"],
     "functional": ["ip"],
-    "salted": ["git", "ip"],
+    "salted": ["age", "git", "ip"],
     "system": ["curl", "git", "openssl"],
     "system/test_bare_monitoring.py": ["prometheus", "prometheus-node-exporter"],
 }

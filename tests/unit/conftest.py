@@ -7,6 +7,8 @@ from unittest import mock
 
 import pytest
 
+from k8s_core.master.backup import identity
+from k8s_core.master.backup.steps import RefreshBackupKeys
 from k8s_core.master.commands.runner import Runner
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.step import Run
@@ -16,7 +18,9 @@ from k8s_core.master.minions.formula import Formula
 from k8s_core.master.minions.transport import Transport
 from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.runs.request import Request, Workflow
-from k8s_core.system import synced
+from k8s_core.model.runs.result import Result
+from k8s_core.system import age, synced
+from tests.support import master_settings
 
 CODE = {"modules/k8s_controller.py": b"node", "utils/k8s_core/master/engine/loop.py": b"master"}
 
@@ -118,7 +122,7 @@ def node_status(master_pillar):
 
 
 @pytest.fixture
-def runner(helpers, master_opts, master_pillar, minions, monkeypatch):
+def runner(helpers, master_opts, master_pillar, minions, monkeypatch, tmp_path_factory):
     """The module k8s_rollout on this master. ``runner.context`` is where it leaves its exit status."""
 
     def connect(opts, saltenv, pillarenv, on_progress):
@@ -132,4 +136,8 @@ def runner(helpers, master_opts, master_pillar, minions, monkeypatch):
     module.RUNNER.__init__("k8s_rollout", master_opts, module.context)
     monkeypatch.setattr(Runner, "sync", lambda self, declaration: None)
     monkeypatch.setattr(loop, "Transport", connect)
+    # The master can encrypt backups. These minions take no transfers, so only the simulation gives controllers their keys.
+    monkeypatch.setattr(identity, "USUAL", str(master_settings.write(tmp_path_factory.mktemp("settings"))))
+    monkeypatch.setattr(age, "is_installed", lambda: True)
+    monkeypatch.setattr(RefreshBackupKeys, "execute", lambda self, run: Result("Up to date."))
     return module

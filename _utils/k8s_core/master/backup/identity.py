@@ -119,7 +119,7 @@ def findings(config: Config, opts: Mapping[str, Any]) -> Iterator[Finding]:
     try:
         own = encryption(config, opts).identity
     except CannotEncrypt as exc:
-        yield Finding(Cause.BACKUP_IMPOSSIBLE, exc.reason, exc.command)
+        yield Finding(Cause.BACKUP_IMPOSSIBLE, exc.reason, exc.command, command="{words}")
         return
     if own and not own.is_stored:
         yield Finding(Cause.IDENTITY_NOT_STORED, _not_stored(own))

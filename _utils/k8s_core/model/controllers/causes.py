@@ -296,7 +296,7 @@ TABLE = {
     Cause.DRILL_FAILED: Advice("", RUN + "scheduled drill", UNATTENDED),
     Cause.DRILL: Advice("", RUN + "scheduled drill", UNATTENDED),
     Cause.BACKUP_UNPROVEN: Advice("", RUN + "drill", STALE),
-    Cause.BACKUP_IMPOSSIBLE: Advice("", "{words}", IDENTITY),
+    Cause.BACKUP_IMPOSSIBLE: Advice("", RUN + "identity", IDENTITY),
     Cause.IDENTITY_NOT_STORED: Advice("", RUN + "identity stored=True", IDENTITY),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s={subject}", UNCHECKED),
     Cause.CHECK_FAILED: Advice("", RUN + "support", UNCHECKED),

@@ -138,3 +138,14 @@ def test_masters_backup_gives_the_keys_to_a_controller_that_has_none(cluster):
     assert cluster.run("backup").errors == []
     assert cluster.machines["c1"].backup_keys.partition(":")[0] == before.partition(":")[0] != ""
     assert all(Path(path).read_bytes().startswith(age.MAGIC) for path in stored(cluster))
+
+
+@pytest.mark.parametrize(("said", "schedule"), [({}, "02:30"), *(({"schedule": value}, "") for value in (False, "off", ""))])
+def test_backups_are_daily_unless_turned_off(resolve, said, schedule):
+    config = resolve({"backups": said})
+    assert (config["backups"]["schedule"], config["packages"]["backups"]) == (schedule, ["age"] if schedule else [])
+
+
+def test_schedule_that_rendered_empty_turns_nothing_off(resolve, declared):
+    declared["backups"] = {"schedule": None}
+    assert resolve({})["backups"]["schedule"] == "02:30"

@@ -171,10 +171,11 @@ def test_result_does_not_depend_on_the_last_health_query(cluster, runner, minion
     assert runner.deploy()["result"] == "ok"
 
 
-def test_backup_ends_with_its_file(cluster, runner, backup_file, capsys):
+def test_backup_ends_with_its_file_and_what_opens_it(cluster, runner, backup_file, capsys):
     assert runner.backup()["retcode"] == 0
     text = capsys.readouterr().out
-    assert (backup_file in text.splitlines()[-1], text.count(backup_file), "component" in text) == (True, 1, False)
+    assert (backup_file in text.splitlines()[-2], text.count(backup_file), "component" in text) == (True, 1, False)
+    assert text.splitlines()[-1].startswith("It opens with ")
 
 
 @pytest.mark.slow

@@ -177,7 +177,7 @@
   note: ["max_age_h: 26", "168 hours"]
 - typed: "backups: {schedule: 'Mon..Fri 02,14:00', max_age_h: 2d}"
   note: ["60 hours"]
-- typed: "backups: {command: 'true'}"
+- typed: "backups: {command: 'true', schedule: false}"
   note: ["command: has no effect"]
 - typed: "backups: {remotes: {a: {type: s3}}}"
   note: ["nothing is uploaded", "a:PATH"]

@@ -85,7 +85,7 @@ def _backups(cfg: Shared) -> Iterator[str]:
                 "health would fail before each. Remove it: the age then follows from the schedule."
             )
     elif backups["command"]:
-        yield f"{here}:command: has no effect, as it runs only after scheduled backups. {here}:schedule is off."
+        yield f"{here}:command: has no effect, as it runs only after scheduled backups, and {here}:schedule is off."
     if backups["remotes"] and not backups["command"] and not remotes.REMOTE.fullmatch(backups["destination"]):
         name = next(iter(backups["remotes"]))
         yield f'{here}:remotes: nothing is uploaded to a remote. Set {here}:destination, such as "{name}:PATH".'
