@@ -511,7 +511,7 @@ def backup(**common: Any) -> Record:
         See ``deploy``. The output and the record are the same, too.
 
     The file is written to ``backups:sets``, encrypted for ``backups:recipients`` or else the master's identity, and copied to
-    ``backups:destination``. Old backups are pruned. Run the same command to resume an interrupted transfer.
+    ``backups:destination``. Old backups are pruned. Each run takes a new snapshot, also after an interruption.
 
     CLI Example:
 

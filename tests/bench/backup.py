@@ -1,6 +1,6 @@
 #!/usr/bin/env -S tests/run --python
 """
-Measure backups and restores side by side with etcdctl, with a release, and with the runbook's manual restore.
+Measure backups side by side with etcdctl, and restores with a release and with the runbook's manual restore.
 
 See tests/bench/README.md.
 """
@@ -9,6 +9,7 @@ import argparse
 import base64
 import concurrent.futures
 import contextlib
+import functools
 import json
 import os
 import re
@@ -18,20 +19,30 @@ import sys
 import threading
 import time
 from pathlib import Path
+from typing import NamedTuple
 
-from kclab import master, network, packages
+from kclab import master, network, tasks
 from kclab.lab import Lab
 from kclab.shell import LabError, last_lines, say
 
-from tests.bench import size, speed
+from tests.bench import backup_data, size, speed
 from tests.bench.size import data_mb
 from tests.support import ROOT
+from tests.support.nodes.delay import delayed
 
 SECRET_BYTES, SECRETS_AT_ONCE = 900_000, 10
-IDENTITY, TOOLS = "/root/backup.key", "/root/floor"
+IDENTITY, TOOLS = tasks.IDENTITY, "/root/floor"
 # Three API servers that cache all Secrets would leave the one machine of the lab no memory for files.
 UNCACHED = {"apiserver": {"settings": {"watch-cache-sizes": "secrets#0"}}}
 SCANS = "etcd_mvcc_hash_rev_duration_seconds_count"
+
+
+class Case(NamedTuple):
+    data: str  # a kind of backup_data
+    delay_ms: int  # each way, between the master and the controller
+
+
+CASES = {"typical": Case("typical", 0), "random": Case("random", 0), "far": Case("random", 75)}
 
 
 class Peak(threading.Thread):
@@ -65,37 +76,42 @@ def salt_memory_mb(node):
     return total * 1024 / size.MB
 
 
-def command(lab, *words):
-    """
-    Run a command of the formula. Returns its record, its seconds, and the most memory on the master and on a controller.
-
-    The memory of a rehearsal, which reports the first progress of a preview, does not count.
-    """
+def timed(lab, *words):
+    """Run a command of the formula. Returns its record and its seconds."""
     began = time.monotonic()
-    with Peak(lambda: (salt_memory_mb(lab.master), max(map(salt_memory_mb, lab.nodes)))) as memory:
-        process = lab.salt_run(f"k8s_rollout.{words[0]}", *words[1:], "--out=json", check=False, timeout=speed.TIMEOUT_S)
+    process = lab.salt_run(f"k8s_rollout.{words[0]}", *words[1:], "--out=json", check=False, timeout=speed.TIMEOUT_S)
     seconds = time.monotonic() - began
     if process.returncode:
         raise LabError(f"{words[0]} failed: {last_lines(process.stderr, 15)}")
     for line in re.findall(r"^.*MiB/s$", process.stderr, re.M)[-1:]:
         print(line)
-    record = json.loads(process.stdout)
+    return json.loads(process.stdout), seconds
+
+
+def peaks_mb(lab, *words):
+    """
+    Run a command of the formula, and return the most memory on the master and on a controller.
+
+    The sampling takes CPU from the command, so this run is not timed. The memory of a rehearsal, which reports the first progress
+    of a preview, does not count.
+    """
+    began = time.monotonic()
+    with Peak(lambda: (salt_memory_mb(lab.master), max(map(salt_memory_mb, lab.nodes)))) as memory:
+        record, seconds = timed(lab, *words)
     after_s = record["seconds"] - record["progress"][0]["after_s"] if words[0] == "restore" else 0
     values = [value for moment, value in memory.samples if moment - began <= seconds - after_s]
-    return record, seconds, [max(value[index] for value in values) for index in (0, 1)]
+    return [max(value[index] for value in values) for index in (0, 1)]
 
 
-def set_up(lab):
-    packages.offer(lab, ["age"])
-    node, archive = lab.nodes[0], f"/srv/mirror/etcd/v{master.ETCD_RELEASE}/*.tar.gz"
-    script = (
-        f"apt-get -qq update && apt-get -qqy install age; mkdir -p {TOOLS}; tar -xf {archive} -C {TOOLS} --strip-components=1"
-    )
-    lab.master.exec(["sh", "-ec", f"{script}; [ -e {IDENTITY} ] || age-keygen -o {IDENTITY}"])
-    for name in ("etcd-ca.crt", "peer.crt", "peer.key"):
-        lab.master.write(f"{TOOLS}/{name}", node.exec(["cat", f"/var/lib/kubernetes-etcd/live/{name}"]).stdout, 0o600)
-    recipient = lab.master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
-    lab.pillar(json.dumps({"kubernetes_controller": {**UNCACHED, "backups": {"recipients": [recipient], "keep": 1}}}))
+def set_up(lab, declared):
+    """Deploy a cluster whose backups are encrypted to the master's identity, and give the master etcdctl."""
+    recipient = lab.master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()  # which a release before 2.0 must be told
+    lab.pillar(json.dumps({"kubernetes_controller": {**declared, "backups": {"recipients": [recipient], "keep": 1}}}))
+    timed(lab, "deploy")
+    archive = f"/srv/mirror/etcd/v{master.ETCD_RELEASE}/*.tar.gz"
+    lab.master.exec(["sh", "-ec", f"mkdir -p {TOOLS}; tar -xf {archive} -C {TOOLS} --strip-components=1"])
+    for name in backup_data.CREDENTIALS:
+        lab.master.write(f"{TOOLS}/{name}", lab.nodes[0].exec(["cat", f"/var/lib/kubernetes-etcd/live/{name}"]).stdout, 0o600)
 
 
 def fill(lab, size_mb):
@@ -106,9 +122,6 @@ def fill(lab, size_mb):
     while data_mb(lab) < size_mb:
         for _ in range(SECRETS_AT_ONCE):
             lab.kubectl("create", "--raw=/api/v1/namespaces/default/secrets", "-f", "-", input=json.dumps(secret()))
-
-
-FILLS = {"secrets": fill, "objects": size.fill}
 
 
 def etcdctl(lab, node, *words):
@@ -146,27 +159,76 @@ def compact(lab):
         etcdctl(lab, lab.nodes[0], "compaction", "--physical", "--command-timeout=5m", str(former))
 
 
+def medians(samples):
+    return {name: statistics.median(row[name] for row in samples) for name in samples[0]}
+
+
+def sample_backup(lab):
+    os.sync()
+    floor = floor_s(lab)
+    record, seconds = timed(lab, "backup")
+    return {"floor_s": floor, "backup_s": seconds, "file_mb": (lab.master.root / record["backup"][1:]).stat().st_size / size.MB}
+
+
+def measure_case(lab, delay_ms, runs):
+    with delayed(lab.netns, master.NAME, delay_ms) if delay_ms else contextlib.nullcontext():
+        master_mb, controller_mb = peaks_mb(lab, "backup")
+        row = medians([sample_backup(lab) for _ in range(runs)])
+    row |= {"mb": data_mb(lab), "master_mb": master_mb, "controller_mb": controller_mb, "load": os.getloadavg()[0]}
+    say(json.dumps({name: round(value, 1) for name, value in row.items()}))
+    return row
+
+
+def describe(name, row, empty):
+    """Return a case's line of the table. The times are there as a whole, and as what the data add to an empty cluster's."""
+    more = {key: row[key] - empty[key] for key in row}
+    cells = [name, f"{more['mb']} MB", f"{row['file_mb']:.0f} MB"]
+    for times in (more, row):
+        cells += [f"{times['floor_s']:.1f} s", f"{times['backup_s']:.1f} s ({times['backup_s'] / times['floor_s']:.1f} x)"]
+    return f"| {' | '.join(cells)} | {more['master_mb']:.0f} MB, {more['controller_mb']:.0f} MB |"
+
+
+def cases(bench):
+    """Measure backups of one controller. Cases with the same data share them."""
+    lab, options = bench.lab, bench.options
+    chosen = {name: case for name, case in CASES.items() if name in options.cases}
+    bench.boot(1)
+    set_up(lab, {})
+    empty = {delay_ms: measure_case(lab, delay_ms, options.runs) for delay_ms in {case.delay_ms for case in chosen.values()}}
+    store = backup_data.Store(lab, lab.master.root / TOOLS[1:], functools.partial(etcdctl, lab, lab.nodes[0]))
+    lines = []
+    for name, case in chosen.items():
+        for size_mb in options.mb:
+            say(f"{name}, with {size_mb} MB")
+            store.hold(case.data, size_mb)
+            lines.append(describe(name, measure_case(lab, case.delay_ms, options.runs), empty[case.delay_ms]))
+            say(lines[-1])
+    print("\n| Case | Data | File | etcdctl | Backup | etcdctl, whole | Backup, whole | More memory: master, controller |")
+    print("\n".join(["|---" * 8 + "|", *lines]))
+
+
 def sample(lab):
     """A delivery lasts from opening the file until the snapshot is verified, and its rehearsal begins."""
     os.sync()
     row = {"floor_s": floor_s(lab), "scans": -scans(lab)}
-    record, row["backup_s"], backup_peaks = command(lab, "backup")
+    record, row["backup_s"] = timed(lab, "backup")
     row["scans"] += scans(lab)
-    preview, row["preview_s"], restore_peaks = command(lab, "restore", record["backup"], f"identity={IDENTITY}")
+    preview, row["preview_s"] = timed(lab, "restore", record["backup"], f"identity={IDENTITY}")
     opening, trial = preview["steps"][0], preview["steps"][-1]
     row["delivery_s"] = opening["seconds"] + preview["progress"][0]["after_s"] - trial["after_s"]
-    row["master_mb"], row["controller_mb"] = map(max, backup_peaks, restore_peaks)
     say(json.dumps({name: round(value, 1) for name, value in row.items()}))
     return row, record["backup"], re.search(r"confirm=\w+", preview["summary"])[0]
 
 
 def measure(bench, contender):
-    """Return the medians of a contender's samples."""
-    say(f"measuring the {contender} with {data_mb(bench.lab)} MB")
+    """Return the medians of a contender's samples, and its memory."""
+    lab = bench.lab
+    say(f"measuring the {contender} with {data_mb(lab)} MB")
     bench.install(contender)
-    command(bench.lab, "backup")  # which syncs the code
-    samples = [sample(bench.lab)[0] for _ in range(bench.options.runs)]
-    return {name: statistics.median(row[name] for row in samples) for name in samples[0]} | {"mb": data_mb(bench.lab)}
+    backup = timed(lab, "backup")[0]["backup"]  # which syncs the code
+    master_mb, controller_mb = map(max, peaks_mb(lab, "restore", backup, f"identity={IDENTITY}"), peaks_mb(lab, "backup"))
+    row = medians([sample(lab)[0] for _ in range(bench.options.runs)])
+    return row | {"mb": data_mb(lab), "master_mb": master_mb, "controller_mb": controller_mb}
 
 
 @contextlib.contextmanager
@@ -189,7 +251,7 @@ def compare_outages(lab, backup, confirm):
     """The manual recipe is typed without a pause, on all controllers at once."""
     results = {}
     with outage(lab, results, "command"):
-        command(lab, "restore", backup, confirm)
+        timed(lab, "restore", backup, confirm)
     blocks = dict(
         re.findall(
             r"^```bash restore: every controller, (\w+)\n(.*?)^```", (ROOT / "docs/runbook-by-hand.md").read_text(), re.M | re.S
@@ -203,7 +265,7 @@ def compare_outages(lab, backup, confirm):
         for block in (blocks["stop"], blocks["restore"]):
             scripts = [re.sub(r"NAME=\S+ ADDRESS=\S+", f"NAME={node.name} ADDRESS={node.address}", block) for node in lab.nodes]
             list(pool.map(lambda node, script: node.exec(["bash", "-ec", script]), lab.nodes, scripts))
-        command(lab, "deploy")
+        timed(lab, "deploy")
     return results
 
 
@@ -231,14 +293,12 @@ def compare(bench):
     results = {contender: [] for contender in (["release", "tree"] if options.release else ["tree"])}
     bench.boot(speed.SMALL)
     bench.install(next(iter(results)))
-    lab.pillar(json.dumps({"kubernetes_controller": UNCACHED}))
-    command(lab, "deploy")
-    set_up(lab)
-    command(lab, "backup")  # which makes the signing key
+    set_up(lab, UNCACHED)
+    timed(lab, "backup")  # which makes the signing key
     empty_mb = data_mb(lab)
     for size_mb in [0, *options.mb]:
-        say(f"filling etcd with {size_mb} MB of {options.kind}")
-        FILLS[options.kind](lab, empty_mb + size_mb)
+        say(f"filling etcd with {size_mb} MB of Secrets")
+        fill(lab, empty_mb + size_mb)
         compact(lab)
         for contender, rows in results.items():
             rows.append(measure(bench, contender))
@@ -248,9 +308,7 @@ def compare(bench):
 def restore(bench):
     """Restore an almost empty cluster by the command and by hand."""
     bench.boot(speed.SMALL)
-    bench.lab.pillar(json.dumps({"kubernetes_controller": UNCACHED}))
-    command(bench.lab, "deploy")
-    set_up(bench.lab)
+    set_up(bench.lab, UNCACHED)
     row, backup, confirm = sample(bench.lab)
     by_command, by_hand = compare_outages(bench.lab, backup, confirm).values()
     print(f"Preview: {row['preview_s']:.1f} s")
@@ -260,17 +318,21 @@ def restore(bench):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--name", default="backup", help="of the lab that this creates and removes (default: backup)")
-    parser.add_argument("--release", metavar="COMMIT", help="measure this release, too")
+    parser.add_argument("--cases", choices=CASES, nargs="+", default=[*CASES], help="of backups (default: all)")
     parser.add_argument("--mb", type=int, nargs="+", default=[1000], help="sizes of the data, growing (default: 1000)")
-    parser.add_argument("--kind", choices=FILLS, default="secrets", help="only objects can be compressed (default: secrets)")
     parser.add_argument("--runs", type=int, default=3, help="of each measurement (default: 3)")
-    parser.add_argument("--outage", action="store_true", help="measure the outage of a restore instead")
+    instead = parser.add_mutually_exclusive_group()
+    instead.add_argument("--preview", action="store_true", help="measure three controllers and the preview of a restore instead")
+    instead.add_argument("--outage", action="store_true", help="measure the outage of a restore instead")
+    parser.add_argument("--release", metavar="COMMIT", help="with --preview: measure this release, too")
     options = parser.parse_args()
+    if options.release and not options.preview:
+        parser.error("--release needs --preview")
     lab = Lab(options.name)
     if lab.record:
         raise LabError(f"Lab {lab.name} exists already. Take it down first.")
     try:
-        (restore if options.outage else compare)(speed.Bench(lab, options))
+        (restore if options.outage else compare if options.preview else cases)(speed.Bench(lab, options))
     finally:
         lab.down()
 

@@ -3,10 +3,13 @@
 import base64
 import contextlib
 import gzip
+import hashlib
+import io
 import json
 import os
 import random
 import shutil
+import subprocess
 import tarfile
 import threading
 from pathlib import Path
@@ -18,7 +21,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import packing
 from k8s_core.machine.backup import transfer as node_transfer
 from k8s_core.machine.operations import orders as node_steps
-from k8s_core.master.backup import making, transfer
+from k8s_core.master.backup import identity, making, transfer
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.backups import backup, sealed
@@ -26,10 +29,11 @@ from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.util.job import Job
-from k8s_core.system import files
+from k8s_core.system import age, files
 from tests.support import TIMEOUT_S
 
 DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
+SNAPSHOT = DATA + hashlib.sha256(DATA).digest()
 NODES = ["controller-1", "controller-2"]
 
 
@@ -47,6 +51,7 @@ class Network:
         self.opts = {"cachedir": str(root / "cache"), "file_recv": True, "file_recv_max_size": 100}
         self.opts["file_roots"] = {"base": [str(root / "served")]}
         self.jobs, self.wire, self.channels, self.alter, self.refuses = [], [], set(), lambda data: data, False
+        self.snapshot, self.warnings = SNAPSHOT, []
         self.loses_notices = False  # that a window is uploaded
         for name in ("cache", "served", "master", *NODES):
             (root / name).mkdir()
@@ -66,9 +71,9 @@ class Network:
         if "data" in order:
             order["data"] = sealed.as_text(self._carry("jobs", base64.b64decode(order["data"])))
         if step == "save":
-            path.write_bytes(DATA)
+            path.write_bytes(self.snapshot)
             sha256 = packing.pack(str(path))
-            return {"revision": 7, "quorum": True, **node_transfer.offer(f"{path}.gz", sha256)}
+            return {"revision": 7, "quorum": True, "warnings": self.warnings, **node_transfer.offer(f"{path}.gz", sha256)}
         if step == "offer":
             return node_transfer.offer(f"{path}.gz")
         if step == "clear":
@@ -113,21 +118,29 @@ class Network:
             self._listener(event)
 
 
+def at_once(monkeypatch, windows):
+    for name in ("UPLOADS_AT_ONCE", "DOWNLOADS_AT_ONCE"):
+        monkeypatch.setattr(node_transfer, name, windows)
+
+
 @pytest.fixture
 def network(tmp_path, monkeypatch):
     monkeypatch.setattr(transfer, "WINDOW", 2 * PIECE)
     monkeypatch.setattr(transfer, "SERVED_WINDOW", 2 * PIECE)
     monkeypatch.setattr(transfer, "UPLOADS", 2)
-    monkeypatch.setattr(node_transfer, "AT_ONCE", 1)  # so that the order on the wire is known
+    at_once(monkeypatch, 1)  # so that the order on the wire is known
     monkeypatch.setattr(transfer, "EVENT_WINDOW", 2 * PIECE)
     return Network(tmp_path, monkeypatch)
 
 
 @pytest.fixture
-def run(network, resolve, declared, tmp_path):
+def run(network, resolve, declared, tmp_path, monkeypatch):
+    subprocess.run(["age-keygen", "-o", tmp_path / "identity"], check=True, capture_output=True)
+    monkeypatch.setattr(identity, "path", lambda _: str(tmp_path / "identity"))
     (tmp_path / "pki").mkdir()
     config = resolve({"backups": {"sets": str(tmp_path / "master")}, "pki": {"directory": str(tmp_path / "pki")}}, node=None)
     status = {"live": {"kube-apiserver": "1.37.2"}, "runs": ["etcd"], "member": {}, "keys": {"encryption": {}, "trusted": {}}}
+    status["saltenv"] = "base"
     cluster = ClusterStatus(controllers=dict.fromkeys(NODES, status))
     declaration = declaration_of({"kubernetes_controller": declared})
     return Run(Request(Workflow.BACKUP), config, declaration, network, cluster=cluster)
@@ -204,6 +217,15 @@ def test_fetch_resumes(fetch, run, network, tmp_path):
     assert network.offsets("give") == ([4] if fetch.channel == "push" else [2, 4])
 
 
+def test_fetch_starts_over_if_what_it_resumes_is_damaged(fetch, run, tmp_path):
+    interrupt(run, fetch)
+    partial = tmp_path / "master/file.part"
+    partial.write_bytes(flipped(partial.read_bytes()))
+    with pytest.raises(FormulaError, match="its checksum differs. Run this again"):
+        fetch()
+    assert fetch() == DATA
+
+
 @pytest.mark.parametrize("fetch", ["push"], indirect=True)
 def test_master_with_little_room_takes_one_window_at_a_time(fetch, run, network, monkeypatch):
     monkeypatch.setattr(backup, "RESERVE", 0)
@@ -233,7 +255,7 @@ def overtake(network, monkeypatch, function, is_held):
         finally:
             ended.set()
 
-    monkeypatch.setattr(node_transfer, "AT_ONCE", 2)
+    at_once(monkeypatch, 2)
     network.job.functions[function] = call
 
 
@@ -392,40 +414,41 @@ def test_deliver_to_full_disk(deliver, network, monkeypatch):
     assert network.files("served", *NODES) == []
 
 
-@pytest.mark.parametrize("case", ["recent", "old", "other keys", "not asked"])
-def test_make_resumes(run, network, tmp_path, case):
-    interrupt(run, lambda: making.make(run, True))
-    path = tmp_path / "master" / making.PENDING
-    changes = {"old": {"at": 1}, "other keys": {"keys": {}}}.get(case, {})
-    path.write_text(json.dumps(json.loads(path.read_text()) | changes))
-    result = making.make(run, case != "not asked")
-    assert network.offsets("give") == ([4] if case == "recent" else [0, 2, 4])
-    with tarfile.open(result.path) as archive:
-        assert gzip.decompress(archive.extractfile("etcd.db.gz").read()) == DATA
+def test_backup_after_an_interrupted_one_has_the_present_data(run, network, tmp_path):
+    interrupt(run, lambda: making.make(run))
+    network.snapshot = flipped(DATA) + hashlib.sha256(flipped(DATA)).digest()
+    result = making.make(run)
+    with open(result.path, "rb") as file, age.decrypting(file, identity.path(run.declaration.opts), "it") as plain:
+        content = io.BytesIO(plain.read())
+    with tarfile.open(fileobj=content) as archive:
+        assert gzip.decompress(archive.extractfile("etcd.db.gz").read()) == network.snapshot
         assert json.load(archive.extractfile("facts.json"))["revision"] == 7
-    name = Path(result.path).stem
-    assert network.files("cache", "master", *NODES) == [f"{name}.json", f"{name}.tar"]
+    name = Path(result.path).name.partition(".")[0]
+    assert network.files("cache", "master", *NODES) == [f"{name}.json", f"{name}.tar.age"]
     assert os.stat(result.path).st_mode & 0o777 == 0o600
 
 
-def test_make_starts_over_if_what_it_resumes_is_damaged(run, network, tmp_path):
-    interrupt(run, lambda: making.make(run, True))
-    (partial,) = (tmp_path / "master").glob(".*.part")
-    partial.write_bytes(flipped(partial.read_bytes()))
-    result = making.make(run, True)
-    with tarfile.open(result.path) as archive:
-        assert gzip.decompress(archive.extractfile("etcd.db.gz").read()) == DATA
-    assert ["its checksum differs" in warning for warning in result.warnings] == [True]
+def test_interrupted_make_leaves_nothing(run, network):
+    interrupt(run, lambda: making.make(run))
+    assert network.files("cache", "master", *NODES) == []
 
 
-def test_interrupted_make_leaves_no_backup(run, network):
-    interrupt(run, lambda: making.make(run, True))
-    assert [name for name in network.files("master") if not name.startswith(".")] == []
+def test_make_never_has_the_snapshot_in_the_clear_on_the_master(run, network, tmp_path):
+    seen = []
+    network.alter = lambda data: seen.extend(path.read_bytes() for path in (tmp_path / "master").iterdir()) or data
+    making.make(run)
+    assert seen
+    assert not any(DATA[:32] in content for content in seen)
+
+
+def test_make_names_the_members_whose_snapshots_were_refused(run, network):
+    network.warnings = ["The member at first gave no usable snapshot."]
+    assert making.make(run).warnings == network.warnings
 
 
 def test_make_asks_next_node(run, network):
     network.alter = lambda data: flipped(data) if network.job.minion == NODES[0] else data
-    result = making.make(run, True)
+    result = making.make(run)
     assert result.controller == NODES[1]
     assert [NODES[0] in warning for warning in result.warnings] == [True]
 
@@ -437,10 +460,10 @@ def test_failed_make_leaves_nothing(run, network, monkeypatch):
 
     monkeypatch.setattr(files, "flushing", lambda *_: write)
     with pytest.raises(OSError, match="No space"):
-        making.make(run, True)
+        making.make(run)
     assert network.files("cache", "master", *NODES) == []
     network.wire.clear()
     fill_disk(monkeypatch)
     with pytest.raises(FormulaError, match="free"):
-        making.make(run, True)
+        making.make(run)
     assert network.files("cache", "master", *NODES) == []

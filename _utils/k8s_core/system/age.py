@@ -1,6 +1,7 @@
 """Encrypt and decrypt with the program age, which also knows SSH keys and plugins."""
 
 import contextlib
+import fcntl
 import os
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from k8s_core.system import files
 
 MAGIC = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE")
 MAX_IDENTITY_BYTES = 1 << 24  # age reads no more
+PIPE_BYTES = 1 << 20  # the most that Linux allows a user by default
 MEMORY = "/dev/shm"  # noqa: S108 (the file there has no name)
 MISSING = "age is not installed on this machine. Install the package age, for instance with `apt-get install age`."
 
@@ -28,6 +30,8 @@ def encrypting(recipients: Sequence[str], target: IO[bytes]) -> Iterator[IO[byte
     command = ["--encrypt", *(f"--recipient={recipient}" for recipient in recipients)]
     with _running(command, "age cannot encrypt the backup", stdin=subprocess.PIPE, stdout=target) as process:
         assert process.stdin
+        with suppress(OSError):  # with the usual 64 KiB, the writer and age mostly wait for each other
+            fcntl.fcntl(process.stdin, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         with process.stdin:
             yield process.stdin
 

@@ -1,7 +1,10 @@
 """Write and read gzip in large blocks. Python's own module reads 8 KiB at a time, and the program gzip is slower still."""
 
+import collections
+import concurrent.futures
+import os
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Protocol
 
 from k8s_core.model.util.units import MIB
@@ -9,6 +12,8 @@ from k8s_core.model.util.units import MIB
 MAGIC = b"\x1f\x8b"
 GZIP = 31  # zlib's wbits for that format
 SAMPLE, SAMPLES = 2048, 8
+# One thread compresses more slowly than etcd sends. A larger machine keeps half of its cores for the cluster.
+THREADS = max(2, min(4, len(os.sched_getaffinity(0)) // 2))
 
 
 class Readable(Protocol):
@@ -27,6 +32,18 @@ def compress(block: bytes) -> bytes:
     shrinks = len(zlib.compress(sample, 1)) < 0.8 * len(sample)
     compressor = zlib.compressobj(level=1 if shrinks else 0, wbits=GZIP)
     return compressor.compress(block) + compressor.flush()
+
+
+def compressed(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield what ``compress`` makes of each block, in their order. Threads work on the next few meanwhile."""
+    ahead = collections.deque[concurrent.futures.Future[bytes]]()
+    with concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
+        for block in blocks:
+            ahead.append(pool.submit(compress, block))
+            if len(ahead) > 2 * THREADS:
+                yield ahead.popleft().result()
+        while ahead:
+            yield ahead.popleft().result()
 
 
 def decompressed(source: Readable, copy: Callable[[bytes], object] = lambda data: None) -> Iterator[bytes]:

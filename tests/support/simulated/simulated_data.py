@@ -36,8 +36,11 @@ def content(offer):
     return gzip.compress(database + hashlib.sha256(database).digest(), mtime=0)
 
 
-def stream(run, node, offer, partial, write):
-    Path(partial).write_bytes(content(offer))
+def fetch(run, node, offer, target):
+    Path(target).write_bytes(content(offer))
+
+
+def stream(run, node, offer, write):
     write(content(offer))
 
 
@@ -50,6 +53,9 @@ def deliver(run, nodes, order, source, later=()):
         with tarfile.open(source) as archive:
             run.transport.machines[node].backup_keys = json.load(archive.extractfile(backup.SIGNATURE))["content"]
     return True
+
+
+TRANSFER = {"fetch": fetch, "stream": stream, "deliver": deliver}
 
 
 def writes_in(path):

@@ -262,7 +262,7 @@ class Cluster:
         with (
             mock.patch.multiple(minion_keys, **keys),
             mock.patch.object(making, "make", make),
-            mock.patch.multiple(transfer, stream=simulated_data.stream, deliver=simulated_data.deliver),
+            mock.patch.multiple(transfer, **simulated_data.TRANSFER),
             simulated_age.installed(),
             _fast(),
             simulated_pillar.cached(),
@@ -462,7 +462,7 @@ class Cluster:
             asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "reason": ""}
         return {"members": members, "asked": asked}
 
-    def _back_up(self, run, resume, prune=True, scan="without majority"):
+    def _back_up(self, run, prune=True, scan="without majority"):
         """Only `backup` writes a file, and only with ``writes_backups``."""
         nodes, warnings = making.sources(run.config, run.cluster)
         self.backups += 1

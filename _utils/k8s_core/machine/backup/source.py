@@ -4,7 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.backup import packing
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.cluster import identity
@@ -15,7 +15,7 @@ from k8s_core.model.backups.backup import SnapshotSource
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
 from k8s_core.model.runs.order import Scan
-from k8s_core.system import files, observations
+from k8s_core.system import files, observations, run
 
 QUORUM_S = 5  # longer than an election
 
@@ -47,28 +47,20 @@ def members(component: Component, neighbours: Sequence[str] = (), scan: Scan = "
 
 def save(component: Component, path: str, sources: list[SnapshotSource]) -> dict[str, Any]:
     """
-    Save and verify a snapshot of the first source that gives one, as ``path``.gz.
+    Save the snapshot of the first source that gives a sound one, as ``path``.gz. Raises FormulaError if none does.
 
-    Returns ``snapshot.facts``, the ``sha256`` of that file, and fields on its origin.
+    Returns ``snapshot.facts``, the ``sha256`` of that file, fields on its origin, and ``warnings`` about the sources before it.
     """
-    try:
-        for member in sources:
-            try:
-                sha256 = packing.save(component, path, member.url)
-                break
-            except snapshot.Unanswered as exc:
-                if member is sources[-1]:
-                    raise
-                log_ignored(exc)
-        if not (facts := snapshot.facts(component, path)).get("totalKey"):
-            raise FormulaError("the snapshot is empty")
-    except (FormulaError, OSError):
-        files.remove(f"{path}.gz")
-        raise
-    finally:
-        files.remove(path)
-    origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
-    return facts | origin | {"sha256": sha256}
+    failures = []
+    for member in sources:
+        try:
+            facts = _save_verified(component, path, member.url)
+        except (snapshot.Unanswered, packing.Damaged) as exc:
+            failures.append(f"The member at {member.url} gave no usable snapshot: {str(exc).rstrip('.')}.")
+            continue
+        origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
+        return facts | origin | {"warnings": failures}
+    raise FormulaError(" ".join(failures))
 
 
 def save_compared(component: Component, path: str, neighbours: Sequence[str], needs_quorum: bool, scan: Scan) -> dict[str, Any]:
@@ -79,6 +71,31 @@ def save_compared(component: Component, path: str, neighbours: Sequence[str], ne
     if not (sources := compared if needs_quorum else candidates):
         raise FormulaError("it reaches no member of the cluster's quorum.")
     return {**save(component, path, sources), "diverged": [member.url for member in candidates if member.diverged]}
+
+
+def _save_verified(component: Component, path: str, url: str) -> dict[str, Any]:
+    """Save a member's snapshot as ``path``.gz, and return its facts and ``sha256``. A failure leaves no file."""
+    try:
+        sha256 = packing.save(component, path, url)
+        return _facts(component, path) | {"sha256": sha256}
+    except (FormulaError, OSError):
+        files.remove(f"{path}.gz")
+        raise
+    finally:
+        files.remove(path)
+
+
+def _facts(component: Component, path: str) -> dict[str, Any]:
+    """Return ``snapshot.facts``. A database that is damaged on the member's disk gets a correct checksum, and fails only here."""
+    try:
+        facts = snapshot.facts(component, path)
+    except run.CutOff:  # which says nothing about the snapshot
+        raise
+    except run.Failed as exc:
+        raise packing.Damaged(f"etcdutl cannot read the snapshot: {exc.reason.strip()}") from exc
+    if not facts.get("totalKey"):
+        raise packing.Damaged("the snapshot is empty")
+    return facts
 
 
 def _digests(component: Component, access: etcdctl.Access, revisions: Mapping[str, int], scan: Scan) -> dict[str, str]:

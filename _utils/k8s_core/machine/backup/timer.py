@@ -151,6 +151,7 @@ class ScheduledBackup:
             stamp = backups.new_stamp(directory)
             facts = source.save(self._component, f"{scratch}/snapshot.db", sources)
             del facts["sha256"]
+            _log(*facts.pop("warnings", ()))
             recipients, about_keys, members, lack = self._addition()  # after the snapshot, as a rotation may have gone on
             if members:
                 made = tasks.moment(backup.epoch(f"etcd-{stamp}"))

@@ -23,7 +23,8 @@ from k8s_core.model.runs.order import Order
 from k8s_core.model.util.job import Job
 from k8s_core.system import backups, checksums, files, observations
 
-AT_ONCE = 2  # uploads or downloads: within one, minion and master wait for each other
+# Within one upload or download, each request waits for its answer. So only several at once keep a distant master busy.
+UPLOADS_AT_ONCE, DOWNLOADS_AT_ONCE = 4, 2
 OLD_S = 7200
 PUSH_BYTES = 2 << 20
 PREFIX = "restore-"  # of a snapshot while it is on its way
@@ -51,9 +52,10 @@ def give(job: Job, order: Order) -> dict[str, Any]:
             for number, piece in enumerate(_pieces(job, path, window)):
                 _fire(job, {"offset": window["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)})
         return {"sent": True}
-    has_room = shutil.disk_usage(path).free > 2 * AT_ONCE * (windows[0]["end"] - windows[0]["offset"])
+    room = shutil.disk_usage(path).free // (2 * (windows[0]["end"] - windows[0]["offset"]))
+    at_once = max(1, min(UPLOADS_AT_ONCE, room))
     with _large_requests(job):
-        sent = observations.parallel(lambda at: _push(job, path, windows[at]), range(len(windows)), AT_ONCE if has_room else 1)
+        sent = observations.parallel(lambda at: _push(job, path, windows[at]), range(len(windows)), at_once)
     return {"sent": all(sent.values())}
 
 
@@ -101,7 +103,7 @@ def _windows(job: Job, order: Order, beside: str) -> Generator[IO[bytes] | None,
         return
     with contextlib.ExitStack() as stack:
         scratches = [stack.enter_context(_scratch(beside)) for _ in order["urls"]]
-        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(AT_ONCE))
+        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(DOWNLOADS_AT_ONCE))
         download = functools.partial(job.functions["cp.get_file"], saltenv=order["saltenv"])
         downloads = [
             pool.submit(contextvars.copy_context().run, download, url, scratch.name)

@@ -118,10 +118,7 @@ def expect(cfg: ControllerConfig, order: Order) -> dict[str, Any]:
 
 
 def offer(cfg: ControllerConfig, order: Order) -> dict[str, Any]:
-    """Offer the scheduled backup ``file``, or once more the snapshot that ``save`` made."""
-    if "file" not in order:
-        path = f"{transfer.snapshot_path(cfg['components'], order)}.gz"
-        return transfer.offer(path, files.text(f"{path}.sha256"))
+    """Offer the scheduled backup ``file``."""
     return transfer.offer(os.path.join(cfg["backups"]["directory"], os.path.basename(order["file"])))
 
 

@@ -27,11 +27,12 @@ from k8s_core.system import archives, backups, files
 from k8s_core.system.destination import Upload
 from k8s_core.system.pki import fingerprints
 
-PENDING = ".pending.json"  # the snapshot that is being fetched
-UNFINISHED = (f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.gz*", PENDING, catalog.STAGED, catalog.ENCRYPTION)
-RESUME_S = 3600  # the fetch of an older snapshot is not resumed, because the operator expects current data
+# What a killed run leaves. The second and third pattern are for release 1.3.0, which kept a snapshot in the clear to resume it.
+UNFINISHED = (
+    f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.gz*", ".pending.json", catalog.STAGED, catalog.ENCRYPTION,
+)  # fmt: skip
 URGENT_S = 60  # for the upload before a repair or an eviction
-# A snapshot: its ``name``, the ``node`` that has it, ``at`` what time, with which ``keys``, and its ``offer``.
+# A snapshot: its ``name``, the ``node`` that has it, ``at`` what time, and its ``offer``.
 Pending = dict[str, Any]
 
 
@@ -80,12 +81,8 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
     return ranked, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
-def make(run: Run, resume: bool, prune: bool = True, scan: Scan = "without majority") -> WrittenBackup:
-    """
-    Take a backup, and store it encrypted in ``backups:sets``.
-
-    With ``resume``, continue to fetch the snapshot of an interrupted backup, if it is recent and no key has changed.
-    """
+def make(run: Run, prune: bool = True, scan: Scan = "without majority") -> WrittenBackup:
+    """Take a backup of a new snapshot, and store it encrypted in ``backups:sets``."""
     settings = run.config["backups"]
     controllers, warnings = sources(run.config, run.cluster)
     encryption = identity.encryption(run.config, run.declaration.opts)
@@ -93,13 +90,11 @@ def make(run: Run, resume: bool, prune: bool = True, scan: Scan = "without major
     run.warnings += signing.ensure_key(run.config["pki"]["directory"], encryption)
     errors: list[str] = []
     try:
-        path, pending = _write_first(run, _snapshots(run, controllers, resume, scan, errors), encryption, warnings, errors)
-    except (FormulaError, OSError) as exc:
-        if not isinstance(exc, Stopped):
-            _remove_unfinished(settings["sets"])
-        raise
-    _remove_unfinished(settings["sets"])
+        path, pending = _write_first(run, _snapshots(run, controllers, scan, errors), encryption, warnings, errors)
+    finally:
+        _remove_unfinished(settings["sets"])
     offer = pending["offer"]
+    warnings += offer.get("warnings", ())
     for url in offer.get("diverged", ()):
         warnings.append(f"{_owner(run.config, url)}: its etcd member {backup.DIVERGED}")
     if not offer.get("quorum"):
@@ -141,8 +136,6 @@ def _write_first(
             path = _write(run, pending, encryption, warnings)
         except Unfetched as exc:
             errors.append(str(exc))
-        except Stopped:
-            raise
         except (FormulaError, OSError):
             _clear(run, pending)
             raise
@@ -154,30 +147,20 @@ def _write_first(
     raise FormulaError("\n".join(dict.fromkeys(errors)))
 
 
-def _snapshots(run: Run, minions: list[str], resume: bool, scan: Scan, errors: list[str]) -> Iterator[Pending]:
-    """Yield the snapshot of an interrupted backup, then new ones of a member with a quorum, and then those of any member."""
+def _snapshots(run: Run, minions: list[str], scan: Scan, errors: list[str]) -> Iterator[Pending]:
+    """Yield new snapshots of a member with a quorum, and then those of any member."""
     directory = run.config["backups"]["sets"]
-    pending = files.load(os.path.join(directory, PENDING)) if resume else {}
-    is_recent = pending.get("node") in minions and 0 <= time.time() - pending["at"] < RESUME_S
-    if is_recent and pending["keys"] == _keys(run, pending["node"]):
-        minion = pending["node"]
-        if offer := orders.ask_any(run.transport, [minion], "offer", {"name": pending["name"]})[0].get(minion):
-            yield {**pending, "offer": {**pending["offer"], **offer}}
     for quorum, minion in itertools.product((True, False), minions):
         _remove_unfinished(directory)
         name, began = backups.new_stamp(directory), time.time()
         offers, failures = orders.ask_any(run.transport, [minion], "save", {"name": name, "quorum": quorum, "scan": scan})
         errors += failures
         if offers:
-            yield {"name": name, "node": minion, "at": began, "keys": _keys(run, minion), "offer": offers[minion]}
+            yield {"name": name, "node": minion, "at": began, "offer": offers[minion]}
 
 
 def _clear(run: Run, pending: Pending) -> None:
     orders.ask_any(run.transport, [pending["node"]], "clear", {"name": pending["name"]})
-
-
-def _keys(run: Run, controller: str) -> Any:
-    return json.loads(json.dumps(run.cluster.keys[controller]))
 
 
 def _write(run: Run, pending: Pending, encryption: Encryption, warnings: list[str]) -> str:
@@ -187,7 +170,7 @@ def _write(run: Run, pending: Pending, encryption: Encryption, warnings: list[st
     if type(size := offer.get("size")) is not int or size < 0:
         raise Unfetched(f"{controller} did not send the file that it offered: it has no size. Run this again.")
     try:
-        backups.require_room(directory, 2 * size, "the backup")
+        backups.require_room(directory, size, "the backup")
     except FormulaError as exc:  # another controller's snapshot may be smaller, or this one may have lied
         raise Unfetched(str(exc)) from exc
     master_part = part.collect(run, live)
@@ -200,11 +183,9 @@ def _write(run: Run, pending: Pending, encryption: Encryption, warnings: list[st
     }
     recipients, note = encryption.recipients, backup.note(facts, live[API], complete=True) | encryption.note
     path = backups.path_of(directory, pending["name"], members, recipients)
-    files.remove(f"{path}.part")  # of a run that was killed
-    files.write(os.path.join(directory, PENDING), json.dumps(pending))
     with backups.storing(path, size, members, recipients, note) as write:
         try:
-            transfer.stream(run, controller, offer, os.path.join(directory, f".{pending['name']}.db.gz.part"), write)
+            transfer.stream(run, controller, offer, write)
         except Stopped:
             raise
         except FormulaError as exc:

@@ -34,7 +34,7 @@ class WriteBackup(Step):
             identity.encryption(run.config, run.declaration.opts)
             message = f"A backup would be written to {run.config['backups']['sets']}."
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
-        path, controller, warnings, pruned, opened_by = making.make(run, resume=True)
+        path, controller, warnings, pruned, opened_by = making.make(run)
         message = f"Wrote {path} ({backup.size(os.path.getsize(path))}, snapshot from {controller}).\nIt opens with {opened_by}."
         # The controllers' timers fill the destination. A second daily backup there would halve the days that ``keep`` covers.
         is_uploaded = run.config["backups"]["destination"] and not run.request.scheduled
@@ -83,7 +83,7 @@ class BackUpFirst(Step):
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
         # Fresh damage may be the reason for the change, and the command's survey has paused etcd for a scan anyway.
-        path, _, warnings, pruned, opened_by = making.make(run, resume=False, prune=self.required, scan="always")
+        path, _, warnings, pruned, opened_by = making.make(run, prune=self.required, scan="always")
         copy = ""
         try:
             if run.config["backups"]["destination"]:

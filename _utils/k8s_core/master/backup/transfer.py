@@ -19,7 +19,7 @@ import os
 import secrets
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import IO, Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -32,10 +32,10 @@ from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files
 from k8s_core.system.archives import Write
 
-WINDOW = 148 * PIECE  # even when encrypted, a window fits within Salt's default file_recv_max_size
+WINDOW = 74 * PIECE  # half of Salt's default file_recv_max_size, so that a file of moderate size has several to upload at once
 SERVED_WINDOW = 60 * PIECE  # smaller, because a job's memory grows by the size of each file that it is downloading
 EVENT_WINDOW = 32 * PIECE  # smaller, because a window that is sent as events is held in memory
-UPLOADS = 6  # windows that one job uploads, if the master's cache has room for them: the start of a job takes as long as a window
+UPLOADS = 24  # windows that one job uploads, if the master's cache has room for them: nothing travels while a job starts
 DOWNLOADS = 10  # windows that one job downloads, likewise
 ATTEMPTS = 3  # a fetch fails after this many windows of events without progress
 PROGRESS_S = 2
@@ -46,6 +46,10 @@ NO_ROOT = (
     "Add a directory to file_roots that the master's user can write to."
 )
 Window = tuple[Order, bytes]  # what asks a controller for it, and its key
+
+
+class FalseOffer(FormulaError):
+    """A controller sent something else than it offered."""
 
 
 class TransferProgress:
@@ -72,43 +76,61 @@ class TransferProgress:
 
 
 def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
-    """Fetch the file that a controller offers to the path ``target``. See ``stream``."""
-    stream(run, minion, offer, f"{target}.part", lambda data: None)
-    files.move(f"{target}.part", target)
-
-
-def stream(run: Run, minion: str, offer: Mapping[str, Any], partial: str, write: Write) -> None:
-    """
-    Pass the content of the file that a controller offers to ``write``, as it arrives.
-
-    A copy is kept at the path ``partial``, so that a later call fetches only the rest. Raises FormulaError if the content does
-    not match the offer, since the controller may be compromised. Then what ``write`` got must be discarded.
-    """
+    """Fetch the file that a controller offers to the path ``target``. After an interruption, only the rest is fetched."""
+    partial = f"{target}.part"
     try:
-        size, digest = int(offer["size"]), hashlib.sha256()
-        if size < 0:
-            raise ValueError("its size is negative")
         with open(partial, "a+b", opener=files.private) as file:
+            size = _offered_size(minion, offer)
             backups.require_room(os.path.dirname(partial), size - file.tell(), f"the file from {minion}")
             file.truncate(min(file.tell(), size) // PIECE * PIECE)
             file.seek(0)
-            while block := file.read(MIB):
-                digest.update(block)
-                write(block)
+            stream(run, minion, offer, file.write, present=iter(functools.partial(file.read, MIB), b""))
+    except FalseOffer:
+        files.remove(partial)
+        raise
+    files.move(partial, target)
 
-            def take(piece: bytes) -> None:
-                if len(piece) != min(PIECE, size - file.tell()) or not piece:
-                    raise ValueError("a piece has the wrong size")
-                digest.update(piece)
-                file.write(piece)
-                write(piece)
 
-            _receive(run, minion, offer, file.tell, take)
+def stream(run: Run, minion: str, offer: Mapping[str, Any], write: Write, present: Iterable[bytes] = ()) -> None:
+    """
+    Pass the content of the file that a controller offers to ``write``, as it arrives, except for its ``present`` beginning.
+
+    Raises FalseOffer if the content does not match the offer, since the controller may be compromised. Then what ``write`` got
+    must be discarded.
+    """
+    size, digest, position = _offered_size(minion, offer), hashlib.sha256(), 0
+    for block in present:
+        digest.update(block)
+        position += len(block)
+
+    def take(piece: bytes) -> None:
+        nonlocal position
+        if len(piece) != min(PIECE, size - position) or not piece:
+            raise ValueError("a piece has the wrong size")
+        digest.update(piece)
+        write(piece)
+        position += len(piece)
+
+    with _distrusting(minion):
+        _receive(run, minion, offer, lambda: position, take)
         if digest.hexdigest() != offer["sha256"]:
             raise ValueError("its checksum differs")
+
+
+def _offered_size(minion: str, offer: Mapping[str, Any]) -> int:
+    with _distrusting(minion):
+        if (size := int(offer["size"])) < 0:
+            raise ValueError("its size is negative")
+    return size
+
+
+@contextlib.contextmanager
+def _distrusting(minion: str) -> Iterator[None]:
+    """Turn the errors that come from a controller's malformed or false data into FalseOffer."""
+    try:
+        yield
     except (KeyError, TypeError, ValueError) as exc:
-        files.remove(partial)
-        raise FormulaError(f"{minion} did not send the file that it offered: {exc}. Run this again.") from exc
+        raise FalseOffer(f"{minion} did not send the file that it offered: {exc}. Run this again.") from exc
 
 
 def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable[[], int], take: Write) -> None:
@@ -121,8 +143,8 @@ def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable
             run.say(NO_PUSH)
             advised = True
         length = min(WINDOW, limit) or EVENT_WINDOW
-        has_room = limit and shutil.disk_usage(opts["cachedir"]).free > 2 * UPLOADS * length
-        end = min(size, offset + (UPLOADS if has_room else 1) * length)
+        room = shutil.disk_usage(opts["cachedir"]).free // (2 * length) if limit else 0
+        end = min(size, offset + max(1, min(UPLOADS, room)) * length)
         windows = [_window(minion, offer, start, min(end, start + length)) for start in range(offset, end, length)]
         if limit:
             _pushed(run, minion, offer["path"], windows, take, progress)

@@ -49,7 +49,7 @@ def backup_file(tmp_path, monkeypatch):
     """What each backup results in. The minions have no etcd."""
     path = tmp_path / "a.tar"
     path.write_bytes(b"data")
-    monkeypatch.setattr(making, "make", lambda run, resume, **_: making.WrittenBackup(str(path), NODES[0], [], []))
+    monkeypatch.setattr(making, "make", lambda run, **_: making.WrittenBackup(str(path), NODES[0], [], []))
     return str(path)
 
 
