@@ -1,5 +1,6 @@
 """
-A pillar that worked with a release restarts nothing: the release and this checkout build the same start scripts, units and files.
+A pillar that worked with a release restarts only what CHANGELOG.md announces: apart from that, the release and this checkout
+build the same start scripts, units and files.
 
 Only the binaries' checksums and the pillar's keys and certificates are stand-ins.
 """
@@ -45,6 +46,12 @@ def with_intended_changes(defaults):
     return defaults
 
 
+def without_new_defaults(defaults):
+    """Return the checkout's defaults without those of release 2.0.0, for which CHANGELOG.md announces a restart."""
+    etcd, apiserver = {**defaults["etcd"], "corruption_check": False}, {**defaults["apiserver"], "pod_security": "none"}
+    return {**defaults, "etcd": etcd, "apiserver": apiserver}
+
+
 def documented(root):
     """Yield (name, pillar) for the YAML blocks of a checkout's documents that are a pillar, or a part of one."""
     sections = set(interface.defaults(root))
@@ -80,7 +87,7 @@ def run():
     built = {}
 
     def run_(root, defaults, pillars, *options):
-        results = built.setdefault((root, options), {})
+        results = built.setdefault((root, repr(defaults), options), {})
         if missing := {repr(pillar): pillar for pillar in pillars.values() if repr(pillar) not in results}:
             command = ["env", f"PYTHONPATH={root}/_utils", sys.executable, HERE / "generations.py", *options]
             results |= json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, missing))))
@@ -96,7 +103,7 @@ def build(release, defaults_yaml, declared, helpers, run):
 
     def build_(layers):
         pillars = {name: helpers.over(declared, layer) for name, layer in layers.items() if isinstance(layer, dict)}
-        old, new = run(release, old_defaults, pillars), run(ROOT, defaults_yaml, pillars)
+        old, new = run(release, old_defaults, pillars), run(ROOT, without_new_defaults(defaults_yaml), pillars)
         return {name: (old[name], new[name]) for name in pillars}
 
     return build_
@@ -134,6 +141,16 @@ def test_example_of_the_release_keeps_its_generations(build, release):
     example = salt.utils.yaml.safe_load((release / "pillar.example").read_text())[KEY]
     example["etcd"]["managed"] = True  # it repeats the defaults, which name no controllers and no etcd
     assert_same("pillar.example", *build({"example": example})["example"])
+
+
+def test_new_defaults_restart_only_etcd_and_the_api_server(run, release, defaults_yaml, declared, helpers):
+    pillars = {"managed": helpers.over(declared, {"etcd": {"managed": True}})}
+    old_defaults = with_intended_changes(yaml.safe_load((release / DEFAULTS).read_text()))
+    old, new = run(release, old_defaults, pillars)["managed"]["files"], run(ROOT, defaults_yaml, pillars)["managed"]["files"]
+    assert {path for path in {*old, *new} if old.get(path) != new.get(path)} == {
+        *(f"/var/lib/kubernetes-etcd/{name}" for name in ("start", "unit", "compare-data")),
+        *(f"/var/lib/kubernetes/{name}" for name in ("start", "pod-security-defaults.yaml")),
+    }
 
 
 def test_stored_copy_of_a_pillar_gives_the_same_generations(run, release, defaults_yaml, declared, helpers):

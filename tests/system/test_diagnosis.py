@@ -12,6 +12,7 @@ import yaml
 
 from tests.support.nodes import new_master
 from tests.support.nodes.advice import await_health, documented, etcdctl, follow, problem, repair, run, status
+from tests.support.nodes.stored import CORRUPT
 
 WEBHOOK = """
 apiVersion: admissionregistration.k8s.io/v1
@@ -112,6 +113,37 @@ def test_damaged_member_is_rebuilt(cluster, healthy):
     assert entry["next"] in rollout.stdout
     (place,) = set(re.findall(r"previous etcd data are in (\S+)\. ", repair(cluster, entry)))
     new_master.run(node, f"cmp -n 8192 /dev/zero {place}/member/snap/db && rm -r {place}")
+
+
+def test_member_with_a_changed_value_does_not_serve_and_is_rebuilt(cluster, healthy):
+    node, witness = cluster.lab.node("controller-3"), cluster.nodes[0]
+    etcdctl(node, "put /precious replicas=3")
+    damage = "sed -i s/replicas=3/replicas=0/g /var/lib/etcd/member/snap/db"
+    new_master.run(node, f"systemctl stop etcd; {damage}; systemctl start --no-block etcd || true")
+    assert problem(cluster, "MemberDiverged")["nodes"] == [node.name]
+
+    # After a compaction, which API servers make every five minutes, etcd's own check lets the member pass.
+    revision = json.loads(etcdctl(witness, "put /later value --write-out=json"))["header"]["revision"]
+    etcdctl(witness, f"compact {revision}")
+    cluster.wait_for("the mark", (node.root / "var/lib/etcd/member/differs-from-majority").exists)
+    new_master.run(node, "systemctl restart etcd || true")
+    assert new_master.run(node, "systemctl show --value -p MainPID etcd").strip() == "0"
+    entry = problem(cluster, "MemberDiverged")
+    assert (entry["nodes"], "stays so" in entry["message"]) == ([node.name], True)
+
+    (place,) = set(re.findall(r"previous etcd data are in (\S+)\. ", repair(cluster, entry)))
+    assert etcdctl(node, "get --consistency=s --print-value-only /precious").strip() == "replicas=3"
+    new_master.run(node, f"grep -q replicas=0 {place}/member/snap/db && rm -r {place}")
+
+
+def test_member_that_an_alarm_names_is_rebuilt_and_the_alarm_ends(cluster, healthy):
+    node = cluster.lab.node("controller-2")
+    node.exec(["bash", "-euc", CORRUPT])
+    entry = problem(cluster, "MemberDamaged")
+    assert entry["nodes"] == [node.name]
+    (place,) = set(re.findall(r"previous etcd data are in (\S+)\. ", follow(cluster, documented(entry))))
+    assert etcdctl(cluster.nodes[0], "alarm list").strip() == ""
+    new_master.run(node, f"rm -r {place}")
 
 
 def test_unreadable_secret_is_moved_aside(cluster, healthy):

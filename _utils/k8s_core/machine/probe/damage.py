@@ -1,6 +1,7 @@
 """Find what is wrong with this controller's member of etcd. ``scan`` is as for ``survey.survey``."""
 
 import collections
+import os
 import re
 import time
 import urllib.parse
@@ -9,6 +10,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import etcdctl
 from k8s_core.machine.etcd import datadir, leader, members, survey
 from k8s_core.machine.generation import live
+from k8s_core.model.config.derive import corruption
 from k8s_core.model.config.types import Component
 from k8s_core.model.controllers.causes import LOG, Cause, Finding
 from k8s_core.model.etcd import faults, transition
@@ -22,6 +24,11 @@ DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|fr
 OF_THE_HOST = re.compile(r"permission denied|no space left|read-only|bind:|too many open|cannot allocate|locked|timeout", re.I)
 FSYNCS = re.compile(r'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(0\.128|\+Inf)"\} (\S+)$', re.M)
 OF_THE_FLAGS = re.compile(r"environment variable|flag provided|invalid value|verify flags|usage:", re.I)
+REFUSED = "found data inconsistency with peers"  # the last words of etcd's own check at the start
+UNDECIDED = (
+    "etcd refuses to start, because its data differ from another member's, and no majority shows which one is damaged. If the "
+    "others have a quorum, it starts after their next compaction, within five minutes. Ask for the status again then."
+)
 OWN_WRITES = "Some writes may exist only in its data."
 SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
 
@@ -47,13 +54,15 @@ def look(etcd: Component, scan: bool = True) -> MemberSurvey:
 def failure(etcd: Component, complaint: str, scan: bool = True) -> Finding | None:
     """Return why the member does not serve, if data, peers or quorum are the cause. ``complaint`` is why it last exited."""
     etcd, cluster = as_live(etcd), look(etcd, scan)
+    if finding := _kept_out(etcd, cluster, complaint, scan):
+        return finding
     if not faults.others_have_quorum(etcd, cluster):
         return Finding(Cause.NO_QUORUM) if leader.is_isolated(etcd) else None
     if members.of_another(etcd, cluster):
         return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(etcd)} at this controller. {OWN_WRITES}")
     if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint) and not OF_THE_FLAGS.search(complaint):
         return Finding(Cause.MEMBER_DAMAGED, LOG + complaint)
-    return broken(etcd, cluster) or _cut_off(etcd, cluster)
+    return broken(etcd, cluster) or _blamed(etcd, cluster, scan) or _cut_off(etcd, cluster)
 
 
 def broken(etcd: Component, cluster: MemberSurvey) -> Finding | None:
@@ -90,6 +99,28 @@ def slow_disk(etcd: Component) -> Finding | None:
         slow, total = slow_after - slow_before, total_after - total_before
         if slow >= LEAST_FSYNCS and slow > total / 2:
             return Finding(Cause.SLOW_DISK, f"{slow} of the last {total} writes of its log took more than 128 ms.")
+    return None
+
+
+def _kept_out(etcd: Component, cluster: MemberSurvey, complaint: str, scan: bool) -> Finding | None:
+    """Report a member that one of the checks at its start keeps from serving."""
+    mark, has_quorum = corruption.mark(etcd["settings"]), faults.others_have_quorum(etcd, cluster)
+    if os.path.exists(mark) and _own_response(etcd, cluster).get("state") != State.ANSWERS:
+        if has_quorum:
+            return Finding(Cause.MEMBER_DIVERGED, f"It was stopped at its start, and stays so. {OWN_WRITES}")
+        detail = f"etcd stays stopped, because its data differed from the majority's ({mark}). The other members have no quorum."
+        return Finding(Cause.MEMBERS_DIFFER, detail)
+    if REFUSED not in complaint:
+        return None
+    if has_quorum and faults.others_agree(etcd, cluster, scan):
+        return Finding(Cause.MEMBER_DIVERGED, f"It refuses to start. {OWN_WRITES}")
+    return Finding(Cause.MEMBERS_DIFFER, UNDECIDED)
+
+
+def _blamed(etcd: Component, cluster: MemberSurvey, scan: bool) -> Finding | None:
+    """Report a member that etcd's alarm names, also if its damaged values have been overwritten since."""
+    if faults.is_blamed(etcd, cluster) and faults.others_agree(etcd, cluster, scan):
+        return Finding(Cause.MEMBER_DAMAGED, "The alarm CORRUPT names it, so no member accepts writes.")
     return None
 
 

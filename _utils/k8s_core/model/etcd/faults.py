@@ -5,6 +5,7 @@ Members are matched to controllers by their peer address, because a newly added 
 """
 
 import collections
+import re
 
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.etcd import transition
@@ -16,6 +17,7 @@ from k8s_core.model.util import grouping, net
 PAGE = "docs/controllers.md"
 REPAIR = "`salt-run k8s_rollout.repair` does that."
 DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook-etcd.md, "etcd members are inconsistent").'
+BLAMED = re.compile(r"memberID:(\d+)\s+alarm:CORRUPT")  # among the errors in a member's status
 
 
 def unwell(controllers: dict[str, str], cluster: MemberSurvey) -> dict[str, str | None]:
@@ -199,11 +201,33 @@ def describe(members: list[Member]) -> str:
 def others_have_quorum(etcd: Component, cluster: MemberSurvey) -> bool:
     """Tell whether the other members alone form a quorum and agree on their data. An alarm about the local member is ignored."""
     voters = [member for member in cluster["members"] or [] if not member["learner"]]
-    others = [member for member in voters if etcd["address"] not in transition.addresses(member)]
-    responses = [transition.heard_of(member, cluster["asked"]) or {} for member in others]
+    responses = [transition.heard_of(member, cluster["asked"]) or {} for member in _other_voters(etcd, cluster)]
     healthy = [response for response in responses if response.get("healthy") or _is_corrupt(response)]
     agreeing = collections.Counter((response.get("cluster"), response.get("hash")) for response in healthy)
     return max(agreeing.values(), default=0) >= quorum(len(voters))
+
+
+def others_agree(etcd: Component, cluster: MemberSurvey, is_hashed: bool) -> bool:
+    """
+    Tell whether all other members that respond hold the same data. If the survey ``is_hashed``, each must have proven that.
+
+    etcd refuses a member that differs from any one peer, and its periodic check blames whoever differs from the leader. So its
+    word counts only if none of the others can be the damaged one.
+    """
+    responses = [transition.heard_of(member, cluster["asked"]) or {} for member in _other_voters(etcd, cluster)]
+    hashes = {response.get("hash") for response in responses if response.get("healthy") or _is_corrupt(response)}
+    return len(hashes) == 1 and not (is_hashed and None in hashes)
+
+
+def is_blamed(etcd: Component, cluster: MemberSurvey) -> bool:
+    """Tell whether an alarm CORRUPT names this controller's member."""
+    errors = [error for response in cluster["asked"].values() for error in response.get("errors", ())]
+    named = {format(int(match[1]), "x") for error in errors if (match := BLAMED.search(error))}
+    return any(member["id"] in named and etcd["address"] in addresses(member) for member in cluster["members"] or [])
+
+
+def _other_voters(etcd: Component, cluster: MemberSurvey) -> list[Member]:
+    return [member for member in cluster["members"] or [] if not member["learner"] and etcd["address"] not in addresses(member)]
 
 
 def _is_corrupt(response: MemberResponse) -> bool:

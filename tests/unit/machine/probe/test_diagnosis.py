@@ -5,21 +5,32 @@ import json
 import pytest
 
 from k8s_core.machine.probe import checks, damage, extensions, rbac
-from k8s_core.model.controllers.causes import Cause
+from k8s_core.model.config.derive import corruption
+from k8s_core.model.controllers.causes import BROKEN_MEMBER, Cause
 from k8s_core.model.etcd.types import State
 
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "reason": ""}, {"reason": "connection refused"}
 LEADERLESS = {**WELL, "state": State.ANSWERS, "healthy": False, "reason": "it knows no leader"}
 ALARMED = {**WELL, "healthy": False, "reason": "memberID:1 alarm:CORRUPT ", "errors": ["memberID:1 alarm:CORRUPT "]}
+OWN_ID = 26
+BLAMING = {**ALARMED, "errors": [f"memberID:{OWN_ID}  alarm:CORRUPT"]}
+REFUSED = '{"level":"fatal","msg":"discovery failed","error":"1a found data inconsistency with peers"'
+OTHER = {"hash": "2"}
 
 
 @pytest.fixture
-def cause(monkeypatch):
-    def diagnose(answers, complaint="", has_data=True, alone=False, peers=State.ANSWERS):
+def cause(monkeypatch, tmp_path):
+    def diagnose(answers, complaint="", has_data=True, alone=False, peers=State.ANSWERS, is_marked=False, scan=True):
         urls = [f"https://10.0.0.{number}:2379" for number in range(1, len(answers) + 1)]
-        members = [{"id": url, "peer_urls": [url], "client_urls": [url], "learner": False} for url in urls]
-        asked = {url: {**answer, "member": url} for url, answer in zip(urls, answers, strict=True)}
+        members = [
+            {"id": format(number, "x"), "peer_urls": [url], "client_urls": [url], "learner": False}
+            for number, url in enumerate(urls, OWN_ID)
+        ]
+        asked = {url: {**answer, "member": member["id"]} for url, member, answer in zip(urls, members, answers, strict=True)}
+        if is_marked:
+            (tmp_path / "member").mkdir(exist_ok=True)
+            (tmp_path / corruption.MARK).touch()
         lists = {url: members[:1] if alone and url == urls[0] else members for url in urls}
         monkeypatch.setattr(damage.survey, "survey", lambda *_, **__: {"members": lists[urls[0]], "asked": asked})
         monkeypatch.setattr(damage.survey, "member_lists", lambda *_: lists)
@@ -28,7 +39,9 @@ def cause(monkeypatch):
         monkeypatch.setattr(damage.leader, "is_isolated", lambda _: answers[0] is not DOWN)
         monkeypatch.setattr(damage.etcdctl, "reach", lambda *_: {"state": peers})
         monkeypatch.setattr(damage, "_own_urls", lambda _: urls[:1])
-        finding = damage.failure({**ROW, "neighbours": dict.fromkeys(urls[1:])}, complaint)
+        finding = damage.failure(
+            {**ROW, "settings": {"data-dir": str(tmp_path)}, "neighbours": dict.fromkeys(urls[1:])}, complaint, scan
+        )
         return finding and finding.cause
 
     return diagnose
@@ -61,6 +74,39 @@ def test_no_repair_without_an_agreeing_quorum(cause, others):
 def test_minority_has_diverged(cause, own, others):
     assert cause([{**WELL, **own}, others, others]) is Cause.MEMBER_DIVERGED
     assert cause([WELL, others, others]) is None
+
+
+def test_member_that_etcd_refuses_has_diverged_if_all_others_agree(cause):
+    assert cause([DOWN, WELL, WELL], REFUSED) is Cause.MEMBER_DIVERGED
+
+
+@pytest.mark.parametrize(
+    "others",
+    [[WELL, WELL | OTHER], [WELL, WELL, WELL, WELL | OTHER], [WELL, DOWN], [WELL], [WELL | {"hash": None}] * 2],
+    ids=["one of three", "one of five", "no quorum", "two members", "no hashes"],
+)
+def test_member_is_not_rebuilt_for_the_word_of_a_peer_that_may_be_damaged(cause, others):
+    assert cause([DOWN, *others], REFUSED) is Cause.MEMBERS_DIFFER
+
+
+def test_check_that_scans_nothing_names_the_refused_member(cause):
+    unhashed = {key: value for key, value in WELL.items() if key != "hash"}
+    assert cause([DOWN, unhashed, unhashed], REFUSED, scan=False) is Cause.MEMBER_DIVERGED
+
+
+def test_marked_member_is_rebuilt_only_from_a_quorum(cause):
+    assert cause([DOWN, WELL, WELL], is_marked=True) is Cause.MEMBER_DIVERGED
+    assert cause([DOWN, WELL, DOWN], is_marked=True) is Cause.MEMBERS_DIFFER
+
+
+def test_member_that_the_alarm_names_is_damaged_although_the_hashes_agree_again(cause):
+    assert cause([BLAMING] * 3) is Cause.MEMBER_DAMAGED
+    assert cause([ALARMED] * 3) is None
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_member_that_a_damaged_leader_blames_is_not_rebuilt(cause, size):
+    assert cause([*[BLAMING] * (size - 1), BLAMING | OTHER]) not in BROKEN_MEMBER
 
 
 def test_lost_data(cause):
