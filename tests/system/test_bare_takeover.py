@@ -27,7 +27,8 @@ from tests.support.nodes.two_workers import write_patch
 from tests.support.nodes.variants import SHORT_REHEARSAL
 
 # What the first rollout after the update may change of a component, and what it restarts on a worker. The upgrade steps in
-# CHANGELOG.md must announce both. A release that is not listed gets no restart, and no update restarts a pod.
+# CHANGELOG.md must announce both. A release that is not listed gets only the NEW_DEFAULTS, and no update restarts a pod.
+NEW_DEFAULTS = {"etcd": {"flags", "files", "unit"}, "kube-apiserver": {"flags", "files"}}
 ANNOUNCED = dict.fromkeys(("0.2.0", "1.0.0", "1.1.0", "1.1.1"), {"unit"}) | {"0.1.0": {"unit", "flags", "files"}}
 UNITS = ("containerd", "kubelet", "kube-proxy")
 ANNOUNCED_ON_WORKERS = dict.fromkeys(("1.1.0", "1.1.1"), (UNITS, "restart (containerd@unit.conf, kubelet.service, kubelet.yaml)"))
@@ -300,7 +301,9 @@ def test_deploy_restarts_only_what_is_announced(old, deploy):
     rows = [row for row in deploy["rows"] if row["process"] and row["component"] != "kubelet"]
     for row in rows:
         reasons = set(row["changes"]) & {"release", "unit", "flags", "files", "damage"}
-        assert reasons and reasons <= ANNOUNCED.get(old.version, set()), row
+        assert reasons and reasons <= ANNOUNCED.get(old.version, set()) | NEW_DEFAULTS.get(row["component"], set()), row
+    restarted = {(row["node"], row["component"]) for row in rows}
+    assert restarted >= {(node.name, name) for node in old.cluster.nodes for name in NEW_DEFAULTS}
     assert sorted((row["node"], row["component"]) for row in rows) == sorted(old.cluster.renewed(old.processes))  # each once
     assert private_keys(old.cluster) == old.keys
     salt_run(old.cluster, "k8s_rollout.plan")  # status 0: nothing is left to do

@@ -56,4 +56,7 @@ def test_restore_of_1_0_0_is_finished_and_undone_by_one_command(machines):
     runner(cluster, *confirmed(cluster, f"former={name}"))
     assert differing(before, objects(cluster.nodes[0])) == []
     assert cluster.health()[0] == 0
+    before = cluster.processes()
+    runner(cluster, "k8s_rollout.deploy")  # the restores have left the new defaults to it
+    assert {name for _, name in cluster.renewed(before)} >= {"etcd", "kube-apiserver"}
     assert "Nothing to do" in runner(cluster, "k8s_rollout.deploy")

@@ -13,7 +13,7 @@ import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import assumed, pillar_copy, resolve
-from k8s_core.model.config.derive import certificates, pod_security, releases
+from k8s_core.model.config.derive import certificates, corruption, pod_security, releases
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import with_overrides

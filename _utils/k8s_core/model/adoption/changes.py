@@ -41,7 +41,8 @@ OF_COMPONENT: dict[str, dict[tuple[str, ...], str]] = {
         (*FIRST_START, *settings.DISCOVERY, "force-new-cluster"): "Only a member without data reads it.",
         ("name",): "A member is named after its minion. Its ID stays.",
         settings.OBSOLETE: "etcd has no such flag any more.",
-        (outdated.EXPERIMENTAL, "feature-gates", *outdated.RENAMED): "etcd 3.7 has only the successors of experimental flags.",
+        (outdated.EXPERIMENTAL, *outdated.RENAMED): "etcd 3.7 has only the successors of experimental flags.",
+        ("feature-gates",): "A member checks its data when it starts, and gates replace experimental flags.",
     },
     SCHEDULER: {("config", "kubeconfig", "leader-elect", "kube-api-"): "These move to the scheduler's configuration file."},
 }

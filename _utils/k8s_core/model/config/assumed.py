@@ -5,10 +5,8 @@ That is so until the first deploy after an update from release 1.3.0 or earlier,
 by what is known for certain. Commands change no component that still differs from the result.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import replace
+from collections.abc import Mapping
 
-from k8s_core.model.config.derive import corruption
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.pillar_copy import CONTROLLERS, PINS, Edit, Path, PillarCopy
 from k8s_core.model.config.schema import PILLAR
@@ -31,20 +29,6 @@ def with_release(copy: PillarCopy, key: Path, release: str | None) -> PillarCopy
         return copy
     edits: list[Edit] = [{"path": [*key], "value": release}, {"path": [*PINS[key]]}]
     return copy.edited(edits)
-
-
-def with_live_checks(copy: PillarCopy, read: Callable[[str], str]) -> PillarCopy:
-    """
-    Return a copy in which ``etcd:corruption_check`` is off by default if the live member lacks it, as one of release 1.3.0 does.
-
-    Only a deploy brings the new default, and until then it must not count as an edit, for which a repair or a restore is refused.
-    ``read`` returns the content of a file on this controller, or "".
-    """
-    etcd = copy.defaults["etcd"]
-    live = f"{value_at(copy.declared, 'etcd', 'conf_dir') or etcd['conf_dir']}/live"
-    if not read(f"{live}/start") or read(f"{live}/{corruption.FILE}"):
-        return copy
-    return replace(copy, defaults={**copy.defaults, "etcd": {**etcd, "corruption_check": False}})
 
 
 def least(controllers: Mapping[str, str], has_etcd: bool, defaults: Mapping[str, object]) -> PillarCopy:

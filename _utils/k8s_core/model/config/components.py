@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from k8s_core.model.config import sections
-from k8s_core.model.config.derive import certificates, election, pod_security
+from k8s_core.model.config.derive import certificates, corruption, election, pod_security
 from k8s_core.model.config.grammar import flags, values
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, ComponentKey, ComponentName, listed
@@ -73,6 +73,9 @@ def _component(
     if key == "etcd":
         first_start = {flag: settings.pop(flag) for flag in FIRST_START if flag in settings}
         unit["Service"] |= {option: [*listed(unit["Service"].get(option, [])), ours] for option, ours in NEVER_EMPTY.items()}
+        if cfg["etcd"]["corruption_check"]:
+            settings, files = corruption.with_gate(settings), corruption.with_script(files)
+            unit = corruption.with_commands(unit, settings, words["live"])
     directories, directory_errors = _directories(declared["directories"], words, f"{here}:directories")
     writable = listed(unit["Service"].get("ReadWritePaths", []))
     # The paths keep their spelling, because a different unit would restart the component.
