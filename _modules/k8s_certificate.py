@@ -25,7 +25,7 @@ def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[
 
     .. code-block:: bash
 
-        salt 'controller-*' k8s_certificate.expiry
-        salt 'controller-*' k8s_certificate.expiry within_days=30
+        salt -L controller-1,controller-2,controller-3 k8s_certificate.expiry
+        salt -L controller-1,controller-2,controller-3 k8s_certificate.expiry within_days=30
     """
     return certificates.expiry(pillar.valid(CALL, fresh=True)["components"], within_days, short_lived)

@@ -36,6 +36,6 @@ def start() -> list[str]:
 
     .. code-block:: bash
 
-        salt 'controller-*' k8s_component.start
+        salt -L controller-1,controller-2,controller-3 k8s_component.start
     """
     return together.start(pillar.valid(CALL)["components"])

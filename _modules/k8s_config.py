@@ -7,6 +7,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.machine.probe import vip
+from k8s_core.model.config import display
 from k8s_core.system import pillar, pillar_cache
 from k8s_core.system.loader import CALL, JOB
 
@@ -22,7 +23,8 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
         True: fetch the current pillar from the master, instead of using the minion's copy (default False). A state run always has
         the current pillar.
 
-    The result includes pending edits. If the pillar is invalid, it has only ``errors`` (list of messages).
+    The result includes pending edits. Whatever may hold a password is masked: commands, variables, the text of files, the content
+    of objects, and logins in URLs. If the pillar is invalid, it has only ``errors`` (list of messages).
 
     CLI Example:
 
@@ -31,13 +33,18 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
         salt 'controller-1' k8s_config.load fresh=True
     """
     if isinstance(defaults, bool):
-        return pillar.load(JOB, fresh=defaults)
-    return pillar.load(JOB, defaults, fresh)
+        defaults, fresh = None, defaults
+    return display.masked(pillar.load(JOB, defaults, fresh))
 
 
-def in_force() -> dict[str, Any]:
+def declared(**job: Any) -> dict[str, Any]:
+    """Internal. Return the result of ``load`` with its real values, for ``map.jinja``."""
+    return _for_caller(pillar.load(JOB), job)
+
+
+def in_force(**job: Any) -> dict[str, Any]:
     """Internal. Return the configuration that other functions use here: the deployed one, unless the master names another."""
-    return pillar.load(CALL)
+    return _for_caller(pillar.load(CALL), job)
 
 
 def orchestration() -> dict[str, Any]:
@@ -45,20 +52,20 @@ def orchestration() -> dict[str, Any]:
     return {"errors": errors} if (errors := pillar_cache.outdated_errors(JOB)) else {"is_current": True}
 
 
-def leaving() -> dict[str, Any]:
+def leaving(**job: Any) -> dict[str, Any]:
     """
     Internal. Return the configuration that a removed controller had, for ``clean.sls``. If the controller is still declared, the
     result has only ``errors``.
     """
-    return pillar.leaving(JOB)
+    return _for_caller(pillar.leaving(JOB), job)
 
 
-def masterless() -> dict[str, Any]:
+def masterless(**job: Any) -> dict[str, Any]:
     """
     Internal. Return the cluster's configuration on a masterless controller, for ``certificates.sls``. If the minion has a master,
     the result has only ``errors``.
     """
-    return pillar.masterless(JOB)
+    return _for_caller(pillar.masterless(JOB), job)
 
 
 def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
@@ -73,3 +80,8 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
     """
     api = pillar.api_server(JOB)
     return {"peers": vip.peers(api, left), "unknown": vip.is_unknown(api), "port": vip.live(api).get("port")}
+
+
+def _for_caller(config: dict[str, Any], job: dict[str, Any]) -> dict[str, Any]:
+    """Mask a configuration that would be the result of a job. Salt passes ``__pub_*`` only to the function that a job names."""
+    return display.masked(config) if job else config

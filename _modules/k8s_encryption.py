@@ -23,7 +23,7 @@ def live() -> dict[str, Any]:
 
     .. code-block:: bash
 
-        salt 'controller-*' k8s_encryption.live
+        salt -L controller-1,controller-2,controller-3 k8s_encryption.live
     """
     return encrypted.live(CALL)
 

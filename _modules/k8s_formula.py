@@ -21,7 +21,7 @@ def stale(saltenv: str = "base") -> bool:
 
     .. code-block:: bash
 
-        salt 'controller-*' k8s_formula.stale
+        salt -L controller-1,controller-2,controller-3 k8s_formula.stale
     """
     __context__[salt_minion.SLS_SALTENV] = saltenv
     if __pillar__.get(synced.COMPARED) or __context__.get(CURRENT) == saltenv:

@@ -28,7 +28,7 @@ def status() -> dict[str, Any]:
 
     .. code-block:: bash
 
-        salt 'controller-*' k8s_health.status
+        salt -L controller-1,controller-2,controller-3 k8s_health.status
     """
     try:
         results = health.run(pillar.valid(CALL, fresh=True))

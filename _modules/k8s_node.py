@@ -6,6 +6,7 @@ or change Node objects. ``k8s_core.model.nodes.node_reports`` describes the resu
 import contextlib
 import json
 import os
+import shlex
 from typing import Any
 
 import k8s_core
@@ -74,7 +75,9 @@ def uninstall(test: bool = False) -> str:
         salt worker-3 k8s_node.uninstall
     """
     if salt_minion.present_pillar(CALL).get(SHARE):
-        raise FormulaError(f"{CALL.minion} is still a node. Remove it first: salt-run k8s_rollout.deploy remove={CALL.minion}")
+        raise FormulaError(
+            f"{CALL.minion} is still a node. Remove it first: salt-run k8s_rollout.deploy remove={shlex.quote(CALL.minion)}"
+        )
     if test or CALL.forbids_changes:
         return "The kubelet would be uninstalled."
     remove()

@@ -19,7 +19,7 @@ def errors(only_unsafe: bool = False) -> list[str]:
 
     .. code-block:: bash
 
-        salt 'controller-*' k8s_salt.errors
+        salt -L controller-1,controller-2,controller-3 k8s_salt.errors
     """
     # Salt takes these from grains and pillar, too.
     opts = {**__opts__, **{key: __salt__["config.option"](key) for key in ("global_state_conditions", "state_data")}}

@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import os
+import shlex
 import shutil
 import sys
 import time
@@ -89,7 +90,9 @@ def pin(
     text = pins.text(entries, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
     if path:
         files.write(os.path.abspath(path), text, mode="0644")
-        RUNNER.show("Wrote the pins. In top.sls, assign this file to the controllers and the master:", aside=True)
+        RUNNER.show(
+            "Wrote the pins. In top.sls, assign this file to the exact IDs of the controllers and the master:", aside=True
+        )
     return path or text
 
 
@@ -116,5 +119,5 @@ def _architectures(cfg: Config) -> set[str]:
         responses = transport.call(minions, "grains.get", "cpuarch")
     architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}
     if not architectures:
-        raise FormulaError(f"No controller reported its architecture. Next: `salt -L {','.join(minions)} test.ping`")
+        raise FormulaError(f"No controller reported its architecture. Next: `salt -L {shlex.quote(','.join(minions))} test.ping`")
     return architectures

@@ -1,6 +1,7 @@
 """This runner has the commands with which an operator deploys, inspects and repairs a cluster from the master."""
 
 import os
+import shlex
 import sys
 from typing import Annotated, Any, cast
 
@@ -887,10 +888,12 @@ def adopt(
         try:
             files.write(os.path.abspath(str(path)), text, mode="0644")
         except PermissionError:
-            raise ConfigError([f"path: the master's user may not write {path}. Leave it out, and add `> {path}`."]) from None
+            raise ConfigError(
+                [f"path: the master's user may not write {path}. Leave it out, and add `> {shlex.quote(str(path))}`."]
+            ) from None
     elif not __opts__.get("output"):
         print(text, end="", flush=True)  # noqa: T201 (a terminal's width must not wrap it)
-    advice = f"give {path if is_written else 'this pillar'} to the controllers and to the master's own id in top.sls"
+    advice = f"give {path if is_written else 'this pillar'} to the exact IDs of the controllers and the master in top.sls"
     RUNNER.show(f"\nNothing has changed yet. Now {advice}.\n  Next: salt-run k8s_rollout.adopt", aside=not is_written)
     return RUNNER.answer(cast(Record, {**result, "retcode": 0}))
 

@@ -11,7 +11,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: the check {{ $labels.check }} fails"
-          run: salt 'controller-*' k8s_health.status
+          run: salt-run k8s_rollout.status
 
       - alert: ControllerAddressHolderCount
         expr: kubernetes_controller_endpoint_holders != 1
@@ -19,7 +19,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} machines hold the shared address {{ $labels.address }}, expected 1"
-          run: salt 'controller-*' k8s_health.status
+          run: salt-run k8s_rollout.status
 
       - alert: ControllerHealthUnknown
         expr: >-
@@ -30,7 +30,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: no health report for 10 minutes"
-          run: salt 'controller-*' test.ping
+          run: salt-run k8s_rollout.status
 
       - alert: ControllerCertificateEnds
         expr: kubernetes_controller_healthy{check=~"certificates of .*"} == 0
@@ -109,7 +109,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are free in {{ $labels.directory }}"
-          run: salt 'controller-*' cmd.run 'df -h /var/lib/etcd /var/log /opt'
+          run: salt-run k8s_rollout.status
 
   - name: nodes
     rules:
@@ -219,7 +219,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: this member of etcd sees no leader, so nothing can be written through it"
-          run: salt 'controller-*' k8s_etcd.members
+          run: salt-run k8s_rollout.status
 
       - alert: EtcdQuorumAtRisk
         expr: >-
@@ -229,14 +229,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "only {{ $value }} members of etcd respond; if one more fails, etcd accepts no writes"
-          run: salt 'controller-*' k8s_etcd.members
+          run: salt-run k8s_rollout.status
 
       - alert: EtcdChangesItsLeader
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 5
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: etcd changed its leader {{ $value | humanize }} times in an hour"
-          run: salt 'controller-*' k8s_etcd.members
+          run: salt-run k8s_rollout.status
 
       - alert: EtcdIsNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
@@ -252,4 +252,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: 1% of the syncs of etcd's write-ahead log take over {{ $value | humanizeDuration }}"
-          run: salt 'controller-*' disk.iostat 5 2
+          run: salt-run k8s_rollout.status

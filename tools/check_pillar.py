@@ -34,7 +34,8 @@ from k8s_core.system.pillar import KEYS, understood
 
 DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
 ENCRYPTED = ("-----BEGIN PGP MESSAGE", "NACL[")  # only the master can read these
-TOP = "top.sls"
+TOP, MASTER = "top.sls", "salt_master"
+MASTER_ID = re.compile(r"(?<![^\s,@'\"{])[A-Za-z0-9][\w.-]*_master(?=[\s,:'\"])")  # as a whole target, or in a list
 FILE_ROOTS = ("/srv/salt", "/srv/spm/salt")  # Salt's defaults
 SLS_PATH = re.compile(r"[\w-]+(/[\w-]+)*")  # without its suffix
 
@@ -61,7 +62,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options, findings = _parser().parse_args(arguments), Findings()
     logging.root.handlers = [_Warnings(findings)]
     try:
-        pillar = render(options.files, options.root, options.id, dict(options.grain))
+        pillar = render(options.files, options.root, options.id or _master_id(options.files), dict(options.grain))
     except ConfigError as exc:
         findings.errors += exc.errors
     else:
@@ -95,9 +96,18 @@ def _parser() -> argparse.ArgumentParser:
         metavar="DIR",
         help="a directory that Salt serves as salt://, to check the files of `objects` too",
     )
-    parser.add_argument("--id", default="salt_master", help="the minion id to render for (default: %(default)s)")
+    parser.add_argument("--id", help=f"the minion id to render for (default: the master's in {TOP}, or else {MASTER})")
     parser.add_argument("--grain", action="append", default=[], type=_grain, metavar="NAME=VALUE", help="a grain; VALUE is YAML")
     return parser
+
+
+def _master_id(files: Sequence[Path]) -> str:
+    """Return the first ID of a master in the top file, which assigns the pillar by exact IDs."""
+    if [file.name for file in files] != [TOP] or not os.access(files[0], os.R_OK) or not files[0].is_file():
+        return MASTER
+    lines = [line.partition("#")[0] for line in files[0].read_text(errors="replace").splitlines()]
+    targets = "\n".join(line for line in lines if not line.lstrip().startswith("- "))
+    return match[0] if (match := MASTER_ID.search(targets)) else MASTER
 
 
 def _directory(text: str) -> Path:

@@ -13,6 +13,7 @@ import logging
 import os
 import pwd
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -232,7 +233,9 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
     user = account(site, dry_run)
     defaults = formula_root() / DEFAULTS
     if not gitfs and not os.geteuid() and not can_read(user, defaults):
-        raise Refused(f"The user {user.pw_name} cannot read {defaults}. Run `chmod -R a+rX {formula_root()}`, or move it.")
+        raise Refused(
+            f"The user {user.pw_name} cannot read {defaults}. Run `chmod -R a+rX {shlex.quote(str(formula_root()))}`, or move it."
+        )
     own, repeated = plan(master, gitfs, ref)
     text = HEADER + yaml.safe_dump(own, sort_keys=False)
     pillar_root = as_list((site.get("pillar_roots") or {"base": ["/srv/pillar"]}).get("base"))[:1]

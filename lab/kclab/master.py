@@ -74,11 +74,12 @@ master_finger: "{{finger}}"
 encryption_algorithm: OAEP-SHA224
 signing_algorithm: PKCS1v15-SHA224
 """
-TOP = """\
+POSSIBLE_CONTROLLERS = ",".join(f"controller-{number}" for number in range(1, 10))
+TOP = f"""\
 # Written by the lab.
 base:
-  "controller-* or salt-master_master":
-    - match: compound
+  "{POSSIBLE_CONTROLLERS},salt-master_master":
+    - match: list
     - kubernetes_controller
     - workers
     - overlay

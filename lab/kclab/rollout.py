@@ -19,7 +19,8 @@ def deploy(lab):
 
 def farewell(lab):
     """Show the health table, the versions, and what to try. Returns the exit status of the health check."""
-    health = lab.salt("controller-*", "k8s_health.status", check=False, timeout=60)
+    controllers = ",".join(node.name for node in lab.nodes)
+    health = lab.salt("-L", controllers, "k8s_health.status", check=False, timeout=60)
     print(health.stdout, end="")
     try:
         print(lab.kubectl("version", timeout=20).stdout, end="")
@@ -29,6 +30,6 @@ def farewell(lab):
     print(f"""
 Try
   sudo {lab_command} kubectl get --raw '/readyz?verbose'
-  sudo {lab_command} salt 'controller-*' state.apply kubernetes_controller test=True
+  sudo {lab_command} salt -L {controllers} state.apply kubernetes_controller test=True
   sudo {lab_command} exec controller-1 journalctl -f -u kube-apiserver""")
     return health.returncode

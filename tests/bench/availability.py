@@ -204,8 +204,8 @@ def members(number):
 
 
 def other_key(number):
-    """Another encryption key; after an even number of rolls it is that of the lab again."""
-    providers = [{"secretbox": {"keys": [f"encryption-key{1 + number % 2}"]}}, {"identity": {}}]
+    """A new encryption key, as a former one never encrypts again."""
+    providers = [{"secretbox": {"keys": [f"encryption-key{1 + number}"]}}, {"identity": {}}]
     return {"encryption": [{"resources": ["secrets"], "providers": providers}]}
 
 

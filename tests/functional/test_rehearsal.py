@@ -108,7 +108,7 @@ CORRECT = (
     "Correct the pillar: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
     "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
-ASK = "This step needs a response from etcd. `salt 'controller-*' k8s_health.status`"
+ASK = "This step needs a response from etcd. `salt-run k8s_rollout.status`"
 CHANGED = {"scheduler": {"settings": {"v": 4}}}
 
 

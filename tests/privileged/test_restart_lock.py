@@ -67,7 +67,7 @@ def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, se
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz returned 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
-        "(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' k8s_health.status` "
+        "(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt-run k8s_rollout.status` "
         "says what is wrong. To override this for one run: "
     )
 

@@ -103,7 +103,7 @@ tests:
           - exp_labels: {severity: page, instance: "a:9100", check: kube-apiserver}
             exp_annotations:
               summary: "a:9100: the check kube-apiserver fails"
-              run: salt 'controller-*' k8s_health.status
+              run: salt-run k8s_rollout.status
 
   - name: a handover of the shared address is silent, a lasting lack of a holder is not
     interval: 1m

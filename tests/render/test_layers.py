@@ -36,7 +36,7 @@ ROOMS = {
         "runs",
     ],
     "model.config": [
-        *("schema", "node_schema", "masking", "grammar", "sections", "types", "parse"),
+        *("schema", "node_schema", "masking", "display", "grammar", "sections", "types", "parse"),
         *("derive", "validate", "advice", "components", "resolve", "salt_settings"),
         *("pillar_copy", "assumed", "reissued"),
     ],

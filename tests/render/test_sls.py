@@ -434,7 +434,7 @@ VALUES = st.recursive(
 def test_any_value_reaches_its_state(rendering, resolve, name, value):
     document = {"kind": "Text", "metadata": {"name": name}, "spec": value}
     minion = rendering()
-    minion.fake("k8s_config.load", return_value={**resolve(), "objects": {name: document}})
+    minion.fake("k8s_config.declared", return_value={**resolve(), "objects": {name: document}})
     arguments = minion.render("kubernetes_controller.objects")[1][f"Text {name} is in the cluster"]["k8s_object.applied"]
     assert {"name": name} in arguments
     assert {"document": document} in arguments
@@ -457,13 +457,13 @@ def test_names_and_directories_of_the_pillar_stay_text(rendering):
 def test_files_of_manifests_are_left_to_the_deploy_in_its_state_runs(rendering, resolve, rollout, of_master, is_applied):
     minion, config = rendering(), resolve({"objects": {"add-on": "salt://a.yaml"}, "rollout": rollout})
     minion.reset({VIEW if of_master else "site": {"source": "pillar"}})
-    minion.fake("k8s_config.load", return_value=config)
+    minion.fake("k8s_config.declared", return_value=config)
     assert ("The files of manifests are applied" in minion.render("kubernetes_controller.objects")[1]) is is_applied
 
 
 @pytest.mark.parametrize("text", AWKWARD, ids=range(len(AWKWARD)))
 def test_any_error_of_the_pillar_is_shown(rendering, text):
     minion = rendering()
-    minion.fake("k8s_config.load", return_value={"errors": [text]})
+    minion.fake("k8s_config.declared", return_value={"errors": [text]})
     (state,) = minion.render("kubernetes_controller.objects")[1].values()
     assert {"comment": text} in state["test.configurable_test_state"]

@@ -91,7 +91,7 @@ def test_a_majority_is_enough_and_less_is_refused_while_this_node_serves(ask, me
     (line,) = ask(member, *dead)
     assert "1 of 3 accept" in line
     assert "https://127.0.0.1:1: Connection refused" in line
-    assert "This step needs a response from etcd. `salt 'controller-*' k8s_health.status` shows which" in line
+    assert "This step needs a response from etcd. `salt-run k8s_rollout.status` shows which" in line
     assert ask(member, *dead, serves=False) == []
     assert ask(*dead, serves=False) == []
 

@@ -26,7 +26,7 @@ class Fleet:
     def __init__(self, cluster):
         self.all, self.lab = cluster, cluster.lab
         self.root = self.lab.master.root
-        top = {minion: [f"clusters.{name}"] for name, minion in CLUSTERS.items()} | {"*_master": ["clusters"]}
+        top = {minion: [f"clusters.{name}"] for name, minion in CLUSTERS.items()} | {"salt-master_master": ["clusters"]}
         self.lab.master.write("/srv/pillar/top.sls", yaml.safe_dump({"base": top}))
         for name in CLUSTERS:
             self.declare(name)

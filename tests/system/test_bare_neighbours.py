@@ -40,7 +40,7 @@ def cluster(bare_shared, code_blocks):
         declared = merge(base, layer, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY)
         lab.master.write(f"/srv/pillar/clusters/{name}.sls", "#!yaml\n" + yaml.safe_dump({KEY: declared}))
     include = [{f"clusters.{name}": {"key": f"{KEY}_clusters:{name}"}} for name in layers]
-    top = {"controller-1": ["clusters.old"], "controller-2": ["clusters.new"], "*_master": ["clusters"]}
+    top = {"controller-1": ["clusters.old"], "controller-2": ["clusters.new"], "salt-master_master": ["clusters"]}
     lab.master.write("/srv/pillar/clusters/init.sls", yaml.safe_dump({"include": include}))
     lab.master.write("/srv/pillar/top.sls", yaml.safe_dump({"base": top}))
     try:

@@ -55,8 +55,11 @@ def declare(bare_shared, helpers):
     """Lay pillars of the docs (text) over each other and over the lab's, and more keys beside the formula's."""
 
     def lay(*texts, **more):
-        bare_shared.lab.pillar(yaml.safe_dump(helpers.over({"kubernetes_controller": QUICK}, more, *map(yaml.safe_load, texts))))
+        bare_shared.lab.pillar(
+            yaml.safe_dump(helpers.over({"kubernetes_controller": lay.base}, more, *map(yaml.safe_load, texts)))
+        )
 
+    lay.base = dict(QUICK)
     return lay
 
 
@@ -117,7 +120,7 @@ def test_a_kms_plugin_takes_over_what_is_stored(cluster, declare, docs):
 
 def test_a_key_that_the_plugin_exchanges_comes_into_use(cluster, docs):
     hold_keys(cluster.nodes[0], *reversed(IDS))
-    print(cluster.lab.master.exec(["bash", "-euc", docs["kms: exchanged"]]).stdout)
+    print(cluster.lab.master.exec(["bash", "-euc", docs["kms: exchanged"].replace(",controller-2,controller-3", "")]).stdout)
     assert writers(cluster) == {IDS[1]}
     hold_keys(cluster.nodes[0], IDS[1])
 
@@ -143,6 +146,8 @@ def test_a_backup_under_the_plugins_key_is_restored(cluster):
 
 
 def test_the_masters_key_takes_over_from_the_plugin(cluster, declare, docs):
+    own = [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["encryption-key2"]}}, {"identity": {}}]}]
+    declare.base["encryption"] = own  # for the later tests, too: the first key is a former one
     declare()  # the API server would have no access to the plugin in the first step
     assert f"dial unix {SOCKET}: connect: permission denied" in refused(cluster, ROTATE)
     unit = {"apiserver": yaml.safe_load(docs["kms"])["kubernetes_controller"]["apiserver"]}

@@ -69,7 +69,7 @@ def cluster(bare_shared):
     top = lab.master.root / "srv/pillar/top.sls"
     original = top.read_text()
     lab.master.write("/srv/pillar/site.sls", f"#!json\n{json.dumps({'site': site})}")
-    top.write_text(f"{original}\n  '*_maste[r]': [site]\n")
+    top.write_text(f"{original}\n  salt-master_master: [site]\n")
     yield variant(bare_shared, SHORT_REHEARSAL, PILLAR, controllers=1)
     top.write_text(original)
     registry.stop(lab)

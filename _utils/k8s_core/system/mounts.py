@@ -3,6 +3,7 @@
 import glob
 import os
 import re
+import shlex
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.util.paths import holds
@@ -23,7 +24,9 @@ def require(path: str, key: str) -> None:
     for point in sorted({*map(os.path.normpath, declared)} - {"/"}):
         # Only a point above the path is looked at: another one may be on a server that is gone.
         if (holds(point, real) or holds(point, path)) and os.path.realpath(point) not in mounted:
-            raise FormulaError(f"{key}: {point} is not mounted, so {path} would be on the disk below it. Run `mount {point}`.")
+            raise FormulaError(
+                f"{key}: {point} is not mounted, so {path} would be on the disk below it. Run `mount {shlex.quote(point)}`."
+            )
 
 
 def disks() -> list[str]:

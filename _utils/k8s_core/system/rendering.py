@@ -14,7 +14,7 @@ import mmap
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import salt.pillar
 import yaml
@@ -23,6 +23,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.model.config import masking
 from k8s_core.model.config.parse import limits, spellings
 from k8s_core.model.config.parse.clusters import CLUSTERS
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.util.encoding import BOM
 from k8s_core.system import sealed_pillar
@@ -53,6 +54,14 @@ class Unrendered(ConfigError):
     """Salt cannot render the master's pillar, so nobody knows what it declares."""
 
 
+class TopEntry(NamedTuple):
+    """Describes an entry of the top file that assigns a file with a key of the formula."""
+
+    expression: str
+    matcher: str
+    has_controllers: bool  # otherwise several clusters may share the file
+
+
 def compile_pillar(
     opts: Mapping[str, Any],
     grains: Mapping[str, Any],
@@ -60,12 +69,14 @@ def compile_pillar(
     saltenv: str | None = None,
     pillarenv: str | None = None,
     warn: bool = True,
+    targets: set[TopEntry] | None = None,
 ) -> dict[str, Any]:
     """
     Compile a pillar on the master, unsealed and without the cache. Raises ``Unrendered`` with a sentence for each broken file.
 
     A broken file that is included only for named clusters does not raise. Their pillars have the sentences as ``ERRORS`` then.
-    Without ``warn``, nothing is logged about doubtful spellings.
+    Without ``warn``, nothing is logged about doubtful spellings. The entries of the top file that assign a file with a key of
+    the formula are added to ``targets``.
     """
     # Salt writes into the options, and starts from the pillar that they hold.
     options = {**opts, "pillar": {}, "pillar_safe_render_error": True, sealed_pillar.IN_THE_CLEAR: True}
@@ -75,6 +86,8 @@ def compile_pillar(
             pillar: dict[str, Any] = compiler.compile_pillar()
     finally:
         compiler.destroy()
+    if targets is not None:
+        targets.update(compiler.targets())
     if pillar.get(ERRORS):
         raise Unrendered(faults(pillar, compiler.guard.errors))
     if compiler.broken and isinstance(named := pillar.get(CLUSTERS) or {}, dict):
@@ -89,6 +102,8 @@ class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
         self.guard = _Guard()
         self.broken: dict[str, list[str]] = {}  # errors by cluster
         self._including: list[str] = []  # the SLS that are being rendered
+        self._top: Mapping[str, Any] = {}
+        self._declaring: dict[str, bool] = {}  # the top file's SLS with a key of the formula: whether each has controllers
         super().__init__(*args, **kwargs)
         get_file = self.client.get_file  # finds SLS, and what Jinja imports
         self.client.get_file = lambda *args, **kwargs: self.guard.admit(get_file(*args, **kwargs))
@@ -101,6 +116,17 @@ class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
     def rend(self, loader: Any) -> None:  # with ext_pillar_first, Salt loads them twice
         self._renderers = _Renderers(loader, self.guard)
 
+    def top_matches(self, top: Mapping[str, Any], *args: Any, **kwargs: Any) -> Any:
+        self._top = top
+        return super().top_matches(top, *args, **kwargs)
+
+    def targets(self) -> Iterator[TopEntry]:
+        """Yield the entries of the top file, also those for other minions, that assign a file with a key of the formula."""
+        for expression, items in (entry for body in self._top.values() for entry in body.items()):
+            matcher = next((item["match"] for item in items if isinstance(item, Mapping) and "match" in item), "compound")
+            for sls in (sls for item in items if isinstance(item, str) for sls in fnmatch.filter(self._declaring, item)):
+                yield TopEntry(str(expression), str(matcher), self._declaring[sls])
+
     def render_pstate(self, sls: str, saltenv: str, mods: Any, *args: Any, **kwargs: Any) -> Any:
         names = _clusters_of(sls, self.guard.includes.get(self._including[-1], [])) if self._including else []
         count = len(self.guard.errors)
@@ -111,6 +137,8 @@ class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
             state, errors = None, exc.errors
         finally:
             self._including.pop()
+        if not self._including and isinstance(state, Mapping) and state.keys() & {*LIMITED}:
+            self._declaring[sls] = CLUSTERS in state or bool(value_at(state, PILLAR, "controllers"))
         if errors:
             mods.pop(sls, None)  # or the next SLS that includes it would get a part of it, and no error
         if errors and names:
@@ -149,6 +177,7 @@ class _Guard:
         self.template = ""  # the text that Jinja is rendering, if it declares something of the formula
         self.imports: dict[str, bool] = {}  # of the present renderer: whether each begins with a byte order mark
         self.checked = ""
+        self.is_in_jinja = False
 
     def admit(self, path: str) -> str:
         """Return the path of a file that Salt is about to read, or raise ConfigError."""
@@ -162,6 +191,8 @@ class _Guard:
                 raise ConfigError([error])
             if re.search(r"import_(yaml|json)", self.template):
                 limits.check_yaml(text, path)
+            elif self.is_in_jinja:  # Jinja's own `json` or `yaml` would expand what it imports
+                limits.check_aliases(text, path)
         except ConfigError as exc:
             self.errors += exc.errors
             raise
@@ -174,15 +205,18 @@ class _Guard:
         path, text = kwargs.get("tmplpath") or "The pillar", _text(source)
         is_nested = any(fnmatch.fnmatch(sls, pattern) for pattern in self.nested)
         is_ours = is_nested or bool(re.search(DECLARATION, text))
-        outer, count = (self.template, self.imports), len(self.errors)
+        outer, count = (self.template, self.imports, self.is_in_jinja), len(self.errors)
         self.template, self.imports = text if is_ours and name == "jinja" else "", {}
+        self.is_in_jinja = name == "jinja"
         try:
             # Jinja is slow on a large file, so that is checked before it too, without its tags.
             if is_ours and (name in ("yaml", "yamlex") or (name == "jinja" and len(text) > LARGE)):
                 document = TAG.sub("", text) if name == "jinja" else text
                 if document != self.checked:
-                    limits.check_yaml(document, path, None if is_nested else LIMITED)
+                    limits.check_yaml(document, path)
                 self.checked = document
+            elif name in ("yaml", "yamlex"):  # a site's own file may be large, but the formula copies and compares its values
+                limits.check_aliases(text, path)
             if is_ours and name in ("yaml", "yamlex"):
                 for loss in spellings.losses(text, f"{PILLAR}:" if is_nested else "")[:SHOWN]:
                     log.warning("%s, line %s: %s", path, loss.line, masking.without_private_key(loss.message))
@@ -190,6 +224,8 @@ class _Guard:
             if isinstance(result, Mapping):
                 for key in LIMITED:
                     limits.check(result.get(key), f"{path}: {key}")
+                if is_ours and name not in ("yaml", "yamlex"):
+                    limits.check(result, f"{path}: the file")
                 self.includes[sls] = [*_includes(result.get("include"))]
                 self.nested += [pattern for pattern, key in self.includes[sls] if is_nested or key.partition(":")[0] == PILLAR]
             elif self.template and any(self.imports.values()) and re.search(rf"(?i){BOM}|\\ufeff", _text(result)[1:]):
@@ -201,7 +237,7 @@ class _Guard:
                 self.errors += exc.errors if isinstance(exc, ConfigError) else [_describe(path, text, [*self.imports], exc)]
             raise
         finally:
-            self.template, self.imports = outer
+            self.template, self.imports, self.is_in_jinja = outer
 
 
 def _text(source: object) -> str:
@@ -223,7 +259,7 @@ def _includes(includes: object) -> Iterator[tuple[str, str]]:
 
 
 def _check_size(path: str, whole: bool) -> None:
-    """Raise ConfigError if the formula's part of a file, or the ``whole`` of it, is too long to be worth reading."""
+    """Raise ConfigError if a file is too long to be worth reading. Only one with a key of the formula is, unless ``whole``."""
     if os.path.getsize(path) <= limits.MAX_CHARACTERS:
         return
     if whole:
@@ -232,8 +268,9 @@ def _check_size(path: str, whole: bool) -> None:
         for match in re.finditer(DECLARATION.encode(), data):
             end = match.end() + limits.MAX_CHARACTERS
             is_top_level = data[max(match.start() - 1, 0) : match.start()] in (b"", b"\n")
-            if is_top_level and end < len(data) and not re.compile(rb"\n[\w\"']").search(data, match.end(), end):
-                raise ConfigError([f"{path}: {match[1].decode()} {limits.TOO_LONG}"])
+            if is_top_level:
+                is_alone = end < len(data) and not re.compile(rb"\n[\w\"']").search(data, match.end(), end)
+                raise ConfigError([f"{path}: {match[1].decode() if is_alone else 'the file'} {limits.TOO_LONG}"])
 
 
 def _read(path: str) -> str:

@@ -204,10 +204,10 @@ def test_limits_hold_however_the_value_arrives(stored, files, culprit):
         stored(files)
 
 
-def test_other_keys_have_no_limit(stored):
-    large = f"{aliases(1)}  deep: {'[' * 120}{']' * 120}\n  text: [&text {'x' * 2**20}{', *text' * 40}]\n"
-    pillar = stored({"p.sls": f"other:{large}{GOOD}{KEY}_pki:{large.replace('&', '&b').replace('*', '*b')}"})
-    assert (len(pillar["other"]["text"]), len(pillar[f"{KEY}_pki"]["text"])) == (41, 41)
+@pytest.mark.parametrize("target", ["c1,salt-1.example_master", "'L@c1,salt-1.example_master'", "salt-1.example_master"])
+def test_top_file_is_rendered_for_the_master_that_it_names(check, target):
+    top = f"# not for jenkins_master\nbase:\n  {target}:\n    - match: {'compound' if '@' in target else 'list'}\n    - p\n"
+    assert check({"top.sls": top, "p.sls": GOOD}, "top.sls")[0] == 0
 
 
 @pytest.mark.parametrize(
@@ -215,9 +215,9 @@ def test_other_keys_have_no_limit(stored):
     [lambda more: "[" * (100 + more) + "]" * (100 + more), lambda more: f"[&a [{'1,' * 499}]{', *a' * 499}{', 1' * more}]"],
 )
 def test_yaml_may_reach_a_limit(value):
-    limits.check_yaml(f"{KEY}: {value(0)}", "p.sls", [KEY])
+    limits.check_yaml(f"{KEY}: {value(0)}", "p.sls")
     with pytest.raises(ConfigError):
-        limits.check_yaml(f"{KEY}: {value(1)}", "p.sls", [KEY])
+        limits.check_yaml(f"{KEY}: {value(1)}", "p.sls")
 
 
 SAVED = {

@@ -6,6 +6,7 @@ import glob
 import json
 import os
 import re
+import shlex
 import socket
 import urllib.parse
 from collections.abc import Iterator, Mapping
@@ -33,7 +34,7 @@ VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY
 Access = dict[str, str]  # the environment in which etcdctl reaches somebody
 DENIED = re.compile(r"etcdserver: (permission denied|user name not found|user name is empty)")
 MUST_ANSWER = (
-    "This step needs a response from etcd. `salt 'controller-*' k8s_health.status` shows which member or API server is down, "
+    "This step needs a response from etcd. `salt-run k8s_rollout.status` shows which member or API server is down, "
     "and why. Fix that, then run this again."
 )
 
@@ -258,7 +259,7 @@ def raise_if_denied(component: Component, access: Access, reason: str) -> None:
         f"{match[0]}. With authentication enabled, etcd takes the client certificate's common name as the user, if it runs with "
         f"--client-cert-auth. The user {user!r} needs readwrite on the prefix "
         f"{os.path.dirname(component['turn']['key']).rstrip('/')}/ for the restart lock, and the role root for snapshots "
-        f"(rehearsals, upgrades, backups): `etcdctl user grant-role {user} root` grants both"
+        f"(rehearsals, upgrades, backups): `etcdctl user grant-role {shlex.quote(user)} root` grants both"
     )
 
 

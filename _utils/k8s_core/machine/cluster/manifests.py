@@ -8,6 +8,7 @@ done and which Jobs have run. It also reveals a field that the file has dropped,
 import hashlib
 import pathlib
 import re
+import shlex
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -316,7 +317,7 @@ class _Attempt:
 def _reason(manifest: Manifest, error: ApiError, is_secret: bool) -> str:
     """Return why the API server has not accepted an object. Its message may quote the object."""
     if manifest.runs_once and "field is immutable" in error.reason:
-        delete = f"kubectl -n {manifest.namespace} delete {manifest.kind.lower()} {manifest.name}"
+        delete = shlex.join(["kubectl", "-n", manifest.namespace, "delete", manifest.kind.lower(), manifest.name])
         return f"it exists with other content, which cannot be changed. To run the new one, delete it first: `{delete}`"
     if is_secret and not (error.status == 404 or error.reason.startswith(NO_KIND) or WEBHOOK_DOWN.search(error.reason)):
         return f"refused with status {error.status}. The reason may quote a secret; `kubectl apply --dry-run=server` shows it."

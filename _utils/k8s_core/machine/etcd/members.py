@@ -1,5 +1,6 @@
 """Change the members of a managed etcd, as etcd itself lists them, and let a member without data start."""
 
+import shlex
 import time
 from collections.abc import Callable
 from typing import Any, Literal
@@ -81,7 +82,7 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
             forbid_first_start()
             raise FormulaError(
                 f"etcd accepts no new member while it lists {minion}, which is neither declared nor running. Declare and start "
-                f"it, or remove it: `salt-run k8s_rollout.deploy remove={minion}`"
+                f"it, or remove it: `salt-run k8s_rollout.deploy remove={shlex.quote(minion)}`"
             )
         if cluster:
             tell(str(plan.before[0]))

@@ -221,7 +221,7 @@ def _verify(component: Component, path: str, place: str, account: run.Credential
         reason = exc.reason
     raise Unanswered(
         f"{path} is not a good snapshot: {reason.strip().rstrip('.')}. The data of this cluster may be damaged: compare its "
-        "members (`salt 'controller-*' k8s_etcd.members`) before anything else."
+        "members (`salt CONTROLLER k8s_etcd.members`) before anything else."
     )
 
 

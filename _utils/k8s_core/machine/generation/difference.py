@@ -9,6 +9,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.machine.generation import build, disk
 from k8s_core.machine.generation.disk import Files, GenerationFile
+from k8s_core.model.config import display
 from k8s_core.model.config.derive import releases
 from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
@@ -20,7 +21,7 @@ NOT_SHOWN = "changed (secret, not shown)"
 PUBLIC = re.compile(r"^kind: (?:Policy|(?:KubeScheduler|Admission|Authentication|Authorization|Tracing)Configuration)$", re.M)
 SECRET_KEY = re.compile(r"^[\s-]*\w*(?:token|password|secret|credential|keyData)\w*:", re.M | re.I)
 PAIR = re.compile(r"client-(?:certificate|key)-data: .*")  # in a kubeconfig
-VARIABLE = re.compile(r"^(Environment|SetCredential\w*)=.*$", re.M)
+VARIABLE = re.compile(r"^(Environment|SetCredential\w*|Exec(?!Start=)\w+)=.*$", re.M)
 
 
 def differences(component: Component) -> dict[str, Any]:
@@ -40,12 +41,16 @@ def differences(component: Component) -> dict[str, Any]:
         return changes | {"release": {"old": None, "new": component["release"]}}
     if _head(old_start) != _head(new_start):
         changes["release"] = {"old": releases.of_start(old_start), "new": component["release"]}
-    flag_changes = {k: {"old": old.get(k), "new": new.get(k)} for k in sorted({*old, *new}) if old.get(k) != new.get(k)}
+    flag_changes = {
+        flag: {"old": display.flag(flag, old.get(flag)), "new": display.flag(flag, new.get(flag))}
+        for flag in sorted({*old, *new})
+        if old.get(flag) != new.get(flag)
+    }
     if flag_changes:
         changes["flags"] = flag_changes
     if disk.text_of(present, "unit") != wanted["unit"].text:
         texts = (VARIABLE.sub(r"\1=(not shown)", text) for text in (disk.text_of(present, "unit"), wanted["unit"].text))
-        changes["unit"] = diff(*texts) or "changed (variables, not shown)"
+        changes["unit"] = diff(*texts) or "changed (variables or commands, not shown)"
     pairs = {name: (present.get(name), wanted.get(name)) for name in sorted({*present, *wanted} - {*FIXED})}
     if files := {name: _file_change(before, after) for name, (before, after) in pairs.items() if _facts(before) != _facts(after)}:
         changes["files"] = files
@@ -118,7 +123,7 @@ def _file_change(old: GenerationFile | None, new: GenerationFile | None) -> str 
         return _to_be_made(old.text, new.text)
     if pem.is_file(new.text):
         return {"old": _described(old.text), "new": _described(new.text)}
-    return diff(old.text, new.text) if _is_public(old.text) and _is_public(new.text) else NOT_SHOWN
+    return display.without_logins(diff(old.text, new.text)) if _is_public(old.text) and _is_public(new.text) else NOT_SHOWN
 
 
 def _to_be_made(old: str, new: str) -> str:

@@ -2,6 +2,7 @@
 
 import glob
 import os
+import shlex
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import revision
@@ -35,7 +36,7 @@ def due(etcd: Component, release: bool) -> list[MembershipChange]:
     if release and cluster["members"] is None:
         raise FormulaError(
             "etcd: no member returns the list of members, so there is no quorum. Start etcd on the others. If their data are "
-            f"lost for good, run `salt-run k8s_rollout.restore from={etcd['minion']}`"
+            f"lost for good, run `salt-run k8s_rollout.restore from={shlex.quote(etcd['minion'])}`"
         )
     return [change for change in members.planned(etcd, cluster) if change.how in actions]
 
@@ -156,7 +157,7 @@ def _make(component: Component, change: MembershipChange) -> None:
                 return members.make(component, change, cluster)
         raise FormulaError(
             f"etcd: {change}, but not while other members are unhealthy: {reason}. Repair them first: "
-            "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
+            "`salt-run k8s_rollout.status` says what is wrong. Then run this again"
         )
 
 

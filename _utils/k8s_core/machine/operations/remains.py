@@ -22,6 +22,7 @@ from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.etcd import transition
+from k8s_core.model.formats import shell
 from k8s_core.model.util import clock, messages
 from k8s_core.system import files, mounts, processes, salt_minion, waiting
 
@@ -135,7 +136,7 @@ def describe_kept(components: Components, backups: str, reason: str) -> str:
     once = messages.once({**overrides, "delete_data": True})
     return (
         f"etcd's data stay in {places([*kept.live, *kept.stored])}, because {reason}. Once you no longer need them, delete "
-        f"them: salt {client['minion']} state.apply kubernetes_controller.clean {once}"
+        f"them: salt {shell.target(client['minion'])} state.apply kubernetes_controller.clean {once}"
     )
 
 

@@ -29,7 +29,7 @@ from k8s_core.system import files, processes, run, salt_minion
 RESULT = "restored"
 UNREADABLE = (
     "the data are encrypted with {keys}, which the API servers would not have. Declare each such key in "
-    "kubernetes_controller:encryption, after the keys that are live now (`salt 'controller-*' k8s_encryption.live`), and run "
+    "kubernetes_controller:encryption, after the keys that are live now (`salt CONTROLLER k8s_encryption.live`), and run "
     "this again."
 )
 

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 
 import salt.utils.hashutils
 from salt.exceptions import CommandExecutionError
@@ -85,8 +86,8 @@ def _binary_advice(component: Component) -> str:
         if _starts_from(component, link):
             return (
                 f" Keep the file: {component['home']}/{link} starts from it, and it has not changed since. Run this again. If "
-                f"that does not help, see what `{component['binary']} --version` says on this controller, or declare another "
-                "release."
+                f"that does not help, see what `{shlex.quote(component['binary'])} --version` says on this controller, "
+                "or declare another release."
             )
     return f" Remove {component['binary']}, and the next run fetches it again."
 

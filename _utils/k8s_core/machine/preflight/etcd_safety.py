@@ -3,6 +3,7 @@
 import ipaddress
 import os
 import re
+import shlex
 import socket
 import urllib.parse
 
@@ -89,7 +90,7 @@ def _parted(etcd: Component, has_data: bool) -> list[str]:
     return [
         "etcd: all controllers have new addresses, no member serves, and each knows only the old addresses of the others, so "
         "they would not find each other. Restore all members from the data of one, which also sets the new addresses: "
-        f"`salt-run k8s_rollout.restore from={etcd['minion']}` ({MOVE})."
+        f"`salt-run k8s_rollout.restore from={shlex.quote(etcd['minion'])}` ({MOVE})."
     ]
 
 
@@ -184,7 +185,8 @@ def rejected_sources(etcd: Component, directory: str) -> list[str]:
     return [
         f"kubernetes_controller:controllers: this controller is declared as {etcd['address']}, but connects to "
         f"{', '.join(minions)} from {source}. Its etcd peer certificate does not cover that address, so they would reject it. "
-        f"Make {etcd['address']} the source address of the route (`ip route get {etcd['neighbours'][minions[0]]}`), declare "
+        f"Make {etcd['address']} the source address of the route "
+        f"(`ip route get {shlex.quote(etcd['neighbours'][minions[0]])}`), declare "
         f"{source} instead, or add it to kubernetes_controller:pki:certificates:etcd-peer:sans. "
         f"{messages.override('source-address')}"
         for source, minions in neighbours.items()

@@ -14,6 +14,7 @@ from k8s_core.machine.preflight import clients, trust
 from k8s_core.model.checks import overlap
 from k8s_core.model.checks.overlap import Credential
 from k8s_core.model.config.types import Component, Components
+from k8s_core.model.formats import shell
 from k8s_core.model.util import messages
 from k8s_core.system import files, waiting
 
@@ -123,7 +124,7 @@ def _refused(
             api = component["api"]
             if api and not serving and not readiness.serves({**component, **api, "probe": {"path": "/readyz"}}):
                 return []  # a cluster that is down can always be repaired
-            republish = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
+            republish = "Publish it again on each controller: `salt CONTROLLER k8s_preflight.publish`."
             advice = republish if isinstance(exc, ValueError) else etcdctl.MUST_ANSWER
             return [f"etcd did not return which new keys or CAs the other controllers accept: {exc}. {advice}"]
         unknown = [minion for minion in serving if kinds - set(records.get(minion, {}))]
@@ -137,7 +138,8 @@ def _refused(
         refusals.append(
             f"{minion} has not published what it accepts, so nobody knows whether it accepts "
             f"{', '.join(credential.message for credential in credentials.values())}. Apply the formula there first, or run "
-            f"`salt {minion} k8s_preflight.publish`. If this formula takes over a cluster, and did not start that API server "
+            f"`salt {shell.target(minion)} k8s_preflight.publish`. "
+            "If this formula takes over a cluster, and did not start that API server "
             f"yet, run this with {messages.once({'adopt': True})}."
         )
     return refusals

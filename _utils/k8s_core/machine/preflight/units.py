@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 
 from k8s_core.errors import log_ignored
 from k8s_core.machine.generation import adoption, script
@@ -68,6 +69,6 @@ def _variables() -> list[str]:
         return []
     return [
         f"etcd: systemd gives {', '.join(names)} to each process, and etcd reads that as flags. Run `systemctl unset-environment "
-        f"{' '.join(names)}`, and remove it from DefaultEnvironment in /etc/systemd/system.conf. Write flags of etcd as "
+        f"{shlex.join(names)}`, and remove it from DefaultEnvironment in /etc/systemd/system.conf. Write flags of etcd as "
         "kubernetes_controller:etcd:settings."
     ]

@@ -1,5 +1,6 @@
 """Find what is wrong with the members of etcd as a whole, as etcd lists them. ``scan`` is as for ``survey.survey``."""
 
+import shlex
 import urllib.parse
 
 from salt.exceptions import CommandExecutionError
@@ -50,7 +51,7 @@ def judge(etcd: Component, cluster: MemberSurvey) -> list[Finding]:
     for change in transition.changes(controllers, cluster, traces):
         if not (change.how == "add" and change.member):  # which ``unwell`` reports
             needs = (ETCD, causes.at(ETCD, change.minion))
-            advice = PENDING.format("" if change.minion in controllers else f" remove={change.minion}")
+            advice = PENDING.format("" if change.minion in controllers else f" remove={shlex.quote(change.minion)}")
             results.append(Finding(Cause.MEMBERS, f"etcd: {change}. {advice}", change.how, needs=needs))
     if unhashed := faults.without_hash(cluster["asked"]):
         results.append(_unknown(f"no hash of the data from {', '.join(unhashed)}"))

@@ -6,6 +6,7 @@ Only the status 200 counts, and only with the certificate of the live generation
 
 import os
 import re
+import shlex
 import ssl
 import time
 from collections.abc import Callable
@@ -88,7 +89,9 @@ def _process_error(component: Component, since: float | None) -> str:
     unit = processes.of_unit(unit_name)
     if not unit.pid:
         complaint = processes.complaint(unit_name)
-        return f"no process (unit is {unit.state})" + (f": {complaint}" if complaint else f", see `journalctl -u {unit_name}`")
+        return f"no process (unit is {unit.state})" + (
+            f": {complaint}" if complaint else f", see `journalctl -u {shlex.quote(unit_name)}`"
+        )
     if since is not None and (unit.started or 0) < since:
         return "the old process is still running"
     if unit.binary and os.path.basename(unit.binary).split(" ")[0] != name:

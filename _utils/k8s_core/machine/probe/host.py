@@ -2,6 +2,7 @@
 
 import grp
 import os
+import shlex
 from collections.abc import Iterator, Mapping
 
 from k8s_core.machine.clients.neighbours import Neighbour
@@ -31,7 +32,7 @@ def _missing_mounts(paths: set[str]) -> list[str]:
         if lost := sorted(path for path in paths if holds(point, path)):
             errors.append(
                 f"{point}: is not mounted ({unit}), and {', '.join(lost)} belongs there. New files would go to the disk below "
-                f"it, and existing ones would not be found. Mount it: `systemctl start {unit}`."
+                f"it, and existing ones would not be found. Mount it: `systemctl start {shlex.quote(unit)}`."
             )
     return errors
 
@@ -69,7 +70,7 @@ def _out_of_reach(components: Components) -> list[str]:
                     errors.setdefault(
                         above,
                         f"{above}: has mode {status.st_mode & 0o7777:04o}, so the account {component['user']} cannot reach "
-                        f"{path}. Run `chmod o+x {above}`, or choose another directory.",
+                        f"{path}. Run `chmod o+x {shlex.quote(above)}`, or choose another directory.",
                     )
                 above = os.path.dirname(above)
     return list(errors.values())
@@ -120,7 +121,8 @@ def _mount_point(path: str) -> str:
 
 def masked(components: Components) -> list[Finding]:
     errors = [
-        f"{name}: its unit is masked, so somebody disabled it. Run `systemctl unmask {name}.service`, or, for all controllers, "
+        f"{name}: its unit is masked, so somebody disabled it. "
+        f"Run `systemctl unmask {shlex.quote(name)}.service`, or, for all controllers, "
         f"set kubernetes_controller:{component['key']}:{'managed' if name == 'etcd' else 'enabled'}: false."
         for name, component in components.items()
         if processes.of_unit(name).masked

@@ -4,6 +4,7 @@ import glob
 import os
 import pwd
 import re
+import shlex
 from collections.abc import Mapping
 
 from k8s_core.errors import suppress
@@ -67,13 +68,17 @@ def _new_settings(component: Component, unit: Process, sources: Mapping[str, str
     for path in (path for pattern in DROP_INS for path in sorted(glob.glob(pattern.format(f"{name}.service")))):
         if os.stat(path).st_mtime > started and "drop-ins" not in component["ignore"]:
             detail = f"{name} has never run with {path}. Remove it, or write it as kubernetes_controller:{component['key']}:unit."
-            findings.append(Finding(Cause.HOST_SETTING, detail, f"systemctl cat {name}"))
+            findings.append(Finding(Cause.HOST_SETTING, detail, f"systemctl cat {shlex.quote(name)}"))
     return findings
 
 
 def inheritance(beginning: str, variable: str, origin: str) -> Finding:
     """Return the finding for an inherited variable. Its next command does not print the value."""
-    command = f"grep -no {variable} {origin}" if origin else f"systemctl unset-environment {variable}"
+    command = (
+        f"grep -no {shlex.quote(variable)} {shlex.quote(origin)}"
+        if origin
+        else f"systemctl unset-environment {shlex.quote(variable)}"
+    )
     detail = f"{beginning} {variable} from {origin or 'systemd'}. Remove it, or declare it in the component's unit."
     return Finding(Cause.HOST_SETTING, detail, command)
 
@@ -96,7 +101,7 @@ def _damaged_files(component: Component, unit: Process) -> list[Finding]:
         if READ.fullmatch(flag) and str(path).startswith("/") and not str(path).startswith(f"{home}/"):
             paths = [part for part in str(path).split(",") if not os.path.exists(part)]
             detail = f"{name} would not start again: {', '.join(paths)} (--{flag}) is missing. Restore it."
-            findings += [Finding(Cause.HOST_SETTING, detail, f"ls -l {os.path.dirname(paths[0])}")] if paths else []
+            findings += [Finding(Cause.HOST_SETTING, detail, f"ls -l {shlex.quote(os.path.dirname(paths[0]))}")] if paths else []
     return findings
 
 

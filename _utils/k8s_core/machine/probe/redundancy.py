@@ -59,8 +59,8 @@ def wait(component: Component, directory: str | None = None) -> None:
     risk = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
     raise FormulaError(
         f"{'; '.join(errors)}. {risk}. Nothing was changed. Waited {timeout_s} s "
-        f"(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
-        f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
+        f"(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt-run "
+        f"k8s_rollout.status` says what is wrong. {messages.override('neighbours')}"
     )
 
 

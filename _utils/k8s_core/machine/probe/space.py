@@ -1,6 +1,7 @@
 """Measure the free space of the disks that components write to."""
 
 import os
+import shlex
 from collections.abc import Iterable
 
 from k8s_core.errors import describe, suppress
@@ -24,7 +25,8 @@ def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
         stat, named = os.statvfs(present), ", ".join(names)
         if stat.f_files and stat.f_favail < LEAST_FILES and least_mib:
             errors.append(
-                f"{named}: only {stat.f_favail} more files can be created there (inodes, `df -i {present}`), expected at least "
+                f"{named}: only {stat.f_favail} more files can be created there "
+                f"(inodes, `df -i {shlex.quote(present)}`), expected at least "
                 f"{LEAST_FILES}. Remove files that nobody needs."
             )
         if _free_mib(stat) < least_mib:

@@ -1,6 +1,7 @@
 """Check that the shared address (``endpoint:managed``) responds, and which machines hold it."""
 
 import os
+import shlex
 from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
@@ -54,7 +55,7 @@ def probe(shared: Address, api: Component, others: bool = True) -> Check:
         return WAITING
     if idle := [name for name, unit in units.items() if not unit.pid]:
         states = "; ".join(f"{name} does not run (unit is {units[name].state})" for name in idle)
-        return failed(f"{states}: see journalctl -u {idle[0]}", Cause.ENDPOINT)
+        return failed(f"{states}: see journalctl -u {shlex.quote(idle[0])}", Cause.ENDPOINT)
     authority = os.path.join(api["home"], "live", "ca.crt")
     here = is_here(shared["address"])
     places = ["127.0.0.1", shared["address"]]  # this controller's load balancer, and that of the controller which has the address

@@ -26,7 +26,7 @@ from k8s_core.machine.probe import vip
 from k8s_core.model.config.types import Component
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, failed
-from k8s_core.model.formats import keepalived
+from k8s_core.model.formats import keepalived, shell
 from k8s_core.system import files, processes, run, salt_minion, waiting
 from k8s_core.system.waiting import Deadline
 
@@ -94,7 +94,7 @@ def refuse(api: Component, declared: Files, test: bool) -> None:
     if reason := store.failures(vip.home(api)).get(disk.digest_of(declared)):
         raise FormulaError(
             f"generation {disk.digest_of(declared)} failed before and is not tried again: {reason}. Change the pillar, or run "
-            f"`salt {api['minion']} k8s_component.retry endpoint`. Nothing was changed."
+            f"`salt {shell.target(api['minion'])} k8s_component.retry endpoint`. Nothing was changed."
         )
     with tempfile.TemporaryDirectory() as draft:
         for program in [program for program in CHECKS if shutil.which(program) or not test]:

@@ -1,6 +1,7 @@
 """Decide whether a component needs a reload, a restart or a start, by what is declared, what is live and what runs."""
 
 import os
+import shlex
 
 from salt.exceptions import CommandExecutionError
 
@@ -12,6 +13,7 @@ from k8s_core.machine.probe import foreign, gate
 from k8s_core.machine.rollout import connections
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers import change
+from k8s_core.model.formats import shell
 from k8s_core.system import pillar, processes
 from k8s_core.system.pki import expiry
 from k8s_core.system.processes import Process
@@ -94,7 +96,7 @@ def failed_before(component: Component, generation: str) -> str:
         return ""
     return (
         f"generation {generation} failed before and is not tried again: {reason}. Change the pillar, or run "
-        f"`salt {component['minion']} k8s_component.retry {component['name']}`."
+        f"`salt {shell.target(component['minion'])} k8s_component.retry {shlex.quote(component['name'])}`."
     )
 
 

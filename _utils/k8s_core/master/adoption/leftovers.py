@@ -4,6 +4,7 @@ import json
 import math
 import os
 import re
+import shlex
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -137,7 +138,11 @@ def holders(verdicts: Iterable[LeftoverVerdict]) -> Iterator[tuple[str, Finding]
     for verdict in verdicts:
         for pid, program in verdict.file["holders"].items():
             detail = f"{program} (process {pid}) still has the former {verdict.path}."
-            restart = f"systemctl restart {program}" if re.fullmatch(r"\w[\w@.-]*\.service", str(program)) else f"kill {pid}"
+            restart = (
+                f"systemctl restart {shlex.quote(program)}"
+                if re.fullmatch(r"\w[\w@.-]*\.service", str(program))
+                else f"kill {pid}"
+            )
             yield verdict.controller, Finding(Cause.LEFTOVER_IN_USE, detail, restart)
 
 

@@ -11,6 +11,7 @@ import io
 import json
 import lzma
 import os
+import shlex
 import struct
 import tarfile
 import tempfile
@@ -153,7 +154,7 @@ def read(
         account = files.account()
         raise FormulaError(
             f"{path}: the salt-master runs as {account}, who cannot read it. As root, copy it to a directory of {account}:"
-            f"\n  install -m 0600 -o {account} {path} DIRECTORY"
+            f"\n  install -m 0600 -o {shlex.quote(account)} {shlex.quote(path)} DIRECTORY"
         ) from exc
     except (OSError, *DAMAGE) as exc:
         if isinstance(exc, OSError) and exc.errno:

@@ -4,6 +4,7 @@ This module shows the status of several clusters, and rolls them out in parallel
 Each cluster has a process of its own, which does what ``k8s_rollout.deploy`` does, and leaves the same record.
 """
 
+import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
@@ -33,7 +34,7 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
         record = execution.run(replace(request, cluster=name), declaration.reload())
         lines = [messages.for_cluster(line, name) for line in (summary.verdict(record), *summary.outage(record))]
         if record["result"] != "ok":
-            lines.append(f"Next: `salt-run k8s_rollout.{'plan' if request.test else 'last'} {name}`")
+            lines.append(f"Next: `salt-run k8s_rollout.{'plan' if request.test else 'last'} {shlex.quote(name)}`")
         return record["result"] == "ok", " ".join(lines)
 
     chosen = clusters.names(declaration.stored) if names in ("all", ["all"]) else list(names)
@@ -64,7 +65,7 @@ def status(request: Request, declaration: Declaration) -> Record:
     outcomes = roll(names, len(names), ask, lambda _: None)
     lines = {name: outcomes.get(name, (False, "not asked"))[1] for name in names}
     unhealthy = [name for name in names if not outcomes.get(name, (False, ""))[0]]
-    hints = [f"Next: salt-run k8s_rollout.status {name}" for name in unhealthy[:1]]
+    hints = [f"Next: salt-run k8s_rollout.status {shlex.quote(name)}" for name in unhealthy[:1]]
     terminal.printer(declaration.opts)("\n".join([terminal.table([("CLUSTER", "STATUS"), *lines.items()]), *hints]))
     return {"retcode": int(bool(unhealthy)), "clusters": lines}
 

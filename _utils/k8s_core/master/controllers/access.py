@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -56,7 +57,8 @@ class WriteUserKubeconfig(Step):
         message = f"Wrote {path} for {holder}, valid until {expires}."
         advice = (
             "It cannot be revoked, and has only the rights that RBAC grants, for example:\n"
-            f"  kubectl create clusterrolebinding {user.name}-view --clusterrole=view --user={user.name}"
+            f"  kubectl create clusterrolebinding {shlex.quote(user.name)}-view "
+            f"--clusterrole=view --user={shlex.quote(user.name)}"
         )
         return Result(
             message, run.changed, {path: "written"}, warnings, summary=f"{message}\n{advice}", fields={"kubeconfig": issued}

@@ -11,6 +11,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, MemberStatus
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.formats import shell
 from k8s_core.model.util import messages
 
 CLEAN = "`salt {0} state.apply kubernetes_controller.clean`"
@@ -190,7 +191,8 @@ def _membership(config: Config, cluster: ClusterStatus, members: dict[str, Membe
     notes = [
         *(change["said"] for change in changes),
         *(
-            f"{controller} still serves, maybe as the original of this copy, and stays. To remove it: {CLEAN.format(controller)}"
+            f"{controller} still serves, maybe as the original of this copy, and stays. "
+            f"To remove it: {CLEAN.format(shell.target(controller))}"
             for controller in originals
         ),
         *(

@@ -1,5 +1,6 @@
 """This module has the steps that replace CAs and keys on the master. A rollout then brings each change to the controllers."""
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -9,6 +10,7 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.pki import rotation
 from k8s_core.model.controllers.status import DependentPods
+from k8s_core.model.formats import shell
 from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util.messages import some
@@ -150,9 +152,8 @@ class RejectMinion(Step):
 
     def execute(self, run: Run) -> Result:
         minion = self.minion
-        message = (
-            f"No key of {minion} is accepted. If the machine was reinstalled: `salt-key -d {minion}`, and accept its new key."
-        )
+        delete = f"salt-key -d {shlex.quote(minion)}"
+        message = f"No key of {minion} is accepted. If the machine was reinstalled: `{delete}`, and accept its new key."
         if minion not in minion_keys.admitted(run.transport.opts):
             return Result(message)
         if not run.test:
@@ -174,7 +175,7 @@ class ListAccess(Step):
 
     def execute(self, run: Run) -> Result:
         controller, since = next(iter(run.config["controllers"])), run.request.since
-        command = f"salt {controller} k8s_review.listed" + (f" since={since}" if since else "")
+        command = f"salt {shell.target(controller)} k8s_review.listed" + (f" since={shlex.quote(since)}" if since else "")
         objects = run.transport.call([controller], "k8s_review.listed", since=since).get(controller)
         lines = [f"Review what an intruder may have left in the cluster: `{command}`"]
         if isinstance(objects, dict):

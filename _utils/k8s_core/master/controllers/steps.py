@@ -1,5 +1,6 @@
 """This module has the steps that survey the controllers, or run states on minions."""
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
@@ -91,7 +92,7 @@ def agreement(run: Run) -> Result:
     if names := run.cluster.unsynced:
         message = (
             f"Not known yet: {', '.join(names)}: no modules of this version of the formula. A real run sends them. For a "
-            f"dry run, sync them first.\n  Next: salt -L {','.join(names)} saltutil.sync_all"
+            f"dry run, sync them first.\n  Next: salt -L {shlex.quote(','.join(names))} saltutil.sync_all"
         )
         return Result(message, Outcome.UNKNOWN)
     notes = messages.grouped({minion: status["notes"] for minion, status in statuses.items()})

@@ -20,6 +20,7 @@ from k8s_core.master.report import store
 from k8s_core.model.config import masking, schema, sections
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.controllers.causes import Problem
+from k8s_core.model.formats import shell
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import has_type
 from k8s_core.model.pki import uses
@@ -118,7 +119,7 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     for minion, response in responses:
         if not has_type(response, Collected):
             reason = last_line(str(response))
-            advice = f" Run `salt {minion} saltutil.sync_all`." if "k8s_support" in reason else ""
+            advice = f" Run `salt {shell.target(minion)} saltutil.sync_all`." if "k8s_support" in reason else ""
             missing.append(f"{minion}: versions and journals: {reason.rstrip('.')}.{advice}")
             continue
         machines[minion] = machines.get(minion, {}) | response["versions"]

@@ -44,6 +44,7 @@ class Declaration:
     saltenv: str | None = None
     pillarenv: str | None = None
     _deployed: dict[str | None, PillarCopy | None] = field(default_factory=dict, repr=False)
+    targets: set[rendering.TopEntry] = field(default_factory=set, repr=False)  # of top.sls, in the pillars compiled so far
 
     @property
     def present(self) -> "Declaration":
@@ -173,7 +174,7 @@ class Declaration:
         Without ``grains``, those of its last request are taken, if the master keeps them.
         """
         grains = {**(self._grains(minion) if grains is None else grains), "id": minion}
-        return rendering.compile_pillar(self.opts, grains, minion, saltenv, pillarenv, warn=False)
+        return rendering.compile_pillar(self.opts, grains, minion, saltenv, pillarenv, warn=False, targets=self.targets)
 
     def of_controller(self, minion: str) -> Mapping[str, Any]:
         """Return a minion's present pillar in this command's environments; {} if it does not render."""
@@ -200,7 +201,8 @@ class Declaration:
         return salt.utils.minions.get_minion_data(minion, self.opts)[1] or {}
 
     def _compile(self, minion: str, grains: Mapping[str, Any]) -> Mapping[str, Any]:
-        return rendering.compile_pillar(self.opts, grains, minion, self.environment, self.pillarenv or self.opts.get("pillarenv"))
+        pillarenv = self.pillarenv or self.opts.get("pillarenv")
+        return rendering.compile_pillar(self.opts, grains, minion, self.environment, pillarenv, targets=self.targets)
 
 
 class _Fixed(Declaration):

@@ -1,11 +1,13 @@
 """Lists and rejects the Salt keys of minions, and explains why a minion does not respond."""
 
+import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import salt.key
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.formats import shell
 from k8s_core.model.util import messages
 
 Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
@@ -19,7 +21,7 @@ ADVICE = {
     ),
     ACCEPTED: (
         "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
-        "(`salt {minion} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
+        "(`salt {target} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
         "If the machine is gone, docs/runbook-controllers.md, 'A controller does not respond', says how to replace it and "
         "how to change the others meanwhile."
     ),
@@ -52,12 +54,19 @@ def reject(opts: Mapping[str, Any], minion: str) -> None:
     except Exception as exc:  # whatever the master's store of keys raises
         raise FormulaError(f"Cannot reject the Salt key of {minion}: {exc}") from exc
     if minion in admitted(opts):  # Salt only logs a key that it cannot move
-        raise FormulaError(f"The Salt key of {minion} is still accepted. Next: `salt-key -r {minion} --include-accepted`")
+        raise FormulaError(
+            f"The Salt key of {minion} is still accepted. Next: `salt-key -r {shlex.quote(minion)} --include-accepted`"
+        )
 
 
 def state_of(minion: str, keys: Keys) -> str:
     """Return the state of a minion's key that explains best why the minion does not respond; "" if it has no key."""
     return next((state for state in ADVICE if minion in keys.get(state, ())), "")
+
+
+def advice(minion: str, state: str) -> str:
+    """Return what to do about a minion that does not respond, and whose key is in this state."""
+    return ADVICE[state].format(minion=shlex.quote(minion), target=shell.target(minion))
 
 
 def remedy(minion: str, keys: Keys) -> str:
@@ -69,7 +78,7 @@ def no_response(minion: str, keys: Keys) -> str:
     """Return the error for a declared controller that did not respond, with advice that fits the state of its Salt key."""
     error = NO_RESPONSE.format(minion=minion)
     if state := state_of(minion, keys):
-        return f"{error}. {ADVICE[state].format(minion=minion)}"
+        return f"{error}. {advice(minion, state)}"
     accepted = keys.get("minions") or []
     return (
         f"{error}: this master has no key of that id{messages.hint(minion, accepted)}. Correct the id, or accept the key of that "

@@ -232,7 +232,8 @@ def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]
             node.error = f"Cannot be surveyed: {error_of(response)}"
         else:
             node.remedy = minion_keys.remedy(node.minion, keys)
-            advice = minion_keys.ADVICE.get(minion_keys.state_of(node.minion, keys), NO_KEY).format(minion=node.minion)
+            state = minion_keys.state_of(node.minion, keys)
+            advice = minion_keys.advice(node.minion, state) if state else NO_KEY
             node.error = advice if node.remedy else SILENT
 
 

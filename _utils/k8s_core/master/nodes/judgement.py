@@ -11,6 +11,7 @@ from k8s_core.master.nodes.course import Course
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, leave_out, override
 from k8s_core.model.controllers.causes import Finding
+from k8s_core.model.formats import shell
 from k8s_core.model.nodes import blame, node_gate, trial
 from k8s_core.model.nodes.blame import Culprit, GateVerdict
 from k8s_core.model.nodes.hindsight import NodeAilments
@@ -199,4 +200,8 @@ def _inspection(run: Run, node: Node, verdict: GateVerdict | None) -> str:
     check = next(iter(verdict.losses), "") if verdict else ""
     if check in (ADDRESS, DISK, FORWARDING):
         return command(run.request, "status")
-    return Finding(CHECKS[check].cause).problem(node.minion)["next"] if check in OF_TRAFFIC else JOURNAL.format(node.minion)
+    return (
+        Finding(CHECKS[check].cause).problem(node.minion)["next"]
+        if check in OF_TRAFFIC
+        else JOURNAL.format(shell.target(node.minion))
+    )

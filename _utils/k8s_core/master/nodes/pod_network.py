@@ -14,6 +14,7 @@ from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.model.config.derive import flannel
 from k8s_core.model.config.node_schema import CNI_LISTS, FLANNEL
+from k8s_core.model.formats import shell
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
 from k8s_core.model.runs.request import Workflow, command
 from k8s_core.model.runs.result import Result
@@ -47,7 +48,7 @@ def is_joining(node: Node) -> bool:
 def troubles(node: Node) -> Iterator[str]:
     """Yield why one machine cannot join the network of Flannel."""
     if is_joining(node) and node.machine and (signs := node.machine["other_network"]):
-        steps = " ".join(f"`{step}`," for step in [*_deletion([node]), f"salt {node.minion} system.reboot"])
+        steps = " ".join(f"`{step}`," for step in [*_deletion([node]), f"salt {shell.target(node.minion)} system.reboot"])
         yield f"it has another pod network ({some(signs)}). Run {steps} and deploy again."
 
 
@@ -94,7 +95,7 @@ def _of_ranges(run: Run, members: Sequence[Node]) -> Errors:
         members,
         "flanneld needs a pod range of each IP family, and a Node gets its ranges only when it registers. Revert "
         "cluster:pod_cidr, or register the Nodes again. That deletes all their pods, so do it in a maintenance window:",
-        f"kubectl delete node {' '.join(node.name for node in members)}",
+        f"kubectl delete node {shlex.join(node.name for node in members)}",
         _deploy(run, OVERRIDE, "node-gate"),
         command(run.request, "status"),
     )
@@ -153,13 +154,13 @@ def _deletion(members: Sequence[Node]) -> Iterator[str]:
     """Yield the command that deletes the CNI lists of other pod networks from machines."""
     signs = {sign for node in members if node.machine for sign in node.machine["other_network"]}
     if paths := sorted(filter(CNI_LIST.fullmatch, signs)):
-        yield f"salt -L {','.join(node.minion for node in members)} cmd.run {shlex.quote(shlex.join(['rm', '-f', *paths]))}"
+        yield shlex.join(["salt", "-L", ",".join(node.minion for node in members), "cmd.run", shlex.join(["rm", "-f", *paths])])
 
 
 def _reboots(run: Run, members: Sequence[Node]) -> Iterator[str]:
     """Yield the steps that clear a pod network from machines. A drain would wait for pods that have no network."""
     if workers := [node.minion for node in members if node.id not in run.config["controllers"]]:
-        yield f"salt -L {','.join(workers)} system.reboot"
+        yield f"salt -L {shlex.quote(','.join(workers))} system.reboot"
         yield "Wait until these machines are back."
     if controllers := [node.minion for node in members if node.id in run.config["controllers"]]:
         yield f"Reboot {some(controllers)}, one at a time."
@@ -183,7 +184,7 @@ class RestartFlannel(Step):
         responses = jobs.call(run, self.members, jobs.QUESTION_S, "restart_flanneld")
         errors = {
             node.name: f"flanneld was not restarted: {error_of(responses[node.name])} "
-            f"Next: `salt {node.minion} service.restart {FLANNEL}`"
+            f"Next: `salt {shell.target(node.minion)} service.restart {FLANNEL}`"
             for node in self.members
             if responses[node.name] is not True
         }

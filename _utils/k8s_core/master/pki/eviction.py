@@ -10,6 +10,7 @@ from k8s_core.model.config.derive import runtime
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.formats import shell
 from k8s_core.model.keys import configuration, succession
 from k8s_core.model.runs.request import Request, command
 from k8s_core.model.util import messages
@@ -87,7 +88,7 @@ def was_controller(pki: Pki, minion: str) -> bool:
 
 def unreached(cfg: Config, request: Request, minion: str, is_controller: bool) -> str:
     """Say which keys are still on a machine that was removed without being reached, and how to delete or replace them."""
-    target, names = shlex.quote(minion), had(cfg["pki"], minion)[1]
+    target, names = shell.target(minion), had(cfg["pki"], minion)[1]
     if is_controller:
         authorities = [name for name in names if name not in ("signer", rotation.SERVICE_ACCOUNT)]
         shared = {"signer": "the key of the CA signer", rotation.SERVICE_ACCOUNT: "the service-account key"}
@@ -126,7 +127,9 @@ def by_hand(cfg: Config, minion: str, has_node: bool = True) -> list[str]:
         )
     if has_node and any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
         name = next(iter(workers.former_names(pki, minion)), minion)
-        items.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {name}` invalidates the tokens.")
+        items.append(
+            f"tokens of its pods, and Secrets that they use. `kubectl delete node {shlex.quote(name)}` invalidates the tokens."
+        )
     if any(runtime.references(settings) for settings in (cfg["worker"], *cfg["pools"].values())):
         items.append("the passwords of registries and of the proxy. Change them there and in the pillar, and roll out.")
     return [*items, LOGINS]

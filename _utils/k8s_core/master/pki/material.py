@@ -13,6 +13,7 @@ import glob
 import itertools
 import os
 import secrets
+import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
@@ -494,7 +495,7 @@ def _is_brought(pki: Pki, path: str) -> bool:
 def _how_to_restore(pki: Pki, path: str) -> str:
     name = os.path.relpath(path, pki["directory"])
     fitting = archive.candidates(pki["directory"], name)
-    command = f"`salt-run salt.cmd k8s_archive.restore {pki['directory']} {name}"
+    command = f"`salt-run salt.cmd k8s_archive.restore {shlex.quote(pki['directory'])} {shlex.quote(name)}"
     return f", or by {command}` from {fitting[0]}" if fitting else f" by {command} FILE`"
 
 

@@ -1,5 +1,6 @@
 """Fetches approved CertificateSigningRequests and signs them on the master, if the signer's key stays there."""
 
+import shlex
 from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
@@ -31,7 +32,7 @@ def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
         requests = transport.call([minion], "k8s_csr.waiting").get(minion)
         if isinstance(requests, list):
             return [_answer(transport, cfg, minion, request, test) for request in csr.shaped(requests)]
-    raise FormulaError(f"No API server responded. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
+    raise FormulaError(f"No API server responded. Next: `salt -L {shlex.quote(','.join(cfg['controllers']))} k8s_health.status`")
 
 
 def _answer(transport: Transport, cfg: Config, minion: str, request: SigningRequest, test: bool) -> Answered:

@@ -17,6 +17,7 @@ from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers as declaration
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.config.validate import node_errors
+from k8s_core.model.formats import shell
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
@@ -34,7 +35,7 @@ GUIDE = """\
 {name} can join. It needs containerd, nft, a network for pods, and kubelet and kube-proxy in /usr/local/bin or /usr/bin.
 If it is a minion:
 
-  salt {name} state.apply kubernetes_controller.worker
+  salt {minion} state.apply kubernetes_controller.worker
 
 If not, as root on this master:
 
@@ -52,7 +53,13 @@ def share(pki: Pki, worker: str) -> str:
 
 def guide(pki: Pki, worker: str, address: str) -> str:
     """Return the instructions for joining a worker whose files are ready."""
-    return GUIDE.format(name=worker, address=address, directory=share(pki, worker), target=_target(address))
+    return GUIDE.format(
+        name=worker,
+        minion=shell.target(worker),
+        address=shlex.quote(address),
+        directory=shlex.quote(share(pki, worker)),
+        target=_target(address),
+    )
 
 
 def by_hand(pki: Pki, names: Collection[str]) -> str:
@@ -60,7 +67,7 @@ def by_hand(pki: Pki, names: Collection[str]) -> str:
     known, lines = addresses(pki), []
     for worker in names:
         address = known.get(worker, worker)
-        lines += [f"  scp {share(pki, worker)}/* {_target(address)}", f"  ssh root@{address} '{AGAIN}'"]
+        lines += [f"  scp {shlex.quote(share(pki, worker))}/* {_target(address)}", f"  ssh root@{shlex.quote(address)} '{AGAIN}'"]
     return "\n".join(lines)
 
 
@@ -71,7 +78,7 @@ def renewal_by_hand(pki: Pki, names: Collection[str]) -> str:
     Root runs them on the master. Kubelets reload the certificate without a restart.
     """
     known = addresses(pki)
-    return "\n".join(f"  scp {share(pki, worker)}/kubelet.{{crt,key}} {_target(known[worker])}" for worker in names)
+    return "\n".join(f"  scp {shlex.quote(share(pki, worker))}/kubelet.{{crt,key}} {_target(known[worker])}" for worker in names)
 
 
 def addresses(pki: Pki, workers: Collection[str] = ()) -> dict[str, str]:

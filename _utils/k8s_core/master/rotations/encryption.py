@@ -35,7 +35,7 @@ FILE_CHANGE = "file encryption.yaml"  # as controllers report it
 
 
 @dataclass(frozen=True)
-class Rotation:
+class KeyChange:
     """Holds what is left to do."""
 
     stages: list[dict[str, Any]]  # the ``steps`` of ``configuration.plan``
@@ -63,7 +63,7 @@ class RecordSuccessors(PkiStep):
 def rotate(run: Run) -> Iterator[Step]:
     """Add the new encryption keys everywhere, encrypt with them, rewrite all objects, and drop the old keys."""
     yield from _prepare(run)
-    if stages := run.kept(Rotation).stages:
+    if stages := run.kept(KeyChange).stages:
         resume = command(run.request, "rotate_encryption")
         yield BackUpFirst()
         yield operations.begin(OperationKind.ENCRYPTION, "rotation of encryption keys", resume)
@@ -116,7 +116,7 @@ def report_rest(run: Run) -> Iterator[Step]:
 
 
 def _prepare(run: Run) -> Iterator[Step]:
-    """Keep the ``Rotation``, and move the run's configuration to the successors; or else refuse."""
+    """Keep the ``KeyChange``, and move the run's configuration to the successors; or else refuse."""
     config = run.config
     responses = run.transport.call(config["controllers"], "k8s_encryption.live")
     live: dict[str, Any] = {controller: responses.get(controller) for controller in config["controllers"]}
@@ -144,7 +144,7 @@ def _prepare(run: Run) -> Iterator[Step]:
         yield _refusal(errors)
     # An exposed key that stays for reading may still encrypt stored objects.
     stages = plan["steps"] or ([REWRITE] if exposed and succession.is_rewritable(config) else [])
-    run.keep(Rotation(stages, writing, replaced))
+    run.keep(KeyChange(stages, writing, replaced))
 
 
 def implausible(config: Config, live: dict[str, Any]) -> list[str]:
@@ -157,7 +157,7 @@ def _refusal(errors: list[str]) -> Step:
 
 
 def _carry_out(run: Run) -> Iterator[Step]:
-    rotation, controllers = run.kept(Rotation), list(run.config["controllers"])
+    rotation, controllers = run.kept(KeyChange), list(run.config["controllers"])
     refresh = [RefreshBackupKeys()] if controllers_keep_keys(run.config) else []
     is_replacing = bool(rotation.successors) or is_interrupted(run)
     _note_replacing(run, is_replacing)

@@ -7,7 +7,7 @@ from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import dns, manifests, rescue
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.preflight import approval, former_keys, refusals
+from k8s_core.master.preflight import approval, former_keys, refusals, strangers
 
 RENEW_AFTER_FAILURE = set_fallback(
     When(fallback.is_due, fallback.TITLE).then(fallback.renew_controllers, leftovers.renew, nodes.renew_certificates),
@@ -37,6 +37,7 @@ DEPLOY = (
     RENEW_AFTER_FAILURE,
     backups.remind_of_identity,
     controllers.survey,
+    strangers.report,
     approval.check,
     nodes.check_declaration,
     refusals.refuse_unsafe_change,

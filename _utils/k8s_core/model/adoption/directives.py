@@ -5,6 +5,7 @@ A directive that is in none of the tables below is reported by its name, without
 """
 
 import re
+import shlex
 from collections.abc import Collection, Iterable, Mapping
 
 from k8s_core.model.adoption.inspection import Predecessor
@@ -103,7 +104,7 @@ def account(predecessor: Predecessor, default: Component, replaced: Collection[s
     if unknown:
         ledger.notes.append(
             f"nothing replaces these directives of its unit: {', '.join(unknown)}. Copy those that you need from "
-            f"`systemctl cat {predecessor['unit']}` to {default['key']}:unit."
+            f"`systemctl cat {shlex.quote(predecessor['unit'])}` to {default['key']}:unit."
         )
     return ledger
 

@@ -11,12 +11,12 @@ and a finding needs only services below those that it breaks, so two findings ca
 
 import enum
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.model.config.schema import API
 from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.formats import shell
 
 ETCD = "etcd"
 READS, WRITES, SAME_DATA, BACKUPS = SHARED = ("reads", "writes", "same data", "backups")  # the services of the whole cluster
@@ -370,8 +370,7 @@ class Finding(NamedTuple):
         usual = TABLE[self.cause]
         advice = usual._replace(command=self.command or usual.command, section=self.section or usual.section)
         fields = {"node": machine, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
-        quoted = {name: shlex.quote(value) for name, value in fields.items()}
-        command = advice.command.format(**quoted, words=shlex.join(self.subject.split()))
+        command = shell.filled(advice.command, **fields)
         return {
             "nodes": [machine],
             "cause": self.cause.value,

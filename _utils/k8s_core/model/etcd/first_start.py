@@ -15,7 +15,7 @@ FOUNDING_S = 900  # members without data may bootstrap a cluster for this long a
 STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)
 RESTORE = 'docs/runbook-by-hand.md, "Restore etcd from a snapshot by hand"'
 HEAL = (
-    "Repair the other members first: `salt 'controller-*' k8s_health.status` says what is wrong. If so many have lost their data "
+    "Repair the other members first: `salt-run k8s_rollout.status` says what is wrong. If so many have lost their data "
     f"that there is no quorum, restore them ({RESTORE})."
 )
 MAKE_PKI = "`salt-run state.orchestrate kubernetes_controller.orchestrate.pki`"

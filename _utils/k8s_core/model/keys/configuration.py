@@ -10,6 +10,7 @@ import yaml
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.sections import EncryptionRule
+from k8s_core.model.formats import shell
 
 PLAIN = ["identity", ""]
 RESOURCE = re.compile(r"[a-z0-9*.-]{1,253}")
@@ -86,7 +87,8 @@ def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
         return all(isinstance(name, str) and RESOURCE.fullmatch(name) for name in (*providers, *(elsewhere or [])))
 
     return [
-        f"{controller}: it reports an encryption key that this master never had. Compare `salt {controller} k8s_encryption.live` "
+        f"{controller}: it reports an encryption key that this master never had. "
+        f"Compare `salt {shell.target(controller)} k8s_encryption.live` "
         "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook-keys.md, The master "
         "has outdated keys) and list it last in that pillar key; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."

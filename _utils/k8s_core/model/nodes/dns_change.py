@@ -5,6 +5,7 @@ import enum
 import hashlib
 import json
 import re
+import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypedDict
 
@@ -194,12 +195,14 @@ def _beside_another(server: DnsServer, survey: DnsSurvey, obstacle: str, deploy:
         advice = "hand its objects over. Its pods serve until the new ones are ready"
         owners = [title for title in local if title.startswith("deployment/")]
         kept = [title for title in local if title not in owners]
-        commands = [f"{KUBECTL} label --overwrite {' '.join(kept)} {MANAGED_BY}={FORMULA}"] if kept else []
-        commands += [f"{KUBECTL} delete --cascade=orphan {' '.join(owners)}"] if owners else []
+        commands = [f"{KUBECTL} label --overwrite {shlex.join(kept)} {MANAGED_BY}={FORMULA}"] if kept else []
+        commands += [f"{KUBECTL} delete --cascade=orphan {shlex.join(owners)}"] if owners else []
     else:
         advice = f"{outage} delete these objects"
-        commands = [f"kubectl -n {title.replace(' ', ' delete ')}" for title in foreign if title not in local]
-        commands += [f"{KUBECTL} delete {' '.join(local)}"] if local else []
+        commands = [
+            shlex.join(["kubectl", "-n", *title.replace(" ", " delete ").split()]) for title in foreign if title not in local
+        ]
+        commands += [f"{KUBECTL} delete {shlex.join(local)}"] if local else []
     return (
         f"{text} To replace it, copy its forwarders and zones into the pillar (docs/dns.md), and {advice}.\n"
         f"  Next: {' && '.join([*commands, deploy])}"

@@ -3,6 +3,7 @@
 import datetime
 import ipaddress
 import os
+import shlex
 from typing import Any, cast
 
 from cryptography import x509
@@ -67,7 +68,7 @@ def refuse_if_expired(pki: Pki, authority: str) -> None:
     if os.path.exists(path) and has_expired(path):
         raise FormulaError(
             f"{path}: this CA expired on {read_certificate(path).not_valid_after_utc:%Y-%m-%d}, so nobody would trust its "
-            f"certificates. Replace it: `salt-run k8s_rollout.rotate_ca {authority} overlap=False`"
+            f"certificates. Replace it: `salt-run k8s_rollout.rotate_ca {shlex.quote(authority)} overlap=False`"
         )
 
 

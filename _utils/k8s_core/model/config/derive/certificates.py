@@ -8,6 +8,7 @@ map to other file names. ``cfg`` is always the merged configuration.
 
 import posixpath
 import re
+import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -227,7 +228,7 @@ def notes(cfg: AnyConfig, exists: Callable[[str], bool]) -> list[str]:
             warnings.append(
                 f"{switch} is false, but this controller still has the {name} that the formula installed ({home}). Nothing "
                 "renews its certificates, and it fails when they expire. If it is in use, set this key to true again. "
-                f"Otherwise run `systemctl disable --now {name}`, and move {home} away."
+                f"Otherwise run `systemctl disable --now {shlex.quote(name)}`, and move {home} away."
             )
     return warnings
 

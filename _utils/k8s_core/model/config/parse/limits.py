@@ -1,7 +1,8 @@
 """This module limits the size of a pillar. The limits are far above real use, and keep YAML aliases from expanding endlessly."""
 
 import dataclasses
-from collections.abc import Collection, Mapping
+import re
+from collections.abc import Mapping
 from typing import Any
 
 import yaml
@@ -18,6 +19,9 @@ TOO_MANY_HEIRS = (
     "fewer pools, or move settings into the pools that need them."
 )
 NODES = {yaml.ScalarEvent, yaml.AliasEvent, yaml.MappingStartEvent, yaml.SequenceStartEvent}
+ANCHOR = re.compile(r"&[^\s&]")
+KEY = re.compile(r"[\w.-]{1,40}")  # a top-level key that an error may name
+TOP = 2  # the length of the parser's stack at a top-level key
 PARSER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
@@ -60,22 +64,26 @@ class _Collection:
     children: int = 0
 
 
-def check_yaml(text: str, path: str, keys: Collection[str] | None = None) -> None:
-    """
-    Raise ConfigError if YAML is beyond a limit, before anything expands it. Syntax errors are left to whoever loads it.
-
-    The limits apply to the top-level ``keys``, or by default to the whole document.
-    """
+def check_yaml(text: str, path: str) -> None:
+    """Raise ConfigError if YAML is beyond a limit, before anything expands it. Syntax errors are left to whoever loads it."""
     with suppress(yaml.YAMLError, UnicodeError):
-        _scan(text, path, keys)
+        _scan(text, path, only_aliases=False)
 
 
-def _scan(text: str, path: str, keys: Collection[str] | None) -> None:
+def check_aliases(text: str, path: str) -> None:
+    """Raise ConfigError if what the aliases of YAML stand for is beyond a limit. The text itself may have any size."""
+    if ANCHOR.search(text):
+        with suppress(yaml.YAMLError, UnicodeError):
+            _scan(text, path, only_aliases=True)
+
+
+def _scan(text: str, path: str, only_aliases: bool) -> None:
     """Add up the parser's events, and stop at the first one beyond a limit. An alias adds the size of its anchor."""
     parser, stack = PARSER(text), [_Collection(None, False, 0, 0)]
     anchors: dict[str | None, tuple[int, int, int]] = {}  # values, characters, depth
-    values = characters = 0
-    subject, top = ("the file", 1) if keys is None else ("", 2)
+    characters = aliased_values = aliased_characters = 0
+    values = -1  # the first top-level key is not among its own values
+    key, before_key = "", (0, 0)  # the present top-level key, and the totals at its start
     event: Any
     while event := parser.get_event():
         kind, parent, depth = type(event), stack[-1], 0
@@ -89,11 +97,11 @@ def _scan(text: str, path: str, keys: Collection[str] | None) -> None:
             continue
         parent.children += 1
         if not parent.is_mapping or not parent.children % 2:
-            if len(stack) > top:
+            if len(stack) > 1:
                 values += 1
-        elif keys is not None and len(stack) == top:
-            subject = event.value if kind is yaml.ScalarEvent and event.value in keys else ""
-            values = characters = 0
+        elif len(stack) == TOP:
+            key = event.value if kind is yaml.ScalarEvent and KEY.fullmatch(event.value) else ""
+            before_key = (values, characters)
         if kind is yaml.ScalarEvent:
             characters += len(event.value)
             if event.anchor:
@@ -101,10 +109,19 @@ def _scan(text: str, path: str, keys: Collection[str] | None) -> None:
         elif kind is yaml.AliasEvent:
             more_values, more_characters, depth = anchors.get(event.anchor, (0, 0, 0))
             values, characters = values + more_values, characters + more_characters
+            aliased_values, aliased_characters = aliased_values + more_values, aliased_characters + more_characters
             parent.depth = max(parent.depth, depth + 1)
         else:
             stack.append(_Collection(event.anchor, kind is yaml.MappingStartEvent, values, characters))
             anchors[event.anchor] = (0, 0, MAX_DEPTH + 1)  # an alias to an unfinished collection is recursive
-        if subject and (values > MAX_VALUES or characters > MAX_CHARACTERS or len(stack) + depth - top > MAX_DEPTH):
-            fault = TOO_MANY if values > MAX_VALUES else TOO_LONG if characters > MAX_CHARACTERS else TOO_DEEP
-            raise ConfigError([f"{path}, line {event.start_mark.line + 1}: {subject} {fault}"])
+        totals = (aliased_values, aliased_characters) if only_aliases else (values, characters)
+        levels = len(stack) + depth - TOP
+        if fault := _fault(*totals, levels):
+            is_alone = key and _fault(values - before_key[0], characters - before_key[1], levels)
+            raise ConfigError([f"{path}, line {event.start_mark.line + 1}: {key if is_alone else 'the file'} {fault}"])
+
+
+def _fault(values: int, characters: int, levels: int) -> str:
+    return (
+        TOO_MANY if values > MAX_VALUES else TOO_LONG if characters > MAX_CHARACTERS else TOO_DEEP if levels > MAX_DEPTH else ""
+    )
