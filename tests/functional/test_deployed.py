@@ -487,6 +487,15 @@ def test_controller_without_a_copy_gets_the_admission_configuration_only_from_a_
     assert controller.apply(API, test=True).changes["files"] == {"pod-security-defaults.yaml": "added"}
 
 
+def test_member_without_a_copy_gets_the_checks_of_its_data_only_from_a_deploy(updated, tmp_path):
+    updated.edit({"etcd": {"managed": True, "servers": None, "conf_dir": str(tmp_path / "member")}})
+    assert "feature-gates" in updated.in_force("etcd")["settings"]
+    (tmp_path / "member/live").mkdir(parents=True)
+    (tmp_path / "member/live/start").write_text("exec etcd\n")
+    assert "feature-gates" not in updated.in_force("etcd")["settings"]
+    assert "feature-gates" in updated.call("k8s_config.load")["components"]["etcd"]["settings"]
+
+
 def test_controller_without_a_copy_reports_what_may_be_an_edit(updated):
     updated.edit(FLAG, {"backups": {"schedule": "daily"}})
     undeployed = updated.survey(DEPLOYED, pending=True)["undeployed"]

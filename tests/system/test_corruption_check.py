@@ -1,7 +1,6 @@
 """What keeps a damaged member of etcd from serving, and what does not: three real members on the loopback, no nodes."""
 
 import json
-import socket
 import subprocess
 import time
 
@@ -9,13 +8,9 @@ import pytest
 
 from k8s_core.machine.clients import etcdctl
 from k8s_core.model.config.derive import corruption
+from tests.support.loopback import free_url
 
 TIMEOUT_S = 90
-
-
-def free_url(scheme):
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"{scheme}://127.0.0.1:{listener.getsockname()[1]}"
 
 
 class Member:

@@ -288,7 +288,9 @@ def _load(
 def _resolve(
     job: Job, defaults: dict[str, Any], declared: Any, facts: dict[str, Any], pillar: Mapping[str, Any], is_sure: bool = True
 ) -> ControllerConfig:
-    kept = releases.kept(defaults if is_sure else pod_security.kept(defaults, declared, files.text), declared, files.text)
+    if not is_sure and isinstance(declared, dict):  # only a deploy brings new defaults to an installed component
+        defaults = corruption.kept(pod_security.kept(defaults, declared, files.text), declared, files.text)
+    kept = releases.kept(defaults, declared, files.text)
     cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
     remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")

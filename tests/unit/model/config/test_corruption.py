@@ -2,9 +2,8 @@
 
 import pytest
 
-from k8s_core.model.config import assumed, pillar_copy, resolve
+from k8s_core.model.config import resolve
 from k8s_core.model.config.derive import corruption
-from k8s_core.model.config.schema import PILLAR
 
 ON = "InitialCorruptCheck=true"
 FACTS = {"id": "c1", "arch": "amd64", "interfaces": {"tap0": ["10.8.0.101"]}}
@@ -61,7 +60,6 @@ def test_one_key_turns_all_checks_off(defaults):
     ids=["of release 1.3.0", "on a new master", "empty machine", "edit"],
 )
 def test_assumed_configuration_has_the_checks_that_are_live(defaults, live, etcd, is_checked):
-    copy = pillar_copy.of({PILLAR: declared(conf_dir="/etc/member", **etcd)}, defaults)
-    texts = {f"/etc/member/live/{name}": "text" for name in live}
-    copy = assumed.with_live_checks(copy, lambda path: texts.get(path, ""))
-    assert resolve.resolve(copy.present_defaults, copy.declared, FACTS)["etcd"]["corruption_check"] is is_checked
+    pillar, texts = declared(conf_dir="/etc/member", **etcd), {f"/etc/member/live/{name}": "text" for name in live}
+    kept = corruption.kept(defaults, pillar, lambda path: texts.get(path, ""))
+    assert resolve.resolve(kept, pillar, FACTS)["etcd"]["corruption_check"] is is_checked

@@ -7,7 +7,10 @@ compares the member when that has caught up. See ``InitialCheck`` in etcd's serv
 """
 
 import posixpath
+from collections.abc import Callable
+from typing import Any
 
+from k8s_core.model.config.derive import releases
 from k8s_core.model.config.schema import listed
 from k8s_core.model.config.sections import DeclaredFile, Unit
 from k8s_core.model.config.types import Settings
@@ -97,6 +100,18 @@ done
 def mark(settings: Settings) -> str:
     """Return the path of the file that keeps a member stopped."""
     return posixpath.join(str(settings.get("data-dir", "")), MARK)
+
+
+def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> dict[str, Any]:
+    """
+    Return the defaults for a controller without a deployed configuration, on which only a deploy adds the checks.
+
+    They would otherwise count as an edit, for which a repair or a restore is refused. ``read`` returns a file's content, or "".
+    """
+    live = f"{releases.home(defaults, pillar, 'etcd')}/live"
+    if not read(f"{live}/start") or read(f"{live}/{FILE}"):
+        return defaults
+    return {**defaults, "etcd": {**defaults["etcd"], "corruption_check": False}}
 
 
 def with_gate(settings: Settings) -> Settings:
