@@ -19,7 +19,7 @@ POLL_S = 0.02
 HASH_BYTES = 32  # etcd ends a snapshot with the SHA-256 of what precedes it. etcdctl and `etcdutl snapshot status` ignore that.
 
 
-class Damaged(FormulaError):
+class BadSnapshot(FormulaError):
     """A snapshot is not fit to be stored. That of another member may be."""
 
 
@@ -49,7 +49,7 @@ def save(component: Component, path: str, server: str) -> str:
     """
     Save a member's snapshot as ``path`` and as ``path``.gz, and return the SHA-256 of the latter.
 
-    Raises Damaged if the snapshot does not match its own checksum, and what ``snapshot.save`` raises.
+    Raises BadSnapshot if the snapshot does not match its own checksum, and what ``snapshot.save`` raises.
     """
     results: dict[tuple[int, int], _Packed] = {}
 
@@ -71,7 +71,7 @@ def save(component: Component, path: str, server: str) -> str:
 
 
 def pack(path: str) -> str:
-    """Write a snapshot as ``path``.gz, too, and return the SHA-256 of that. Raises Damaged as ``save`` does."""
+    """Write a snapshot as ``path``.gz, too, and return the SHA-256 of that. Raises BadSnapshot as ``save`` does."""
     whole = threading.Event()
     whole.set()
     with open(path, "rb") as source:
@@ -99,7 +99,7 @@ def _accept(path: str, packed: _Packed) -> str:
     if not packed.is_intact:
         files.remove(path)
         files.remove(f"{path}.gz")
-        raise Damaged("the snapshot does not match its own SHA-256")
+        raise BadSnapshot("the snapshot does not match its own SHA-256")
     return packed.sha256
 
 

@@ -55,7 +55,7 @@ def save(component: Component, path: str, sources: list[SnapshotSource]) -> dict
     for member in sources:
         try:
             facts = _save_verified(component, path, member.url)
-        except (snapshot.Unanswered, packing.Damaged) as exc:
+        except (snapshot.Unanswered, packing.BadSnapshot) as exc:
             failures.append(f"The member at {member.url} gave no usable snapshot: {str(exc).rstrip('.')}.")
             continue
         origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
@@ -92,9 +92,9 @@ def _facts(component: Component, path: str) -> dict[str, Any]:
     except run.CutOff:  # which says nothing about the snapshot
         raise
     except run.Failed as exc:
-        raise packing.Damaged(f"etcdutl cannot read the snapshot: {exc.reason.strip()}") from exc
+        raise packing.BadSnapshot(f"etcdutl cannot read the snapshot: {exc.reason.strip()}") from exc
     if not facts.get("totalKey"):
-        raise packing.Damaged("the snapshot is empty")
+        raise packing.BadSnapshot("the snapshot is empty")
     return facts
 
 
