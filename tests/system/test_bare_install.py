@@ -4,39 +4,21 @@ and from a clone on to pods. Then the pillar of docs/production.md, and its remo
 user salt, has settings of its own, and cannot see the checkout. Root's umask is 077.
 """
 
-import contextlib
 import json
 import re
 import shutil
-import subprocess
 import tarfile
-from types import SimpleNamespace
 
 import pytest
 import yaml
 from kclab import binaries, network, packages, worker
 from kclab import master as lab_master
 
-from tests.support.nodes import new_master
+from tests.support.nodes import installation, new_master
+from tests.support.nodes.installation import FILES, NEXT, install_kubectl
 from tests.support.nodes.variants import UNREHEARSED, merge
 
 KUBECONFIG = "/srv/kubernetes_controller/pki/admin/kubeconfig"
-URL = "file:///srv/git/kubernetes_controller"
-NEXT = "99.0.1"
-SETTINGS = {
-    "file_roots": {"base": ["/srv/site"], "dev": ["/srv/site-dev"]},
-    "ext_pillar": [{"cmd_json": """echo '{"external": "kept"}'"""}],
-    "enable_fqdns_grains": False,
-    "timeout": 45,  # as docs/salt.md advises for slow machines: five nodes run apt at once, on the cores of one
-}
-FILES = {
-    "/etc/salt/master.d/site.conf": "runner_dirs: [/srv/site-runners]\n",
-    "/srv/site-runners/site.py": "def hello():\n    return 'kept'\n",
-    "/srv/site/motd": "kept",
-    "/srv/site-dev/motd": "kept",
-    "/srv/pillar/top.sls": "base:\n  '*':\n    - site\n",
-    "/srv/pillar/site.sls": "site: kept\n",
-}
 DESTINATION = "/mnt/backups"
 MAY_STAY = (
     "/var/cache", "/var/lib/systemd", "/var/log/journal", "/var/log/salt",
@@ -46,86 +28,16 @@ MAY_STAY = (
 )  # fmt: skip
 
 
-def publish(repository):
-    """
-    Make ``repository`` a git repository without tags. Its newest release has the present files, and the commits before and after
-    that release are broken. Returns the release's commit, and a function that adds another release.
-    """
-    defaults = repository / "kubernetes_controller/defaults.yaml"
-    working = defaults.read_text()
-
-    def git(*words):
-        identity = ["-c", "user.name=test", "-c", "user.email=test@example.invalid"]
-        return subprocess.check_output(["git", *identity, *words], cwd=repository, text=True).strip()
-
-    def commit(message):
-        git("add", "--all")
-        git("commit", "--quiet", f"--message={message}")
-        return git("rev-parse", "HEAD")
-
-    def commit_broken(message):
-        defaults.write_text("This is not the newest release, so nobody may get it.")
-        commit(message)
-
-    def release(version):
-        defaults.write_text(re.sub(r"(?m)^version: .*", f"version: {version}", working))
-        subprocess.check_call([repository / "tools/stamp-version"])
-        released = commit(f"Release {version}")
-        commit_broken("Release the lock earlier")
-        return released
-
-    def next_release():
-        """Its runner and its modules need a file that the first release lacks."""
-        (repository / "_utils/k8s_core/model/added.py").write_text('"""New."""\n')
-        for name in ("_runners/k8s_rollout.py", "_modules/k8s_health.py"):
-            with open(repository / name, "a") as file:
-                file.write("\nimport k8s_core.model.added\n")
-        return release(NEXT)
-
-    git("init", "--quiet", "--initial-branch=main")
-    commit_broken("Release 0.0.1")
-    return release(yaml.safe_load(working)["version"]), next_release
-
-
 @pytest.fixture
 def site(bare, code_blocks):
-    lab, master = bare.lab, bare.lab.master
-    packages.offer(lab, ["git"])
-    new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install git")
-    pages = ("docs/install.md", "docs/upgrade.md", "docs/production.md", "docs/uninstall.md")
-    blocks = {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
-
-    def run(text, release=None):
-        output = new_master.run(master, f"umask 077\nurl={URL}\n" + text.replace("RELEASE", release or first))
-        print(f"$ {text}{output}")
-        if "restart salt-master" in text:
-            new_master.wait_for_minions(lab)
-        return output
-
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(new_master.installed(lab, config=yaml.safe_dump(SETTINGS)))
-        for path, text in FILES.items():
-            master.write(path, text)
-        repository = master.root / "srv/git/kubernetes_controller"
-        shutil.move(master.root / new_master.CLONE.lstrip("/"), repository)
-        first, next_release = publish(repository)
-        master.write("/etc/gitconfig", "[safe]\ndirectory = *\n")  # the repository is root's
-        stack.callback(master.exec, ["rm", "-rf", "/etc/salt/spm.repos.d", "/var/cache/salt/spm"])
-        master.exec(["mount", "-t", "tmpfs", "none", "/srv/checkout"])
-        stack.callback(master.exec, ["umount", "/srv/checkout"])
-        stack.callback(master.exec, ["rm", "-f", "/usr/local/bin/kubectl"])
-        steps = [text for words, text in code_blocks("docs/install.md") if "on-master" in words or "file=" in words]
-        yield SimpleNamespace(cluster=bare, master=master, run=run, blocks=blocks, steps=steps, next_release=next_release)
+    with installation.site(bare, code_blocks) as site:
+        yield site
 
 
 def roll_out(site):
     """Declare the cluster and roll it out, and check the cluster and the master's own settings."""
-    pillar, top, deploy = site.steps[2:]
-    assert new_master.RELEASE in pillar
-    pillar = pillar.replace(new_master.RELEASE, new_master.OFFLINE[new_master.RELEASE])
-    site.master.write("/srv/pillar/kubernetes_controller.sls", pillar)
-    site.master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"] + top.removeprefix("base:\n"))
-    assert "No problems" in site.run(deploy)
+    installation.declare(site)
+    assert "No problems" in site.run(site.steps[-1])
     status, table = site.cluster.health()
     assert (status, len(table)) == (0, 3), table
     kubeconfig = (site.master.root / KUBECONFIG.lstrip("/")).read_text()
@@ -190,13 +102,6 @@ def assign(site, name):
     site.master.write("/srv/pillar/top.sls", (site.master.root / "srv/pillar/top.sls").read_text() + f"    - {name}\n")
 
 
-def install_kubectl(site):
-    """Return the line by which a later shell uses the admin kubeconfig."""
-    block = site.blocks["kubectl: master"].replace("https://dl.k8s.io", new_master.MIRROR).replace("amd64", binaries.ARCH)
-    assert site.run(block) == "ok"
-    return re.search(r"^export .*\n", block, re.M)[0]
-
-
 def run_pods(site):
     """Do the section "Run pods"."""
     master, path = site.master, "/srv/pillar/kubernetes_controller.sls"
@@ -223,8 +128,7 @@ def machines(bare, tmp_path):
 
 
 def test_clone(machines, site):
-    for text in site.steps[:2]:
-        site.run(text)
+    installation.configure(site)
     roll_out(site)
     site.run("salt-run saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
     release = site.next_release()
@@ -236,12 +140,11 @@ def test_clone(machines, site):
 
 def run_production_pillar(site):
     """Follow "A complete pillar", with a directory in the place of the bucket, until there are a pod and a proven backup."""
-    master, key = site.master, "/srv/kubernetes_controller/backup.key"
-    site.run(f"apt-get -qq update; apt-get -qqy install age rclone; age-keygen -o {key}; chown salt {key} /srv/pillar")
+    master = site.master
+    site.run("apt-get -qq update; chown salt /srv/pillar")
     for machine in (master, *site.cluster.nodes):
         machine.exec(["install", "-d", f"--owner={'salt' if machine is master else 'root'}", DESTINATION])
-    pillar = site.blocks["production: pillar"].replace("age1…", site.run(f"age-keygen -y {key}").strip())
-    master.write("/srv/pillar/kubernetes_controller.sls", pillar)
+    master.write("/srv/pillar/kubernetes_controller.sls", site.blocks["production: pillar"])
     master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"] + site.steps[3].removeprefix("base:\n"))
     mirrors = {"binaries": {"mirror": new_master.MIRROR}, "etcd": {"mirror": f"{new_master.MIRROR}/etcd"}}
     adapt_to_lab(site, mirrors, {"backups": {"destination": DESTINATION, "remotes": {"offsite": None}}})
@@ -250,7 +153,7 @@ def run_production_pillar(site):
     assign(site, "kubernetes_pins")
     site.run(site.blocks["production: deploy"])
     site.run(install_kubectl(site) + "".join(site.blocks["pods: commands"].splitlines(keepends=True)[1:]))
-    site.run(f"salt-run k8s_rollout.backup; salt-run k8s_rollout.drill identity={key}")
+    site.run("salt-run k8s_rollout.backup; salt-run k8s_rollout.drill")
     site.cluster.nodes[0].exec(["systemctl", "start", "kubernetes-backup.service"])
     assert "No problems" in site.run("salt-run k8s_rollout.status")
 
@@ -284,8 +187,7 @@ def test_production_pillar_runs_and_uninstalling_leaves_nothing(machines, site):
         machine.exec(["mkdir", "-p", "/var/lib/prometheus/node-exporter"])  # as the node exporter's package does
     site.run("mkdir -p ~/.kube")  # which may have an operator's other clusters
     before = {machine.name: inventory(machine) for machine in lab.machines}
-    for text in site.steps[:2]:
-        site.run(text)
+    installation.configure(site)
     run_production_pillar(site)
 
     site.run(blocks["uninstall: control plane"])
@@ -310,6 +212,7 @@ def test_production_pillar_runs_and_uninstalling_leaves_nothing(machines, site):
 
 def test_gitfs(site):
     site.run(site.blocks["gitfs: install"])
+    site.run(site.blocks["identity: confirm"])
     roll_out(site)
     version, release = served_version(site), site.next_release()
     site.run("salt-run fileserver.update")
@@ -323,6 +226,7 @@ def test_gitfs(site):
 def test_spm(site):
     site.run(site.blocks["spm: build"])
     site.run(site.blocks["spm: install"])
+    site.run(site.blocks["identity: confirm"])
     home = site.master.root / "srv/spm/salt"
     assert {path.name for path in home.iterdir()} == {
         "kubernetes_controller",
