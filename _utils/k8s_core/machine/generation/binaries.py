@@ -42,10 +42,10 @@ def missing(download: Download, update_record: bool = True) -> dict[str, str]:
 
 def fetched(download: Download) -> str:
     """Return the SHA-256 of the file or archive that is installed; "" if it would have to be fetched, or that is not known."""
+    known = checksums.record(download["directory"]).get(next(iter(download["members"]), download["name"]))
     with suppress(FormulaError):  # the installation reports it
-        if not missing(download, update_record=False):
-            name = next(iter(download["members"]), download["name"])
-            return checksums.record(download["directory"])[name]["source"].get("sha256", "")
+        if known and not missing(download, update_record=False):
+            return known["source"].get("sha256", "")
     return ""
 
 
