@@ -22,6 +22,11 @@ def is_damaged(directory: str) -> bool:
     return pins.parse(files.text(path(directory))) is None
 
 
+def is_stored(relative: str) -> bool:
+    """Tell whether a path below ``pki:directory`` is the record or a copy of it."""
+    return relative == FILE or relative.endswith(f"/{SHARE}/{FILE}")
+
+
 def add(directory: str, new: Pins) -> list[str]:
     """Record pins, also in the copies that controllers have. Returns the minions whose pillar has changed."""
     files.write(path(directory), pins.dump(read(directory) | new))

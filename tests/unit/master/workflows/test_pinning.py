@@ -95,7 +95,7 @@ def test_existing_cluster_is_pinned_without_a_change_and_not_by_a_plan(cluster):
 
     def plan():
         trace = cluster.run("deploy", test=True)
-        assert {result.outcome for result in trace.results} == {Outcome.OK}
+        assert [result for result in trace.results if result.outcome is not Outcome.OK] == []
         return next(result.fields["plan"] for result in trace.results if "plan" in result.fields)
 
     approved = plan()
@@ -113,6 +113,14 @@ def test_rehearsal_pins_another_release_before_it_runs_that(cluster):
     cluster.files = {key: checksum for key, checksum in cluster.files.items() if checksum == sha256(GOOD)}
     assert (cluster.run("rehearse", pillar=other).errors, recorded(cluster)[program]) == ([], sha256(GOOD))
     assert program in copy_of(cluster, "c2").read_text()
+
+
+def test_new_pin_is_no_change_in_a_plan_and_reaches_scheduled_backups_with_the_next_renewal(cluster):
+    before = cluster.machines["c1"].backup_keys
+    assert cluster.run("rehearse", pillar={PILLAR: {"release": "1.37.3"}}).errors == []
+    assert {result.outcome for result in cluster.run("deploy", test=True).results} == {Outcome.OK}
+    assert cluster.run("renew").errors == []
+    assert cluster.machines["c1"].backup_keys != before
 
 
 def test_pin_in_the_pillar_wins_and_replaces_the_recorded_one_once_it_is_deployed(cluster):
