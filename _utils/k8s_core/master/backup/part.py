@@ -22,6 +22,7 @@ from k8s_core.master.engine import basis
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import references
 from k8s_core.master.pki import handout
+from k8s_core.master.state import pins
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.model.config import pillar_copy
@@ -57,11 +58,13 @@ class Part:
         }
 
     def digest(self, encryption: Encryption) -> str:
-        """Return KEYS:PILLAR, two digests by which the master tells whether a controller's copy is current."""
-        keys = json.dumps([FORMAT, _digests(self.pki), encryption.recipients, encryption.note], sort_keys=True)
+        """Return KEYS:PILLAR:PINS, three digests by which the master tells whether a controller's copy is current."""
+        others = {path: file for path, file in self.pki.items() if not pins.is_stored(path)}
+        keys = json.dumps([FORMAT, _digests(others), encryption.recipients, encryption.note], sort_keys=True)
         pillar = self.pillar + json.dumps(_digests(self.files), sort_keys=True)
+        whole = json.dumps(_digests(self.pki), sort_keys=True)
         # The pillar's digest includes the keys. Otherwise a controller could use it to test guesses of a pillar secret.
-        return ":".join(hashlib.sha256(text.encode()).hexdigest() for text in (keys, keys + pillar))
+        return ":".join(hashlib.sha256(text.encode()).hexdigest() for text in (keys, keys + pillar, keys + whole))
 
 
 def collect(run: Run, releases: Mapping[str, str | None]) -> Part:

@@ -126,7 +126,8 @@ class RefreshBackupKeys(Step):
         run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"], encryption)
         releases = plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster)
         master_part = part.collect(run, releases)
-        digest, compared = master_part.digest(encryption), 1 if self.keys_only else 2
+        # Pins that a rehearsal or a refused deploy has recorded are no change for a plan to show.
+        digest, compared = master_part.digest(encryption), 1 if self.keys_only else 2 if run.test else 3
         digests = {
             minion: status.get("backup_keys", "") for minion, status in statuses.items() if status["live"] or not self.keys_only
         }

@@ -99,7 +99,8 @@ def of_control_plane(run: Run) -> Iterator[Step]:
 
 def steps(run: Run) -> Iterator[Step]:
     """Yield the step that records the run's whole configuration, if that is due."""
-    if is_recorded(run) and run.basis.copy and run.basis.deployed != run.basis.copy:
+    # Also for another order of the keys. The next run would record that, and then find the pillar of scheduled backups outdated.
+    if is_recorded(run) and run.basis.copy and pillar_copy.dumps(run.basis.deployed) != pillar_copy.dumps(run.basis.copy):
         yield RecordConfiguration(TITLE, run.basis.copy, _of_controllers(run))
 
 

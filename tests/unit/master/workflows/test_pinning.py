@@ -9,7 +9,7 @@ from k8s_core.master.state import pins as stored
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.runs.result import Outcome
-from tests.support.simulated.operator_machine import tree
+from tests.support.simulated.operator_machine import disruptions, tree
 from tests.support.simulated.simulated_programs import GOOD, DownloadingCluster, sha256
 from tests.support.simulated.simulation import Machine, address
 
@@ -91,7 +91,7 @@ def test_existing_cluster_is_pinned_without_a_change_and_not_by_a_plan(cluster):
     assert cluster.run("deploy").errors == []
     pinned = recorded(cluster)
     forget_pins(cluster)
-    files, machines, fetches = tree(cluster.directory), cluster.snapshot(), [*cluster.fetches]
+    files, machines, fetches = tree(cluster.directory), disruptions(cluster.snapshot()), [*cluster.fetches]
 
     def plan():
         trace = cluster.run("deploy", test=True)
@@ -101,7 +101,8 @@ def test_existing_cluster_is_pinned_without_a_change_and_not_by_a_plan(cluster):
     approved = plan()
     assert tree(cluster.directory) == files
     assert cluster.run("deploy", plan=approved).errors == []
-    assert (recorded(cluster), cluster.snapshot(), cluster.fetches, plan()) == (pinned, machines, fetches, approved)
+    assert (recorded(cluster), disruptions(cluster.snapshot()), cluster.fetches) == (pinned, machines, fetches)
+    assert plan() == approved
 
 
 def test_rehearsal_pins_another_release_before_it_runs_that(cluster):
