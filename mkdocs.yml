@@ -54,6 +54,7 @@ nav: # A page has no label here, so that the sidebar shows its title.
   - Production:
       - docs/endpoint.md
       - docs/access.md
+      - docs/pod-security.md
       - docs/schedule.md
       - docs/monitoring.md
       - docs/security.md

@@ -15,12 +15,13 @@ from dataclasses import dataclass, field
 
 from k8s_core.machine.clients.apiserver import NO_ANSWER, TOO_MANY, ApiError, Client, Object
 from k8s_core.machine.cluster import namespaces, objects
+from k8s_core.model.checks import levels
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import ManifestFile
 from k8s_core.model.config.types import ControllerConfig, Instance
-from k8s_core.model.objects import documents, levels, outcome
+from k8s_core.model.objects import documents, outcome
 from k8s_core.model.objects.documents import Manifest, Stage
 from k8s_core.model.objects.outcome import DaemonProgress, FileReport, Task
 from k8s_core.model.util import clock, messages

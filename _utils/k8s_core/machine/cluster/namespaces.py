@@ -1,4 +1,4 @@
-"""Ask the cluster what ``model.objects.levels`` has to know of its namespaces and its admission of pods."""
+"""Ask the cluster what ``model.checks.levels`` has to know of its namespaces and its admission of pods."""
 
 import functools
 import urllib.parse
@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.machine.clients.apiserver import ApiError, Client
 from k8s_core.machine.generation import difference, enforcement
+from k8s_core.model.checks.levels import Admission
 from k8s_core.model.checks.pod_security import Object
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.types import Component
 from k8s_core.model.objects.documents import Manifest
-from k8s_core.model.objects.levels import Admission
 from k8s_core.model.util.job import Job
 
 VIOLATION = "violates PodSecurity"
