@@ -49,9 +49,7 @@ needrestart does not restart the control plane:
       - service: {{ program }} is masked so that its package does not start it
 {% endfor %}
 
-{# Without a master, backups are encrypted only if the pillar has recipients. #}
-{% set encrypts = opts.file_client == "remote" or cfg.backups.recipients %}
-{% for program in cfg.packages.backups if (encrypts or program != "age") and not salt["cmd.which"](program) %}
+{% for program in cfg.packages.backups if not salt["cmd.which"](program) %}
 
 {{ program }} is installed for scheduled backups:
   pkg.installed:

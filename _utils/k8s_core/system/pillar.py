@@ -13,7 +13,7 @@ import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import assumed, pillar_copy, resolve
-from k8s_core.model.config.derive import certificates, corruption, pod_security, releases
+from k8s_core.model.config.derive import certificates, corruption, pod_security, releases, schedule
 from k8s_core.model.config.parse import clusters, limits, normalise, pillar_parts
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import with_overrides
@@ -294,6 +294,8 @@ def _resolve(
     cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
     remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")
+    # A renewal or a repair must not depend on a package for backups that only a deploy sets up.
+    cfg["packages"]["backups"] = [] if holds_edits else schedule.packages(cfg["backups"], job.has_master)
     return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists), "holds_edits": holds_edits}
 
 

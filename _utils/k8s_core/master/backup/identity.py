@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.state import task_log
+from k8s_core.master.state import setup_tool, task_log
 from k8s_core.model.backups import backup, identities
 from k8s_core.model.backups.backup import BackupNote
 from k8s_core.model.config.types import Config
@@ -73,7 +73,7 @@ def read(opts: Mapping[str, Any]) -> Identity:
         raise CannotEncrypt(
             f"This master lacks {file}, the identity to which backups are encrypted. If you have a copy, put it there for the "
             f"user {files.account()}. Otherwise create one.",
-            "tools/configure-master --tasks-only",
+            setup_tool.command(opts),
         )
     if not os.access(file, os.R_OK, effective_ids=True):
         raise CannotEncrypt(
@@ -119,7 +119,7 @@ def findings(config: Config, opts: Mapping[str, Any]) -> Iterator[Finding]:
     try:
         own = encryption(config, opts).identity
     except CannotEncrypt as exc:
-        yield Finding(Cause.BACKUP_IMPOSSIBLE, exc.reason, exc.command, command="{words}")
+        yield Finding(Cause.BACKUP_IMPOSSIBLE, exc.reason, command=exc.command.replace("{", "{{").replace("}", "}}"))
         return
     if own and not own.is_stored:
         yield Finding(Cause.IDENTITY_NOT_STORED, _not_stored(own))

@@ -111,9 +111,8 @@ def _of_controller(cfg: Declared, facts: dict[str, Any], local: Components) -> C
 
 
 def _packages(cfg: Declared) -> dict[str, list[str]]:
-    backups, has_balancer = cfg["backups"], cfg["endpoint"]["managed"] and cfg["rollout"]["mode"] == "automatic"
-    tools = {"age": True, "rclone": backups["destination"]} if backups["schedule"] else {}
-    return {"endpoint": ["haproxy", "keepalived"] if has_balancer else [], "backups": [name for name in tools if tools[name]]}
+    has_balancer = cfg["endpoint"]["managed"] and cfg["rollout"]["mode"] == "automatic"
+    return {"endpoint": ["haproxy", "keepalived"] if has_balancer else [], "backups": schedule.packages(cfg["backups"])}
 
 
 def _of_cluster(cfg: Declared) -> Config:

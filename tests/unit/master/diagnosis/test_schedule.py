@@ -5,8 +5,7 @@ from unittest import mock
 
 import pytest
 
-from k8s_core.master.diagnosis import schedule
-from k8s_core.master.state import task_log, timers
+from k8s_core.master.state import setup_tool, task_log, timers
 from k8s_core.system import calendar, files, processes
 from tests.support.simulated.simulation import Cluster
 
@@ -85,17 +84,17 @@ def test_disabled_timer_or_deleted_unit_is_a_problem(cluster, units, path):
 
 @pytest.mark.parametrize("package", ["", "kubernetes_controller"], ids=["clone", "spm"])
 def test_command_has_the_tools_whole_path(tmp_path, package):
-    path = tmp_path / package / schedule.TOOL
+    path = tmp_path / package / setup_tool.TOOL
     path.parent.mkdir(parents=True)
     path.touch()
     opts = {"file_roots": {"base": ["/nowhere", str(tmp_path)]}, "conf_file": "/etc/salt/master"}
-    assert schedule.command(opts) == f"{path} --tasks-only"
-    assert schedule.command(opts | {"conf_file": "/etc/other/master"}) == f"{path} --tasks-only --config-dir=/etc/other"
+    assert setup_tool.command(opts) == f"{path} --tasks-only"
+    assert setup_tool.command(opts | {"conf_file": "/etc/other/master"}) == f"{path} --tasks-only --config-dir=/etc/other"
 
 
 @pytest.mark.parametrize("options", [[{"root": ""}, {"base": "v1"}], [{"saltenv": [{"prod": [{"ref": "v1"}]}]}]])
 def test_command_for_gitfs_fetches_the_served_release_and_shows_no_password(options):
     remotes = [{"https://git.invalid/site": [{"base": "main"}]}, {URL.replace("//", "//me:hunter2@"): options}, "file:///other"]
-    assert f"git clone --quiet {URL} $clone && git -C $clone checkout --quiet v1 && " in schedule.command(
+    assert f"git clone --quiet {URL} $clone && git -C $clone checkout --quiet v1 && " in setup_tool.command(
         {"gitfs_remotes": remotes}
     )

@@ -51,6 +51,12 @@ def files(cfg: Shared, minion: str, components: Components) -> dict[str, str]:
     }
 
 
+def packages(backups: Backups, has_master: bool = True) -> list[str]:
+    """Return the packages that scheduled backups need. Without a master, they are encrypted only for declared recipients."""
+    tools = {"age": has_master or backups["recipients"], "rclone": backups["destination"]}
+    return [name for name, is_needed in tools.items() if is_needed and backups["schedule"]]
+
+
 def recipients_digest(recipients: list[str]) -> str:
     return hashlib.sha256("".join(f"{key}\n" for key in recipients).encode()).hexdigest()
 
