@@ -250,6 +250,7 @@ def test_a_minion_finds_no_key_by_the_masters_file_server_and_publishes_nothing(
 
 def test_printed_pillars_and_a_backup_leave_no_key_in_the_clear(cluster):
     master = cluster.lab.master
+    cluster.salt("saltutil.refresh_pillar", "wait=True")  # pillar.raw shows the pillar of the last refresh
     with leaks.watched(cluster) as watch:
         for function in ("pillar.items", "pillar.data", "pillar.raw"):
             pillars = cluster.salt(function)
