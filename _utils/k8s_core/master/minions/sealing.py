@@ -6,6 +6,7 @@ from typing import Any
 
 import salt.cache
 
+from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.formula import SEALER, Formula
 from k8s_core.master.minions.transport import Transport
 from k8s_core.model.config import node_schema, pillar_copy
@@ -41,7 +42,8 @@ def _purge(transport: Transport, minions: Collection[str], shares: Collection[st
             if any(share in cached for share in shares):  # the rest stays, because Salt targets by it
                 cache.store("pillar", minion, {key: value for key, value in cached.items() if key not in shares})
     # Nobody is waited for: a minion that is down gets a new pillar when it starts.
-    transport.call(minions, "saltutil.refresh_pillar", give_up=lambda: True)
+    accepted = minion_keys.known(transport.opts).get(minion_keys.ACCEPTED, ())
+    transport.call([minion for minion in minions if minion in accepted], "saltutil.refresh_pillar", give_up=lambda: True)
 
 
 def _write(path: str, text: str) -> None:
