@@ -137,11 +137,11 @@ def test_keys_of_an_unreached_machine_are_named_and_replaced_as_printed(cluster,
     cluster.declare(**pillar)
     trace = cluster.run("deploy", remove=[name])
     assert (trace.errors, held in trace.text, uninstall in trace.text) == ([], True, True)
-    assert ("k8s_rollout.rotate_encryption" in trace.text) is (name == "c3")
     (eviction,) = {*re.findall(r"salt-run k8s_rollout\.evict .*", trace.text)}
     assert follow(cluster, eviction).errors == []
     trusted = {key for bundle in BUNDLES for key in public_keys(cluster.machines["c1"].live["etcd"].files[bundle])}
     assert cluster.exposed[name] and not trusted & cluster.exposed[name]
+    assert ("encryption-key1" in cluster.machines["c1"].live["kube-apiserver"].files) is (name != "c3")
 
 
 def test_plan_repeats_the_names():
