@@ -1,7 +1,6 @@
 """A task that no timer starts is a problem of the status, whose next command runs as printed."""
 
 import json
-from unittest import mock
 
 import pytest
 
@@ -31,9 +30,8 @@ def units(tmp_path, monkeypatch):
 
 @pytest.fixture(scope="module")
 def founded(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("founded") / "pki", ["c1"], {"backups": {"schedule": "02:00"}})
-    with mock.patch("k8s_core.master.backup.phases.controllers_keep_keys", return_value=False):
-        cluster.run("deploy")
+    cluster = Cluster(tmp_path_factory.mktemp("founded") / "pki", ["c1"])
+    cluster.run("deploy")
     return cluster
 
 
@@ -68,7 +66,7 @@ def test_task_that_is_turned_off_is_no_problem(cluster):
 
 
 def test_cluster_without_backups_needs_only_the_renewal(cluster):
-    cluster.declare(backups={"schedule": ""})
+    cluster.declare(backups={"schedule": "off"})
     cluster.run("deploy")
     assert problems(cluster) == ["No timer is enabled for: renewal. Certificates expire."]
 
