@@ -139,7 +139,7 @@ def test_member_with_a_changed_value_does_not_serve_and_is_rebuilt(cluster, heal
 def test_member_that_an_alarm_names_is_rebuilt_and_the_alarm_ends(cluster, healthy):
     node = cluster.lab.node("controller-2")
     node.exec(["bash", "-euc", CORRUPT])
-    entry = problem(cluster, "MemberDamaged")
+    entry = problem(cluster, "MemberDiverged")
     assert entry["nodes"] == [node.name]
     (place,) = set(re.findall(r"previous etcd data are in (\S+)\. ", follow(cluster, documented(entry))))
     assert etcdctl(cluster.nodes[0], "alarm list").strip() == ""

@@ -120,7 +120,7 @@ def _kept_out(etcd: Component, cluster: MemberSurvey, complaint: str, scan: bool
 def _blamed(etcd: Component, cluster: MemberSurvey, scan: bool) -> Finding | None:
     """Report a member that etcd's alarm names, also if its damaged values have been overwritten since."""
     if faults.is_blamed(etcd, cluster) and faults.others_agree(etcd, cluster, scan):
-        return Finding(Cause.MEMBER_DAMAGED, "The alarm CORRUPT names it, so no member accepts writes.")
+        return Finding(Cause.MEMBER_DIVERGED, "The alarm CORRUPT names it, so no member accepts writes.")
     return None
 
 

@@ -99,8 +99,8 @@ def test_marked_member_is_rebuilt_only_from_a_quorum(cause):
     assert cause([DOWN, WELL, DOWN], is_marked=True) is Cause.MEMBERS_DIFFER
 
 
-def test_member_that_the_alarm_names_is_damaged_although_the_hashes_agree_again(cause):
-    assert cause([BLAMING] * 3) is Cause.MEMBER_DAMAGED
+def test_member_that_the_alarm_names_is_named_although_the_hashes_agree_again(cause):
+    assert cause([BLAMING] * 3) is Cause.MEMBER_DIVERGED
     assert cause([ALARMED] * 3) is None
 
 

@@ -22,6 +22,7 @@ FILE = "compare-data"  # in a generation
 MARK = "member/differs-from-majority"  # in the data directory, so that it leaves with the data in a repair or a restore
 # It is a shell script because it runs in etcd's unit, without Salt. It succeeds whenever it cannot tell.
 SCRIPT = r"""# Stops an etcd member whose data differ from the majority's. Usage: sh compare-data before|after MARK
+set -f # an IPv6 address in brackets is no pattern
 mark=$2
 
 refuse() {
