@@ -33,7 +33,7 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
         salt 'controller-1' k8s_config.load fresh=True
     """
     if isinstance(defaults, bool):
-        defaults, fresh = None, defaults
+        return display.masked(pillar.load(JOB, fresh=defaults))
     return display.masked(pillar.load(JOB, defaults, fresh))
 
 

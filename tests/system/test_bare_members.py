@@ -10,7 +10,7 @@ import re
 
 import pytest
 
-from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
+from tests.support import COMMAND_TIMEOUT_S
 from tests.support.nodes import leaks
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
@@ -57,7 +57,7 @@ def declare(cluster, *names, **etcd):
 
 
 def on_master(cluster, text):
-    done = cluster.lab.master.exec(["bash", "-euo", "pipefail", "-c", text], check=False, timeout=TIMEOUT_S)
+    done = cluster.lab.master.exec(["bash", "-euo", "pipefail", "-c", text], check=False, timeout=COMMAND_TIMEOUT_S)
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
     return done.stdout
 
@@ -259,7 +259,8 @@ def stored_on(cluster, node, shell):
     )
     secrets = leaks.needles(cluster, {"etcd's data": MARKER, "password": PASSWORD})
     names = {name for names in leaks.left_on(node, secrets).values() for name in names}
-    assert names >= {"etcd's data", "password", "shared/service-account.key", "shared/encryption-key1"}
+    key = cluster.salt("k8s_encryption.live", target=node.name)[node.name]["providers"]["secrets"][0][1]  # an eviction changes it
+    assert names >= {"etcd's data", "password", "shared/service-account.key", f"shared/{key}"}
     return secrets
 
 

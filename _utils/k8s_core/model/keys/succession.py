@@ -108,7 +108,9 @@ def _name(pair: Pair) -> str:
 
 
 def _followed(providers: list[dict[str, Any]], successors: Successors) -> list[dict[str, Any]]:
-    ((kind, options),) = providers[0].items() if providers else [("identity", {})]
+    if not providers:
+        return providers
+    ((kind, options),) = providers[0].items()
     if not PROVIDERS.get(kind) or options["keys"][0] not in successors:
         return providers
     (writer, *readers), dropped = options["keys"], set[str]()
