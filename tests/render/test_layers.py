@@ -188,7 +188,8 @@ def test_no_two_files_of_a_machine_differ_by_a_suffix():
     [
         (r'"continue"', {"machine.clients.apiserver"}),
         (r"X-Remote-User", {"machine.clients.apiserver"}),
-        (r"--command-timeout|\"kvs\"", {"machine.clients.etcdctl"}),
+        # The second is a script in etcd's unit, which has no Python.
+        (r"--command-timeout|\"kvs\"", {"machine.clients.etcdctl", "model.config.derive.corruption"}),
         (r"// 2 \+ 1|[<>]=? .*\) //? 2\b", {"model.etcd.quorum"}),
     ],
     ids=["paging", "identity at the API", "etcdctl", "quorum"],
