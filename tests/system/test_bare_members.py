@@ -11,7 +11,7 @@ import re
 import pytest
 
 from tests.support import COMMAND_TIMEOUT_S
-from tests.support.nodes import leaks
+from tests.support.nodes import busy, leaks
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
 QUOTA_BYTES = 40_000_000
@@ -113,6 +113,7 @@ def test_one_controller_becomes_three_by_one_rollout(bare_shared, shell):
     assert "precious" in namespaces(bare_shared)
     assert sorted(mark(bare_shared)["members"]) == [node.name for node in bare_shared.nodes]
     assert bare_shared.health()[0] == 0, "all have a vote"
+    assert all(busy.refuses_privileged_pods(bare_shared, node) for node in others)
 
 
 def test_a_member_that_the_cluster_never_had_is_refused_and_stays(bare_shared, shell):

@@ -14,7 +14,7 @@ from kclab import master as kclab_master
 from kclab import packages
 
 from tests.support import COMMAND_TIMEOUT_S
-from tests.support.nodes import new_master, s3
+from tests.support.nodes import busy, new_master, s3
 from tests.support.nodes.new_master import KUBECONFIG, OPERATORS, PKI, another_master, trust_it
 from tests.support.nodes.stored import ACCESS, differing, last_set, objects
 from tests.support.nodes.variants import SHORT_REHEARSAL, variant
@@ -184,6 +184,7 @@ def test_restore_from_the_file_alone(cluster, backup, code_blocks):
             assert differing(backup.stored, objects(node)) == [], node.name
         assert cluster.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.key}").stdout == "dmFsdWU="
         assert cluster.get(cluster.nodes[0], "/api", "-H", f"Authorization: Bearer {backup.token}")[0] == 200
+        assert all(busy.refuses_privileged_pods(cluster, node) for node in cluster.nodes)
         status, table = cluster.health()
         assert status == 0, table
     new_master.wait_for_minions(cluster.lab)

@@ -19,6 +19,13 @@ def allow_host_access(kubectl):
     kubectl("label", "--overwrite", "namespace", "default", f"{LEVEL}=privileged")
 
 
+def refuses_privileged_pods(cluster, node):
+    """Tell whether a controller's API server enforces Pod Security in the namespace default."""
+    cluster.token()  # the default service account is there
+    pod = ["run", "probe", "--image=any", "--privileged", "--dry-run=server"]
+    return "violates PodSecurity" in cluster.kubectl(f"--server=https://{node.address}:6443", *pod, check=False).stderr
+
+
 def flags(section, **settings):
     return {section: {"settings": {name.replace("_", "-"): value for name, value in settings.items()}}}
 
