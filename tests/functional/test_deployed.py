@@ -235,13 +235,17 @@ def test_overrides_of_one_run_are_not_stored(controller):
 
 
 @pytest.mark.parametrize("key", OBJECT_AND_BACKUPS)
-def test_objects_and_backups_are_stored_by_their_own_sls_alone(controller, key):
+def test_objects_and_backups_are_stored_by_their_own_sls_alone(bare, key):
+    controller = bare
+    controller.edit({"backups": {"schedule": False}})
+    controller.deploy()
     controller.edit(OBJECT_AND_BACKUPS)
     assert [controller.apply(name).result for name in SLS] == [True, True]
     assert pending_states(controller, **{VIEW: DEPLOYED}) == set()
     (state,) = (state for state in controller.states(key) if state["fun"] == "recorded")
     assert controller.minion.state("k8s_sls.recorded", state["name"]).result is True
-    assert controller.stored(API)[PILLAR].keys() & OBJECT_AND_BACKUPS.keys() == {key}
+    stored, edited = controller.stored(API)[PILLAR], controller.pillar[PILLAR]
+    assert {name for name in OBJECT_AND_BACKUPS if stored.get(name) == edited[name]} == {key}
     assert len(pending_states(controller, **{VIEW: DEPLOYED})) == 1
 
 

@@ -113,7 +113,8 @@ def status(node, components, resolve, monkeypatch):
 
     def asked(sick=(), order=PARTS, ending=None, members=(), declared=None):
         resolved = declared or components(binaries=False)
-        cfg = {**resolve(), "components": {name: resolved[name] for name in order}, "pki": {"days_warning": 60}}
+        cfg = resolve({"backups": {"schedule": False}})
+        cfg |= {"components": {name: resolved[name] for name in order}, "pki": {"days_warning": 60}}
         node.fake(pillar.load, return_value=cfg)
         node.fake(expiry.expiry, return_value=ending or {})
         node.fake(gate.probe, side_effect=lambda component: probe(component, sick))

@@ -146,6 +146,5 @@ def test_backups_are_daily_unless_turned_off(resolve, said, schedule):
     assert (config["backups"]["schedule"], config["packages"]["backups"]) == (schedule, ["age"] if schedule else [])
 
 
-def test_schedule_that_rendered_empty_turns_nothing_off(resolve, declared):
-    declared["backups"] = {"schedule": None}
-    assert resolve({})["backups"]["schedule"] == "02:30"
+def test_schedule_that_rendered_empty_turns_nothing_off(resolve):
+    assert resolve({"backups": {"schedule": None}})["backups"]["schedule"] == "02:30"
