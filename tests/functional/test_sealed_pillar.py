@@ -69,7 +69,7 @@ def test_only_the_present_key_opens_the_files(tmp_path, key_type, store):
     assert (readable(before), sealed_pillar.opened(before, site.minion)) == (set(), files)
     former = site.pillar(files)
     site.new_key(key_type)
-    with pytest.raises(sealed_pillar.Unopened, match=f"Next: `salt {MINION} saltutil.refresh_pillar`"):
+    with pytest.raises(sealed_pillar.SealedForAnotherKey, match=f"Next: `salt {MINION} saltutil.refresh_pillar`"):
         sealed_pillar.opened(former, site.minion)
     assert sealed_pillar.opened(site.pillar(files), site.minion) == files
 

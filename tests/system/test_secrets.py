@@ -11,7 +11,7 @@ import yaml
 from kclab import master as lab_master
 
 from tests.support import COMMAND_TIMEOUT_S, TIMEOUT_S
-from tests.support.nodes import leaks
+from tests.support.nodes import advice, leaks
 from tests.support.nodes.faults.table import over
 
 PKI, SHARE = "srv/kubernetes_controller/pki", "kubernetes_controller_pki"
@@ -293,3 +293,11 @@ def test_controller_with_a_new_salt_key_goes_on_without_a_restart(disposable):
         for path, text in {**former, accepted: former[keys / "minion.pub"]}.items():
             path.write_text(text)
         connect()
+
+
+def test_master_that_lost_its_sealer_is_reported_and_mended(disposable):
+    (disposable.lab.master.root / "var/cache/salt/master/extmods/pillar/file_tree.py").unlink()
+    disposable.salt("saltutil.refresh_pillar", "wait=True")
+    advice.follow(disposable, advice.problem(disposable, "SecretsUnsealed")["next"])
+    assert advice.status(disposable)["problems"] == []
+    assert "PRIVATE KEY" not in json.dumps(disposable.salt("pillar.items"))

@@ -33,7 +33,7 @@ def opened(job: Job, pillar: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a pillar of this minion with the master's sealed files in the clear. Raises ConfigError."""
     try:
         return sealed_pillar.opened(pillar, job.opts)
-    except sealed_pillar.Unopened as exc:
+    except sealed_pillar.SealedForAnotherKey as exc:
         raise ConfigError([str(exc)]) from None
 
 

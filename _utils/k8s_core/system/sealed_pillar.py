@@ -29,7 +29,7 @@ OTHER_KEY = (
 )
 
 
-class Unopened(Exception):
+class SealedForAnotherKey(Exception):
     """This minion's key does not open its pillar. The message is for the operator."""
 
 
@@ -38,7 +38,7 @@ def is_sealed(value: object) -> bool:
 
 
 def opened(pillar: Mapping[str, Any], opts: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a minion's pillar with its files in the clear; the pillar itself if none is sealed. Raises Unopened."""
+    """Return a minion's pillar with its files in the clear; the pillar itself if none is sealed. Raises SealedForAnotherKey."""
     shares = [key for key, share in pillar.items() if isinstance(share, Mapping) and any(map(is_sealed, share.values()))]
     if not shares:
         return pillar
@@ -46,7 +46,7 @@ def opened(pillar: Mapping[str, Any], opts: Mapping[str, Any]) -> Mapping[str, A
     try:
         return {**pillar, **{key: _opened(pillar[key], path) for key in shares}}
     except (InvalidTag, OSError, ValueError):
-        raise Unopened(OTHER_KEY.format(path=path, minion=shlex.quote(str(opts["id"])))) from None
+        raise SealedForAnotherKey(OTHER_KEY.format(path=path, minion=shlex.quote(str(opts["id"])))) from None
 
 
 def _opened(value: Any, path: str) -> Any:
