@@ -163,7 +163,7 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
             return reading.read(path, target, named, signers, path if is_shared else "", default)
         label = copy["path"] if copy["location"] == DESTINATION else f"{copy['location']}:{copy['path']}"
         if backup.is_encrypted(copy["path"]) and not os.path.isfile(named or default):  # before a long download
-            raise reading.Unopened(f"{label} is encrypted, and there is no file {named or default}.")
+            raise reading.Undecrypted(f"{label} is encrypted, and there is no file {named or default}.")
         with _fetched(run, copy) as path:
             return reading.read(path, target, named, signers, label, default)
 
@@ -179,7 +179,7 @@ def _naming_identity(opened_by: str | None) -> Iterator[None]:
     """Add to a failure to decrypt a backup which file opens it."""
     try:
         yield
-    except reading.Unopened as exc:
+    except reading.Undecrypted as exc:
         known = opened_by or "the backup.key of the master that made it, or a private key of its backups:recipients"
         raise FormulaError(f"{exc} It opens with {known}. Name your copy of that file: identity=FILE") from exc
 

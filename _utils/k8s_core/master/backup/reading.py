@@ -52,7 +52,7 @@ EARLY_BLOCKS = 8  # of gzip, which are held until it is known whether they are t
 MAX_PART_BYTES = 512 * MIB  # all but the snapshot is held in memory
 
 
-class Unopened(FormulaError):
+class Undecrypted(FormulaError):
     """An encrypted file could not be opened, most likely because the identity is missing or wrong."""
 
 
@@ -165,7 +165,7 @@ def read(
 
 @contextlib.contextmanager
 def _decrypting(file: IO[bytes], identity: str, label: str) -> Iterator[IO[bytes]]:
-    """Yield the plain content of a file. Raises Unopened if age fails before it has decrypted anything."""
+    """Yield the plain content of a file. Raises Undecrypted if age fails before it has decrypted anything."""
     is_open = False
     try:
         with age.decrypting(file, identity, label) as plain:
@@ -174,7 +174,7 @@ def _decrypting(file: IO[bytes], identity: str, label: str) -> Iterator[IO[bytes
     except FormulaError as exc:
         if is_open:
             raise
-        raise Unopened(str(exc)) from exc
+        raise Undecrypted(str(exc)) from exc
 
 
 def _unzipped(archive: zipfile.ZipFile, label: str) -> IO[bytes]:
