@@ -2,6 +2,7 @@
 
 import shutil
 import tarfile
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -16,6 +17,7 @@ from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.model.runs.request import Request, WorkerArguments, Workflow
 from k8s_core.model.runs.result import Outcome
 from k8s_core.system import files
+from tests.support.simulated import simulated_age
 from tests.support.simulated.operator_machine import tree as contents
 from tests.support.simulated.simulated_nodes import Nodes
 from tests.support.simulated.simulation import Cluster, Machine, address
@@ -77,7 +79,10 @@ def test_machine_moves_to_the_first_cluster_and_back(old, new):
 
 def test_backup_has_no_file_of_the_neighbour(old, new):
     shutil.copytree(new.directory / "hosts/c2", old.directory / "kept/withdrawn/hosts/c2")  # as release 1.1.0 left it
-    with tarfile.open(old.run("backup").results[-1].fields["backup"]) as backup:
+    (path,) = [result.fields["backup"] for result in old.run("backup").results if "backup" in result.fields]
+    with tarfile.open(fileobj=simulated_age.opened(Path(path).read_bytes())) as outer:
+        masters_part = outer.extractfile("master.tar.age").read()
+    with tarfile.open(fileobj=simulated_age.opened(masters_part)) as backup:
         assert {name.split("hosts/")[1].split("/")[0] for name in backup.getnames() if "hosts/" in name} == {"c1"}
 
 

@@ -161,3 +161,12 @@ def test_directory_is_listed_without_other_files(tmp_path):
     (copy,) = backup.copies("master", str(tmp_path), **listing)
     assert (copy["location"], copy["size"], copy["release"], copy["proven"]) == ("master", 9, "1.37.2", "2020-02-02T00:00:00Z")
     assert backups.scan(str(tmp_path / "missing")) == {"sizes": {}, "notes": {}}
+
+
+@pytest.mark.parametrize("requested", [{}, {"scheduled": False}], ids=["of release 1.3.0", "marked"])
+@pytest.mark.parametrize("daily", [{"period": 1, "node": "c1"}, {"scheduled": True}], ids=["of release 1.3.0", "marked"])
+def test_scheduled_backups_and_the_others_are_counted_apart(monkeypatch, requested, daily):
+    monkeypatch.setitem(KINDS, "requested", GOOD | requested)
+    monkeypatch.setitem(KINDS, "daily", GOOD | daily)
+    assert expired(["requested", "daily", "daily", "requested", "daily"], keep=2) == [1]
+    assert expired(["daily", "requested", "requested", "daily", "requested"], keep=2) == [1]
