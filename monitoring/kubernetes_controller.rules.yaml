@@ -6,7 +6,7 @@ groups:
   - name: kubernetes_controller
     rules:
       - alert: ControllerCheckFails
-        expr: kubernetes_controller_healthy{check!~"certificates of .*|last (renewal|upload|drill|.* attempt)"} == 0
+        expr: kubernetes_controller_healthy{check!~"certificates of .*|last (renewal|upload|master-backup|drill|.* attempt)"} == 0
         for: 3m
         labels: {severity: page}
         annotations:
@@ -80,7 +80,11 @@ groups:
           run: salt-run k8s_rollout.plan
 
       - alert: ControllerBackupUnproven
-        expr: time() - max(kubernetes_controller_proven_backup_timestamp_seconds) > 9 * 86400
+        # 0 says that none was proven yet, which counts once it has lasted for nine days.
+        expr: >-
+          time() - (max(kubernetes_controller_proven_backup_timestamp_seconds) != 0) > 9 * 86400
+          or max(kubernetes_controller_proven_backup_timestamp_seconds) == 0
+          and max(kubernetes_controller_proven_backup_timestamp_seconds offset 9d) == 0
         for: 1h
         labels: {severity: ticket}
         annotations:

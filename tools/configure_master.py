@@ -284,7 +284,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
             wanted[task] = value if value in (None, timers.OFF) else core("system.schedules").check(value)
         except ValueError as exc:
             raise Refused(f"--{option}: {exc}.") from None
-    if options.identity and not is_usable(user, options.identity):
+    if options.identity and options.identity != IDENTITY and not is_usable(user, options.identity):
         raise Refused(f"--identity: expected the path of a file that the user {user.pw_name} can read.")  # it may be the key
     if options.timeout is not None and options.timeout < 1:
         raise Refused("--timeout: expected a number of seconds, at least 1.")
@@ -296,7 +296,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
     if not is_new and not is_usable(user, identity):
         raise Refused(
             f"The user {user.pw_name} cannot read {identity}, the private key of the backups. Put your copy there, and make it "
-            "that user's. Or name another key with --identity FILE."
+            f"that user's. Or name another key with --identity FILE; {IDENTITY} is created if it is missing."
         )
     declared, salt_run = timers.settings(config_dir, wanted, identity, options.timeout), shutil.which("salt-run")
     if any(map(declared.get, wanted)) and not (salt_run and os.path.isdir(SYSTEMD)):
@@ -311,7 +311,7 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
                 create_identity(identity, user)
             yield f"{'Would create' if options.dry_run else 'Created'} {identity}"
             if former:
-                yield "Warning: that file was lost. The new key opens no earlier backup, so keep your copy of the former one."
+                yield f"Warning: the new key opens no earlier backup, so keep your copy of the former {former}."
         yield from timers.install(config_dir, declared, salt_run or "", options.dry_run)
         for option, task in TASKS.items():
             yield f"The {option} is scheduled: {declared[task]['schedule']}" if task in declared else f"The {option} is off."
@@ -326,8 +326,8 @@ def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
         yield f"The master's minion ID, for the pillar's top.sls: {master.minion_id()}"
         if (is_new or identity != former) and not options.dry_run:
             yield (
-                f"No backup can be opened without {identity}. Store a copy of it away from this machine and the cluster, and "
-                "then run: salt-run k8s_rollout.identity stored=True"
+                f"No backup can be opened without {identity}, unless backups:recipients names other keys. Store a copy of it "
+                "away from this machine and the cluster, and then run: salt-run k8s_rollout.identity stored=True"
             )
 
     return lines()

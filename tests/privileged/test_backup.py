@@ -12,7 +12,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError
-from k8s_core.machine.backup import records, scheduled, transfer
+from k8s_core.machine.backup import part, records, scheduled, transfer
 from k8s_core.machine.clients import etcdctl, progress, readiness
 from k8s_core.machine.cluster import identity
 from k8s_core.machine.etcd import exchange, hold, leader, snapshot
@@ -159,9 +159,29 @@ def test_health_of_proven_backup(controller, proven_h, limit_h, ok):
     assert causes == {"last backup": None, "last proven backup": None if ok else Cause.BACKUP_UNPROVEN}
 
 
-def test_backup_without_keys_is_unhealthy(controller):
+def test_backup_without_keys_is_unhealthy_until_the_controller_has_them(controller, node):
     controller.record(records.TAKEN, 0, f"/b/etcd-{NAME}.db.gz.age")
     assert controller.causes()["last backup"] == Cause.BACKUP_FAILED
+    node.fake(part.digest, return_value="digest")
+    assert controller.causes()["last backup"] is None
+
+
+@pytest.mark.parametrize("is_assumed", [True, False])
+@pytest.mark.parametrize(("has_timer", "cause"), [(False, Cause.BACKUP), (True, Cause.BACKUP_FAILED)])
+def test_only_the_status_says_what_backups_lack_before_the_first_deploy(controller, node, is_assumed, has_timer, cause):
+    controller.record(records.TAKEN, 0, f"/b/etcd-{NAME}.db.gz")
+    if not has_timer:
+        os.unlink(f"{schedule.UNIT}.timer")
+    node.fake(pillar.is_assumed, return_value=is_assumed)
+    assert controller.causes()["last backup"] == (None if is_assumed else cause)
+    assert [finding.cause for finding in scheduled.undeployed(controller.config())] == [cause] * is_assumed
+
+
+@pytest.mark.parametrize(
+    ("backups", "expected"), [({}, ""), ({"recipients": [RECIPIENT]}, "02:30"), ({"schedule": "02:30"}, "02:30")], ids=str
+)
+def test_default_schedule_writes_no_plain_file_without_a_master(resolve, backups, expected):
+    assert resolve(schedule.without_master({"backups": backups}))["backups"]["schedule"] == expected
 
 
 def test_garbage_or_silence_of_etcd_is_no_backup(controller):
@@ -246,13 +266,13 @@ def test_the_question_says_what_would_be_lost():
     assert differing == {"lost": {"pods": 1}, "back": {"namespaces": 1}, "former": {"configmaps": 1}, "names": ["pods/a/new"]}
     made = {"name": NAME, "source": {"from": "controller-1"}, "taken": "what it has", "revision": 9, "totalKey": 4}
     said = restoring.question({**made, "differing": differing}, Request(Workflow.RESTORE), {"controller-1": "10.8.0.101"}, [])
-    for part in (
+    for text in (
         "1 would be lost (pods 1)",
         "\nThese would be lost: pods/a/new.\n",
         "was not tried",
         f"k8s_rollout.restore from=controller-1 confirm={NAME}",
     ):
-        assert part in said
+        assert text in said
 
 
 def test_the_question_names_what_controllers_cannot_make_again():

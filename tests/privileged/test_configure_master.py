@@ -246,6 +246,9 @@ def test_operators_own_identity_is_never_made_up(configure, tmp_path):
     (tmp_path / "key").unlink()
     status, output, _ = configure({})
     assert (status, "Put your copy there" in output, (tmp_path / "key").exists()) == (1, True, False)
+    status, output, settings = configure({}, "--tasks-only", f"--identity={tmp_path}/home/backup.key")
+    assert (status, "opens no earlier backup" in output) == (0, True)
+    assert Path(task_log.settings(settings)["identity"]).samefile(tmp_path / "home/backup.key")
 
 
 def test_missing_age_is_one_error_and_touches_nothing(configure, units, tmp_path, monkeypatch):

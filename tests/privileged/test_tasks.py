@@ -200,6 +200,14 @@ def test_schedule_never_bootstraps(master, tmp_path):
     assert master.start("renewal") == (0, [])
 
 
+@pytest.mark.parametrize(("answer", "runs"), [(True, 2), (False, 0), ("an error", 0)])
+def test_founding_cluster_gets_its_tasks_once_an_api_server_has_served(master, tmp_path, monkeypatch, answer, runs):
+    (tmp_path / "cluster.json").write_text('{"state": "founding"}')
+    transport = SimpleNamespace(call=lambda *_: {"c1": False, "c2": answer}, close=lambda: None)
+    monkeypatch.setattr(scheduled, "Transport", lambda _: transport)
+    assert master.start("renewal") == (0, [("a", "renew"), ("b", "renew")][:runs])
+
+
 def test_stop_of_one_run_starts_no_other(master, monkeypatch):
     def run(request, _):
         master.requests.append(request)

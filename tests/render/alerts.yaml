@@ -36,6 +36,13 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS)', eval_time: 1500m, exp_samples: []}
 
+  - name: the master's backup wakes nobody
+    interval: 1m
+    input_series:
+      - {series: 'kubernetes_controller_healthy{instance="a:9100", check="last master-backup"}', values: "0x10"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ControllerCheckFails"})', eval_time: 10m, exp_samples: []}
+
   - name: each fault fires its own alert
     interval: 1m
     input_series:

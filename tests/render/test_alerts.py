@@ -26,7 +26,7 @@ def promtool(*words, text=None):
 
 def test_the_alerts_fire_for_their_faults_and_are_silent_on_a_healthy_cluster():
     promtool("check", "rules", RULES)
-    promtool("test", "rules", ROOT / "tests/render/alerts.yaml")
+    promtool("test", "rules", ROOT / "tests/render/alerts.yaml", ROOT / "tests/render/alerts_of_days.yaml")
 
 
 def test_each_alert_has_a_fault_that_fires_it_and_a_row_in_the_docs():

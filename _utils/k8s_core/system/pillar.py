@@ -290,6 +290,7 @@ def _resolve(
 ) -> ControllerConfig:
     if not is_sure and isinstance(declared, dict):  # only a deploy brings new defaults to an installed component
         defaults = corruption.kept(pod_security.kept(defaults, declared, files.text), declared, files.text)
+    declared = declared if job.has_master else schedule.without_master(declared)
     kept = releases.kept(defaults, declared, files.text)
     cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
     remarks = releases.notes(defaults, cfg) + cfg["notes"]

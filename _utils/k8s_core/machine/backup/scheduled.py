@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored
-from k8s_core.machine.backup import records
+from k8s_core.errors import log_ignored, suppress
+from k8s_core.machine.backup import part, records
 from k8s_core.machine.backup.records import Entry
 from k8s_core.machine.generation import disk
 from k8s_core.model.backups import backup
@@ -17,10 +17,11 @@ from k8s_core.model.config.types import Component, ControllerConfig
 from k8s_core.model.controllers import causes, tasks
 from k8s_core.model.controllers.causes import Cause, Check, Finding
 from k8s_core.model.controllers.tasks import Task
-from k8s_core.system import calendar, files
+from k8s_core.system import calendar, files, pillar
 
 HOUR_S = 3600
 BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
+NO_TIMER = "no backup is scheduled on this controller yet"
 NO_KEYS = "The last backup has no keys, and cannot rebuild the cluster. `salt-run k8s_rollout.deploy` fixes later ones."
 
 
@@ -80,9 +81,33 @@ def checks(cfg: ControllerConfig) -> dict[str, Check]:
         return {"last backup": Check(finding.detail, finding)} if expected else {}
     except OSError as exc:
         log_ignored(exc)
+    finding = _no_timer(cfg)
+    return {"last backup": Check(finding.detail, None if _is_assumed(cfg) else finding)} if cfg["backups"]["schedule"] else {}
+
+
+def undeployed(cfg: ControllerConfig) -> list[Finding]:
+    """Return what backups lack until the first deploy after an update. It fails no check, as an update must wake nobody."""
+    if not (cfg["components"] and cfg["backups"]["schedule"] and _is_assumed(cfg)):
+        return []
+    if not os.path.exists(f"{schedule.UNIT}.timer"):
+        return [_no_timer(cfg)]
+    with suppress(CommandExecutionError):  # the checks report it
+        if _lacks_keys(cfg, taken := read(cfg)[records.TAKEN]):
+            return [_no_keys(taken)]
+    return []
+
+
+def _is_assumed(cfg: ControllerConfig) -> bool:
+    return pillar.is_assumed(_client(cfg)["job"], schema.API)
+
+
+def _no_timer(cfg: ControllerConfig) -> Finding:
     command = "salt-run k8s_rollout.deploy" if have_keys(cfg) else "salt-call --local state.apply kubernetes_controller"
-    check = causes.failed("no backup is scheduled on this controller yet", Cause.BACKUP, command=command)
-    return {"last backup": check} if cfg["backups"]["schedule"] else {}
+    return Finding(Cause.BACKUP, NO_TIMER, command=command)
+
+
+def _no_keys(taken: Entry) -> Finding:
+    return Finding(Cause.BACKUP_FAILED, NO_KEYS, str(taken.get("node")))
 
 
 def _checks(
@@ -93,8 +118,8 @@ def _checks(
             continue
         entry = entries[records.TAKEN if name == tasks.BACKUP else records.UPLOADED] if name in BACKUPS else {}
         finding = tasks.overdue_finding(name, state, now)
-        if name == tasks.BACKUP and _lacks_keys(cfg, entry):
-            finding = finding or Finding(Cause.BACKUP_FAILED, NO_KEYS, str(entry.get("node")))
+        if name == tasks.BACKUP and _lacks_keys(cfg, entry) and not _is_assumed(cfg):
+            finding = finding or _no_keys(entry)
         yield f"last {name}", Check(_describe(name, state, entry, now), finding)
         controller = str(entries[records.FAILED].get("node")) if name == tasks.BACKUP else ""
         if finding := tasks.failure_finding(name, state, now, controller):
@@ -113,9 +138,9 @@ def _task(cfg: ControllerConfig, succeeded: float, scheduled: float, now: float)
 
 
 def _lacks_keys(cfg: ControllerConfig, taken: Entry) -> bool:
-    """Tell whether a backup that was recorded as a success has no keys, as earlier releases took it."""
+    """Tell whether a backup that was recorded as a success has no keys, as earlier releases took it, and the next gets none."""
     is_complete = not taken or backup.is_complete(os.path.basename(str(taken.get("file"))))
-    return have_keys(cfg) and not is_complete
+    return have_keys(cfg) and not is_complete and not part.digest(cfg["conf_dir"])
 
 
 def _describe(name: str, state: Task, entry: Entry, now: float) -> str:

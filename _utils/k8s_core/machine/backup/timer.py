@@ -158,6 +158,7 @@ class ScheduledBackup:
                 document = {"made": made, "node": self._settings["node"], **facts}
                 members = {**members, backup.FACTS: archives.text(json.dumps(document, indent=1) + "\n")}
             note = backup.note(facts, disk.release(self._component["home"]), complete=bool(members) and not lack) | about_keys
+            note["scheduled"] = True
             with suppress(FormulaError, IndexError):  # a schedule may end
                 period = int(calendar.occurrences(self._declared["schedule"], began)[0])
                 note |= {"node": self._settings["node"], "period": period}

@@ -75,6 +75,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         report["drift"][name] = ", ".join(filter(None, [report["drift"].get(name), f"manifest {path}"]))
     findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
     findings += checks.attempt("the edited files", lambda: _name_edits(report, components))
+    findings += scheduled.undeployed(cfg)
     with suppress(CommandExecutionError, OSError):  # the checks report it
         report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
     if "etcd" in components and (member := _member(components["etcd"])):

@@ -73,7 +73,8 @@ def read(opts: Mapping[str, Any]) -> Identity:
         raise CannotEncrypt(
             f"This master lacks {file}, the identity to which backups are encrypted. If you have a copy, put it there for the "
             f"user {files.account()}. Otherwise create one.",
-            setup_tool.command(opts),
+            # The tool creates no key at a path of the operator's, where a disk may only be unmounted.
+            setup_tool.command(opts) if file == USUAL else setup_tool.command(opts, f"--identity={USUAL}"),
         )
     if not os.access(file, os.R_OK, effective_ids=True):
         raise CannotEncrypt(

@@ -22,6 +22,7 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.order import Scan
+from k8s_core.model.runs.request import Workflow
 from k8s_core.model.util import net
 from k8s_core.system import archives, backups, files
 from k8s_core.system.destination import Upload
@@ -182,6 +183,7 @@ def _write(run: Run, pending: Pending, encryption: Encryption, warnings: list[st
         **part.seal(config, encryption, master_part, facts),
     }
     recipients, note = encryption.recipients, backup.note(facts, live[API], complete=True) | encryption.note
+    note["scheduled"] = run.request.scheduled and run.request.workflow is Workflow.BACKUP
     path = backups.path_of(directory, pending["name"], members, recipients)
     with backups.storing(path, size, members, recipients, note) as write:
         try:

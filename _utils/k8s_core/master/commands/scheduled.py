@@ -1,5 +1,6 @@
 """This module runs the unattended tasks that the master's timers start: a renewal, a backup or a drill of each cluster."""
 
+import contextlib
 import math
 import threading
 import time
@@ -80,7 +81,7 @@ def _run_tasks(task: str | None, request: Request, declaration: Declaration) -> 
             wanted = replace(request, workflow=task_log.WORKFLOWS[name], scheduled=True, identity=identity)
             if stop.is_set() or not (task or log.was_missed(name)):
                 continue
-            if reason := _reason_to_skip(name, log, wanted, declaration):
+            if reason := _reason_to_skip(name, log, wanted, declaration, stop):
                 terminal.printer(declaration.opts)(f"No {_title(name, cluster)}: {reason}")
                 continue
             if name == tasks.DRILL and log.awaits_first_run(tasks.MASTER_BACKUP):
@@ -108,15 +109,27 @@ def _failure(task: str, cluster: str | None, reason: str, declaration: Declarati
     return {"cluster": cluster, "task": task, "result": "failed", "verdict": verdict}
 
 
-def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Declaration) -> str:
+def _reason_to_skip(name: str, log: TaskLog, request: Request, declaration: Declaration, stop: threading.Event) -> str:
     """Return why a task has nothing to do for a cluster; "" if it may have."""
     with suppress(CommandExecutionError):  # the run deals with an invalid pillar
         config = _config(request, declaration)
         if not log.applies(name):
             return "kubernetes_controller:backups:schedule is off."
-        if cluster_state.read(config["pki"]["directory"]).get("state") != bootstrap.FOUNDED:
+        state = cluster_state.read(config["pki"]["directory"]).get("state")
+        if state == bootstrap.FOUNDING:  # the master does not learn of a `state.apply` that founds the cluster
+            _wait_for_minions(request, declaration, stop)
+            if _has_served(config, declaration):
+                return ""
+        if state != bootstrap.FOUNDED:
             return "this master has not deployed or restored the cluster yet."
     return ""
+
+
+def _has_served(config: Config, declaration: Declaration) -> bool:
+    """Tell whether the API server of any controller has passed its gate."""
+    with contextlib.closing(Transport(declaration.opts)) as transport:
+        links = transport.call(list(config["controllers"]), "file.is_link", f"{config['conf_dir']}/good")
+    return any(link is True for link in links.values())
 
 
 def _config(request: Request, declaration: Declaration) -> Config:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any
 
+from k8s_core.errors import suppress
 from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, PkiStep
@@ -89,9 +90,23 @@ def _is_due(run: Run) -> bool:
     return any(run.request.evict in minions for minions in exposure.declared(run).values())
 
 
-@phase("Replace the encryption key", when=lambda run: (_is_due(run) or is_interrupted(run)) and not is_left_to_operator(run))
+def has_rest(run: Run) -> bool:
+    """Tell whether the eviction has to replace an encryption key, or to finish that."""
+    recorded = operations.find(run, OperationKind.ENCRYPTION)
+    return _is_due(run) or is_interrupted(run) or bool(recorded and run.request.evict in recorded.data.get("names", ()))
+
+
+def _can_rotate(run: Run) -> bool:
+    return (_is_due(run) or is_interrupted(run)) and not is_left_to_operator(run)
+
+
+@phase("Replace the encryption key", when=_can_rotate)
 def replace_exposed(run: Run) -> Iterator[Step]:
     """Rotate the keys that the evicted machine had."""
+    return _replace_exposed(run)
+
+
+def _replace_exposed(run: Run) -> Iterator[Step]:
     assert run.basis.copy
     view = run.transport.view  # after an interruption, the controllers have stored an intermediate configuration
     view["edits"] = [*view.get("edits", ()), *run.basis.copy.edits([needs.ENCRYPTION])]
@@ -99,12 +114,28 @@ def replace_exposed(run: Run) -> Iterator[Step]:
     yield from _carry_out(run)
 
 
-@phase("", when=is_left_to_operator)
-def leave_to_operator(run: Run) -> list[Step]:
+@phase("", when=has_rest)
+def record_rest(run: Run) -> list[Step]:
     """Record the rest of the eviction as a rotation, which unlike an eviction holds up no deploy and no renewal."""
-    resume = command(run.request, "rotate_encryption")
-    operations.save(run, Operation(OperationKind.ENCRYPTION, f"eviction of {run.request.evict}", resume))
+    with suppress(OSError):  # a full disk must not stop the eviction
+        operations.save(run, _rest(run))
     return []
+
+
+@phase("Replace the encryption key", when=lambda run: has_rest(run) and not is_left_to_operator(run))
+def finish_eviction(run: Run) -> Iterator[Step]:
+    """Rotate the keys that the evicted machine had. That comes last, because any webhook can make it fail."""
+    if run.operation:
+        yield operations.End("Record the end of the operation", run.operation)
+    yield operations.Begin("Record the rotation of encryption keys", _rest(run))
+    if _can_rotate(run):
+        yield from _replace_exposed(run)
+    yield answer(FINISH, f"{run.request.evict} is evicted.")
+
+
+def _rest(run: Run) -> Operation:
+    minion, resume = run.request.evict, command(run.request, "rotate_encryption")
+    return Operation(OperationKind.ENCRYPTION, f"eviction of {minion}", resume, data={"names": [minion]})
 
 
 @phase("Check the encryption key", when=is_left_to_operator)
@@ -143,7 +174,7 @@ def _prepare(run: Run) -> Iterator[Step]:
     if errors := [plan["fault"]] if plan["fault"] else former_keys.errors(config, writing):
         yield _refusal(errors)
     # An exposed key that stays for reading may still encrypt stored objects.
-    stages = plan["steps"] or ([REWRITE] if exposed and succession.is_rewritable(config) else [])
+    stages = plan["steps"] or ([REWRITE] if exposed else [])
     run.keep(KeyChange(stages, writing, replaced))
 
 

@@ -31,9 +31,9 @@ def declared(run: Run) -> dict[str, list[str]]:
 
 
 def findings(run: Run) -> Iterator[Finding]:
-    """Yield the status's finding if a key of an evicted machine encrypts new writes."""
-    exposed = declared(run)
-    if keys := [name for name in succession.writers(configuration.flat(run.config["encryption"])) if name in exposed]:
+    """Yield a finding if a key of an evicted machine encrypts new writes, or objects that the formula cannot rewrite."""
+    exposed, writing = declared(run), succession.writers(configuration.flat(run.config["encryption"]))
+    if keys := [name for name in exposed if name in writing or not succession.is_rewritable(run.config)]:
         minions = sorted({minion for name in keys for minion in exposed[name]})
         text = f"The evicted {', '.join(minions)} had {', '.join(keys)}, which still encrypts what etcd stores."
         yield Finding(Cause.EVICTED_KEY, f"{text} {succession.own_task(run.config, exposed)}".strip())

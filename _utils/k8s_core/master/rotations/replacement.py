@@ -159,7 +159,7 @@ def check_shared_address(run: Run) -> Iterator[Step]:
 
 @phase(ListAccess.title)
 def list_access(run: Run) -> list[Step]:
-    return [ListAccess(is_finished=not encryption.is_left_to_operator(run))]
+    return [ListAccess(is_finished=not encryption.has_rest(run))]
 
 
 def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:

@@ -11,12 +11,13 @@ from k8s_core.master.state import gitfs
 TOOL, OPTION = "tools/configure-master", "--tasks-only"
 
 
-def command(opts: Mapping[str, Any]) -> str:
+def command(opts: Mapping[str, Any], *more: str) -> str:
     """Return the command that sets up the timers. With gitfs, the master has no copy of the tool, so the command fetches one."""
     roots = [root for paths in (opts.get("file_roots") or {}).values() for root in paths]
     paths = [os.path.join(root, package, TOOL) for root in roots for package in ("", "kubernetes_controller")]
     config_dir = os.path.dirname(opts.get("conf_file") or "")
-    options = OPTION if config_dir in ("", "/etc/salt") else shlex.join([OPTION, f"--config-dir={config_dir}"])
+    place = [] if config_dir in ("", "/etc/salt") else [f"--config-dir={config_dir}"]
+    options = shlex.join([OPTION, *place, *more])
     if path := next(filter(os.path.isfile, paths), ""):
         return f"{shlex.quote(path)} {options}"
     if not (source := gitfs.source(opts)):

@@ -52,11 +52,11 @@ EVICT = (
     When(replacement.has_keys).then(replacement.replace_keys),
     *ROLLOUT,
     When(replacement.has_keys).then(replacement.finish, backups.refresh_keys),
-    encryption.replace_exposed,
-    encryption.leave_to_operator,
+    encryption.record_rest,
     When(replacement.has_keys).then(replacement.check_shared_address),
     replacement.list_access,
     *BRING_NODES_ALONG,
+    encryption.finish_eviction,
     encryption.report_rest,
 )
 

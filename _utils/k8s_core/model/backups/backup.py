@@ -78,6 +78,7 @@ class BackupNote(TypedDict, total=False):
     quorum: bool
     complete: bool
     size: int
+    scheduled: bool  # a timer took it; otherwise it was made on request, or before a change
     node: str  # the controller whose timer took it
     period: int  # when the next backup was due; the same for all controllers that act on one scheduled time
     recipients: list[str]  # the public keys that it is encrypted to, ``abridged``
@@ -263,6 +264,8 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     must not push the good backups out. Nothing expires if ``newest`` was taken outside the quorum, and no complete backup expires
     if ``newest`` is incomplete. The last backup that passed a drill always stays. Until the identity of ``newest`` is stored
     elsewhere, so does every backup that opens without it: plain ones, and those for other recipients.
+
+    Scheduled backups and the others are counted apart, so that daily ones do not push out the one from before an upgrade.
     """
     notes = {file.removesuffix(INDEX): _index(text) for file, text in listing["notes"].items() if file.endswith(INDEX)}
     owner = _owner(notes.get(newest, {}))
@@ -271,8 +274,10 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     if not all(owner) or newest not in stored or not stored[newest]["quorum"]:
         return []
     complete = stored[newest]["complete"]
-    peers = _one_per_period([name for name, copy in stored.items() if copy["quorum"] and copy["complete"] == complete], notes)
-    kept = {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
+    kept = {name for name in names if _is_scheduled(name, notes[name]) != _is_scheduled(newest, notes[newest])}
+    good = [name for name, copy in stored.items() if name not in kept and copy["quorum"] and copy["complete"] == complete]
+    peers = _one_per_period(good, notes)
+    kept |= {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
     if not complete:
         kept |= {name for name, copy in stored.items() if copy["complete"]}
     if notes[newest].get("identity_stored") is False:
@@ -300,6 +305,11 @@ def expendable(listing: Listing, owner: SnapshotSource, needed: int) -> list[str
         if sum(listing["sizes"][file] for file in files) >= needed:
             return files
     return []
+
+
+def _is_scheduled(name: str, index: Mapping[str, Any]) -> bool:
+    """Tell whether a timer took a backup. Up to release 1.3.0, notes did not say so, and only the controllers had timers."""
+    return bool(index.get("scheduled", "period" in index or not is_complete(name)))
 
 
 def _one_per_period(names: Sequence[str], notes: Mapping[str, Mapping[str, Any]]) -> list[str]:

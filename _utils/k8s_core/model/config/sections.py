@@ -201,7 +201,7 @@ class Backups(TypedDict):
     #: missing.
     directory: Annotated[str, directory, "/var/backups/kubernetes_controller/scheduled"]
     #: How many backups to keep in each location: on a controller, on the master and at the destination. The newest complete
-    #: backup, and the newest that passed a drill, are kept as well.
+    #: backup, and the newest that passed a drill, are kept as well. Scheduled backups and the others are counted apart.
     keep: Annotated[int, number(least=1), 14]
     #: The age or SSH public keys to encrypt backups to. Empty: the master's identity, which `k8s_rollout.identity` shows.
     recipients: Annotated[list[str], recipients, []]

@@ -82,9 +82,9 @@ def own_task(config: Config, exposed: Collection[str]) -> str:
             "Revoke the machine's login to the KMS, and rotate the key there. "
             f"Then give the provider {', '.join(providers)} a new `name` in {key}."
         )
-    if writing and not is_rewritable(config):
+    if (declared := [name for name in names(pairs) if name in exposed]) and not is_rewritable(config):
         return (
-            f"{key} has a wildcard or a resource in a second etcd, so replace {', '.join(writing)} with a new key as in "
+            f"{key} has a wildcard or a resource in a second etcd, so replace and remove {', '.join(declared)} as in "
             "docs/encryption.md, 'Wildcards and a second etcd'."
         )
     if writing and not config["pki"]["encryption"]["managed"]:

@@ -57,7 +57,8 @@ class Data(TypedDict, total=False):
     resumable: bool  # a restore
     partial: bool  # an adoption: some component is not the formula's yet
     restored: str  # an adoption: the restore that has changed its controllers
-    names: list[str]  # a rotation: its CAs or key. A change of members: the controllers that it removes
+    # A rotation: its CAs or key. A change of members: the controllers that it removes. The rest of an eviction: the machine.
+    names: list[str]
     until: str | None
 
     # A reboot; ``Progress`` explains them

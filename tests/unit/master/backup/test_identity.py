@@ -148,3 +148,33 @@ def test_backups_are_daily_unless_turned_off(resolve, said, schedule):
 
 def test_schedule_that_rendered_empty_turns_nothing_off(resolve):
     assert resolve({"backups": {"schedule": None}})["backups"]["schedule"] == "02:30"
+
+
+def test_schedule_that_rendered_empty_turns_nothing_off(resolve, declared):
+    declared["backups"] = {"schedule": None}
+    assert resolve({})["backups"]["schedule"] == "02:30"
+
+
+def test_daily_backups_push_out_none_that_was_requested(cluster):
+    cluster.declare(backups={"keep": 1})
+    assert cluster.run("deploy").errors == []
+    for scheduled in (False, True):
+        assert cluster.run("backup", scheduled=scheduled).errors == []
+    notes = sorted((cluster.state / "sets").glob("kubernetes-*.json"))
+    assert [json.loads(note.read_text())["scheduled"] for note in notes] == [False, True]
+
+
+def test_lost_identity_of_the_operators_is_replaced_at_the_usual_path(cluster):
+    cluster.identity.unlink()
+    assert problems(cluster)["BackupCannotBeEncrypted"].endswith(f" --identity={identity.USUAL}")
+
+
+def test_tasks_work_on_a_cluster_that_a_highstate_has_founded(tmp_path):
+    cluster = Cluster(tmp_path / "pki", ["c1"])
+    cluster.writes_backups = True
+    assert cluster.run("pki").errors == []
+    cluster.apply_states(cluster.nodes)
+    assert json.loads((cluster.directory / "cluster.json").read_text())["state"] == "founding"
+    assert (cluster.run("backup", scheduled=True).errors, len(stored(cluster))) == ([], 1)
+    assert cluster.run("renew", scheduled=True).errors == []
+    assert json.loads((cluster.directory / "cluster.json").read_text())["state"] == "founded"

@@ -6,9 +6,10 @@ import shutil
 
 import pytest
 
+from k8s_core.master.controllers.steps import Apply
 from k8s_core.model.config.schema import API
 from k8s_core.model.keys import configuration, succession
-from k8s_core.model.runs.result import Outcome
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system.pki import key_history
 from tests.support.simulated.operator_machine import tree
 from tests.support.simulated.simulation import Cluster, Interruption
@@ -201,7 +202,28 @@ def test_eviction_stays_unfinished_until_the_operator_has_replaced_the_key(tmp_p
 def test_eviction_with_a_wildcard_names_the_procedure(tmp_path):
     cluster = built(tmp_path, encryption=rules(KEY1, resources=["*.*"]))
     assert "Wildcards and a second etcd" in evict(cluster).errors[0][0]
-    assert "EvictedKeyInUse" in causes(cluster)
+    for keys in ([KEY1, KEY2], [KEY2, KEY1]):
+        cluster.declare(encryption=rules(*keys, resources=["*.*"]))
+        assert cluster.run("deploy").errors == []
+        assert "Wildcards and a second etcd" in cluster.run("rotate_encryption").errors[0][0]
+        assert causes(cluster).keys() >= {"EvictedKeyInUse", "OperationUnfinished"}
+    cluster.declare(encryption=rules(KEY2, resources=["*.*"]))
+    assert cluster.run("deploy", pillar={"kubernetes_controller": {"rollout": {"drop_encryption_keys": True}}}).errors == []
+    assert cluster.run("rotate_encryption").errors == []
+    assert not causes(cluster).keys() & {"EvictedKeyInUse", "OperationUnfinished"}
+
+
+def test_failed_rewrite_leaves_only_a_rotation_that_holds_up_no_renewal(cluster, monkeypatch):
+    def refuse(step, run, execute=Apply.execute):
+        return Result("A webhook refused.", Outcome.FAILED) if step.title.startswith("Re-encrypt") else execute(step, run)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Apply, "execute", refuse)
+        trace = evict(cluster)
+    assert (trace.outcome, "k8s_review.listed" in trace.text, "is evicted" in trace.text) == (Outcome.FAILED, True, False)
+    assert causes(cluster)["OperationUnfinished"] == ROTATE
+    assert cluster.run("renew").errors == cluster.run("rotate_encryption").errors == []
+    assert_settled(cluster, [SUCCESSOR])
 
 
 @pytest.mark.parametrize("evidence", ["Salt key", "record", None])

@@ -322,7 +322,7 @@ evict:
       - [rehearsal on c1 c2 (ignore=holders vacated=c3), KeepCertificates, apiserver on c1 (ignore=holders vacated=c3)]
       - [apiserver on c2 (ignore=holders vacated=c3), members on c1 (ignore=holders vacated=c3 remove_members)]
       - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, *record]
-      - [ReportCutOff, AdvanceRotation end, IssueCertificates, AwaitCertificates]
+      - [ReportCutOff, AdvanceRotation end, ListAccess, End, Begin, IssueCertificates, AwaitCertificates]
       - rehearsal on c1 c2 (keys=encryption-key1,encryption-key1-r2)
       - apiserver alone on c1 (keys=encryption-key1,encryption-key1-r2)
       - apiserver alone on c2 (keys=encryption-key1,encryption-key1-r2)
@@ -333,7 +333,7 @@ evict:
       - rehearsal on c1 c2 (drop_encryption_keys keys=encryption-key1-r2)
       - apiserver alone on c1 (drop_encryption_keys keys=encryption-key1-r2)
       - apiserver alone on c2 (drop_encryption_keys keys=encryption-key1-r2)
-      - [RecordSuccessors, IssueCertificates dropped, AwaitCertificates, KeepOnControllers, ListAccess]
+      - [RecordSuccessors, IssueCertificates dropped, AwaitCertificates, KeepOnControllers, Report]
   worker:
     workers: [w1, w2]
     arguments: {evict: w1, confirm: true}

@@ -57,6 +57,14 @@ def packages(backups: Backups, has_master: bool = True) -> list[str]:
     return [name for name, is_needed in tools.items() if is_needed and backups["schedule"]]
 
 
+def without_master(declared: Any) -> Any:
+    """Return the pillar of a masterless machine with the default schedule turned off, if its backups could not be encrypted."""
+    backups = declared.get("backups") or {} if isinstance(declared, dict) else None
+    if not isinstance(backups, dict) or backups.get("recipients") or backups.get("schedule") is not None:
+        return declared
+    return {**declared, "backups": {**backups, "schedule": "off"}}
+
+
 def recipients_digest(recipients: list[str]) -> str:
     return hashlib.sha256("".join(f"{key}\n" for key in recipients).encode()).hexdigest()
 
