@@ -14,6 +14,7 @@ LOOKUP = re.compile(
 RESTORE_LOOKUP = re.compile(r'\.run\("(\w+: [\w ,]+)"\)')
 PATHS = sorted([*ROOT.glob("tests/system/test_*.py"), *ROOT.glob("tests/support/nodes/*.py")])
 SOURCES = {path.name: path.read_text() for path in PATHS}
+READERS = ("new_master", "installation")  # the modules that open pages for the tests that import them
 LOOKUPS = sorted(
     (name, label)
     for name, source in SOURCES.items()
@@ -45,7 +46,9 @@ def test_lookups_are_detected():
 
 @pytest.mark.parametrize(("name", "label"), LOOKUPS)
 def test_named_recipe_exists(name, label):
-    imported = [f"{module}.py" for module in re.findall(r"^from tests\.support\.nodes\.(new_master) import", SOURCES[name], re.M)]
+    imported = [
+        f"{module}.py" for module in READERS if re.search(rf"^from tests.support.nodes.*\b{module}\b", SOURCES[name], re.M)
+    ]
     pages = [page for source in (name, *imported) for page in PAGE.findall(SOURCES[source])]
     assert label in {known for page in pages for known in labels(page)}
 
