@@ -150,11 +150,6 @@ def test_schedule_that_rendered_empty_turns_nothing_off(resolve):
     assert resolve({"backups": {"schedule": None}})["backups"]["schedule"] == "02:30"
 
 
-def test_schedule_that_rendered_empty_turns_nothing_off(resolve, declared):
-    declared["backups"] = {"schedule": None}
-    assert resolve({})["backups"]["schedule"] == "02:30"
-
-
 def test_daily_backups_push_out_none_that_was_requested(cluster):
     cluster.declare(backups={"keep": 1})
     assert cluster.run("deploy").errors == []
