@@ -34,7 +34,7 @@ def hurry(cluster, machine, unit):
     """Let a timer that is already enabled and active fire now, as if its hour had come."""
     assert machine.exec(["systemctl", "is-enabled", f"{unit}.timer"]).stdout == "enabled\n"
     assert machine.exec(["systemctl", "is-active", f"{unit}.timer"]).stdout == "active\n"
-    machine.write(f"/run/systemd/system/{unit}.timer.d/hurry.conf", "[Timer]\nOnActiveSec=1\n")
+    machine.write(f"/etc/systemd/system/{unit}.timer.d/hurry.conf", "[Timer]\nOnActiveSec=1\n")
     machine.exec(["sh", "-ec", f"systemctl daemon-reload; systemctl restart {unit}.timer"])
 
     def has_ended():
@@ -47,7 +47,7 @@ def hurry(cluster, machine, unit):
         time.sleep(2)
     result = machine.exec(["systemctl", "show", f"{unit}.service", "-p", "Result", "--value"]).stdout
     assert result == "success\n", machine.exec(["journalctl", "-u", unit, "-n", "60"]).stdout
-    machine.exec(["sh", "-ec", f"rm -r /run/systemd/system/{unit}.timer.d; systemctl daemon-reload"])
+    machine.exec(["sh", "-ec", f"rm -r /etc/systemd/system/{unit}.timer.d; systemctl daemon-reload"])
 
 
 def install(site):
