@@ -18,7 +18,7 @@ from tests.support.nodes import advice, installation, lifetimes, new_master
 from tests.support.nodes.schedules import IDENTITY, SCHEDULED, last_success
 from tests.support.nodes.stored import SETS, confirmed, runner
 
-LIFE_S = 420  # enough for a rollout and a renewal of three controllers beside another lab
+LIFE_S = 360  # enough for a rollout and a renewal of three controllers beside another lab
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login", "namespace": "default"}}
 OBJECTS = f"""\
   objects:
