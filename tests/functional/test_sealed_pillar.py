@@ -120,7 +120,15 @@ def test_pillar_that_a_command_compiles_for_itself_unseals_no_later_one(site):
 
 def test_controller_notices_a_master_that_does_not_seal(site):
     job, files = Job({"file_client": "remote"}, {}, {}, {}, {}), {DEPLOYED: {"pillar.json": "{}"}}
-    assert [deployed.is_unsealed(job, pillar) for pillar in (files, site.pillar(files), {})] == [True, False, False]
+    assert [deployed.is_unsealed(job, pillar, PKI) for pillar in (files, site.pillar(files), {})] == [True, False, False]
+
+
+def test_controller_notices_keys_in_the_clear_before_the_first_deploy(site):
+    job, files = Job({"file_client": "remote"}, {}, {}, {}, {}), {PKI: {"cluster.json": "{}", "a.key": KEY}}
+    assert deployed.is_unsealed(job, files, PKI)
+    assert not deployed.is_unsealed(job, {PKI: {**site.pillar(files)[PKI], "own.key": KEY}}, PKI)
+    assert not deployed.is_unsealed(job, {PKI: {"own.key": KEY}}, PKI)
+    assert not deployed.is_unsealed(Job({"file_client": "local"}, {}, {}, {}, {}), files, PKI)
 
 
 def test_manual_worker_without_modules_installs_its_key_or_nothing(site, new_minion, tmp_path):

@@ -121,6 +121,24 @@ def test_healthy_member_is_refused_by_a_damaged_one_only_until_the_next_compacti
     assert not members[1].mark.exists()
 
 
+def test_healthy_members_start_once_the_damaged_one_that_started_first_is_stopped(members):
+    *healthy, damaged = members
+    damaged.damage()
+    for member in healthy:
+        member.stop()
+    damaged.start()
+    deadline = time.monotonic() + TIMEOUT_S
+    while "initial corruption checking passed" not in damaged.log.read_text():
+        assert time.monotonic() < deadline
+        time.sleep(0.5)
+    assert all(member.is_refused() for member in healthy)
+    damaged.stop()
+    for member in healthy:
+        member.start()
+    assert [member.value() for member in healthy] == ["replicas=3"] * 2
+    assert damaged.is_refused()
+
+
 def test_no_member_is_stopped_without_a_majority_against_it(members):
     serve_damaged(members)
     members[1].stop()

@@ -16,6 +16,7 @@ import salt.utils.data
 
 from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.model.config import pillar_copy, reissued
+from k8s_core.model.config.derive.certificates import MARK
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.pillar_copy import MACHINES, PillarCopy
 from k8s_core.model.config.schema import API, ORDER
@@ -63,10 +64,18 @@ def of_master(job: Job, pillar: Mapping[str, Any]) -> PillarCopy | None:
     return _parsed(value_at(salt_minion.opened(job, pillar), pillar_copy.SHARE, pillar_copy.FILE))
 
 
-def is_unsealed(job: Job, pillar: Mapping[str, Any]) -> bool:
-    """Tell whether the master hands out secrets in the clear, although it could seal them. No site's pillar has this file."""
-    can_be_sealed = job.has_master and job.opts.get("key_type", "rsa") in sealed_pillar.KEY_TYPES
-    return can_be_sealed and isinstance(value_at(pillar, pillar_copy.SHARE, pillar_copy.FILE), str)
+def is_unsealed(job: Job, pillar: Mapping[str, Any], share: str) -> bool:
+    """Tell whether the master hands out secrets in the clear, although it could seal them. ``share`` is ``pki:pillar``."""
+    if not job.has_master or job.opts.get("key_type", "rsa") not in sealed_pillar.KEY_TYPES:
+        return False
+    if copy := value_at(pillar, pillar_copy.SHARE, pillar_copy.FILE):  # no site's pillar has this file
+        return isinstance(copy, str)
+    # Before the first deploy. Keys from the site's own pillar are never sealed, so they alone prove nothing.
+    handed_out = pillar.get(share)
+    if not isinstance(handed_out, Mapping) or MARK not in handed_out:  # only the master puts that file there
+        return False
+    contents = handed_out.values()
+    return not any(map(sealed_pillar.is_sealed, contents)) and any("PRIVATE KEY" in str(content) for content in contents)
 
 
 def copies(job: Job, pillar: Mapping[str, Any]) -> Copies:

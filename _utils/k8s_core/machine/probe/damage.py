@@ -12,7 +12,7 @@ from k8s_core.machine.etcd import datadir, leader, members, survey
 from k8s_core.machine.generation import live
 from k8s_core.model.config.derive import corruption
 from k8s_core.model.config.types import Component
-from k8s_core.model.controllers.causes import LOG, Cause, Finding
+from k8s_core.model.controllers.causes import LOG, REFUSES, Cause, Finding
 from k8s_core.model.etcd import faults, transition
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.types import MemberResponse, MemberSurvey, State
@@ -27,7 +27,8 @@ OF_THE_FLAGS = re.compile(r"environment variable|flag provided|invalid value|ver
 REFUSED = "found data inconsistency with peers"  # the last words of etcd's own check at the start
 UNDECIDED = (
     "etcd refuses to start, because its data differ from another member's, and no majority shows which one is damaged. If the "
-    "others have a quorum, it starts after their next compaction, within five minutes. Ask for the status again then."
+    "others have a quorum, it starts after their next compaction, within five minutes. Ask for the status again then. "
+    "If they have none, stop the members that run, so that the others can start."
 )
 OWN_WRITES = "Some writes may exist only in its data."
 SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
@@ -114,7 +115,7 @@ def _kept_out(etcd: Component, cluster: MemberSurvey, complaint: str, scan: bool
         return None
     if has_quorum and faults.others_agree(etcd, cluster, scan):
         return Finding(Cause.MEMBER_DIVERGED, f"It refuses to start. {OWN_WRITES}")
-    return Finding(Cause.MEMBERS_DIFFER, UNDECIDED)
+    return Finding(Cause.MEMBERS_DIFFER, UNDECIDED, REFUSES)
 
 
 def _blamed(etcd: Component, cluster: MemberSurvey, scan: bool) -> Finding | None:

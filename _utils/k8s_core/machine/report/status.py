@@ -49,7 +49,7 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
         remaining_s /= 2  # requests to the API hang on that member until the API server drops it, and the cause is known
     with outages.known(dead):
         report = _report(cfg, timeout_s and max(remaining_s or 0, LEAST_S))
-    unsealed = [Finding(Cause.UNSEALED)] if deployed.is_unsealed(job, present) else []
+    unsealed = [Finding(Cause.UNSEALED)] if deployed.is_unsealed(job, present, cfg["pki"]["pillar"]) else []
     return {**report, "findings": report["findings"] + unsealed, "edits": deployed.edits(job, present)}
 
 

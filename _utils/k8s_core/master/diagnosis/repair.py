@@ -97,7 +97,7 @@ def repairs(
         MoveDataAside(f"Move aside the etcd data of {controller}", controller, may_have_own_writes=controller in diverged)
         for controller in members
     ]
-    if controllers_with(Cause.NO_QUORUM) or servers and controllers_with(*causes.CANNOT_READ):
+    if controllers_with(Cause.NO_QUORUM, Cause.MEMBER_BLOCKS) or servers and controllers_with(*causes.CANNOT_READ):
         yield refusal(SAFE, f"{listing}\nNo repair is safe before the first problem is solved. Nothing was changed.")
     elif (members or servers) and controllers_with(*causes.UNKNOWN, Cause.NO_RESPONSE, Cause.MEMBER_CUT_OFF):
         advice = "No repair is safe while a check could not run or a member is cut off: solve that first."

@@ -32,6 +32,7 @@ class Strangers(NamedTuple):
 
     certain: list[str]
     unchecked: list[str]  # suspects for which the time did not suffice, or whose pillar does not render
+    likely: list[str]  # those of them to which the top file assigns the file with the controllers
 
 
 def strangers(declaration: Declaration, declared: Any, own: Collection[str], foreign: Collection[str]) -> Strangers:
@@ -41,11 +42,12 @@ def strangers(declaration: Declaration, declared: Any, own: Collection[str], for
     ``foreign`` are the machines of other clusters, which may share files with this one, but not the one with its controllers.
     """
     if not declaration.targets and not declaration.opts.get("minion_data_cache"):
-        return Strangers([], [])
+        return Strangers([], [], [])
     others = {*minion_keys.known(declaration.opts).get(minion_keys.ACCEPTED, ())} - {*own}
     if not others:
-        return Strangers([], [])
-    matched = others & {*_matched(declaration, foreign)}
+        return Strangers([], [], [])
+    matches = [*_matched(declaration, foreign)]
+    matched = others & {minion for minion, _ in matches}
     order = [*_shuffled(matched), *_shuffled(others - matched)]
     cached = {minion for minion, pillar in _cached(declaration.opts, order) if _has(pillar, declared, minion in foreign)}
     certain, unchecked, deadline = [*matched & cached], list[str](), Deadline(COMPILE_S)
@@ -54,14 +56,16 @@ def strangers(declaration: Declaration, declared: Any, own: Collection[str], for
             unchecked += [minion] if deadline.is_over() or declaration.rendering_errors(minion) else []
         elif _has(pillar, declared, minion in foreign):
             certain.append(minion)
-    return Strangers(sorted(certain), sorted(unchecked))
+    likely = {minion for minion, has_controllers in matches if has_controllers} & {*unchecked}
+    return Strangers(sorted(certain), sorted(unchecked), sorted(likely))
 
 
-def _matched(declaration: Declaration, foreign: Collection[str]) -> Iterator[str]:
+def _matched(declaration: Declaration, foreign: Collection[str]) -> Iterator[tuple[str, bool]]:
+    """Yield each minion that an entry of the top file matches, and whether that entry has the file with the controllers."""
     checker = salt.utils.minions.CkMinions(declaration.opts)
     for target in declaration.targets:
         minions = checker.check_minions(target.expression, target.matcher, greedy=False)["minions"]
-        yield from (minion for minion in minions if target.has_controllers or minion not in foreign)
+        yield from ((minion, target.has_controllers) for minion in minions if target.has_controllers or minion not in foreign)
 
 
 def _cached(opts: Mapping[str, Any], minions: list[str]) -> Iterator[tuple[str, Any]]:

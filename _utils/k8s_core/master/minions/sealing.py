@@ -15,6 +15,7 @@ from k8s_core.system import files, pillar_cache, synced
 from k8s_core.system.pki import tree
 
 PURGED = "kubernetes_controller_purged"  # in the master's cachedir; has a file for each cluster that ``_purge`` has finished
+SIGNATURE = 'SEALED = "k8s_sealed"'  # each release of the module that seals has this line
 
 
 def ensure(formula: Formula, pki: Pki, transport: Transport) -> None:
@@ -23,7 +24,9 @@ def ensure(formula: Formula, pki: Pki, transport: Transport) -> None:
         return
     module = os.path.join(transport.opts["extension_modules"], SEALER.removeprefix("_"))
     marks = os.path.join(transport.opts["cachedir"], PURGED)
-    if files.text(module) != formula.sealer:
+    if (installed := files.text(module)) != formula.sealer:
+        if installed and SIGNATURE not in installed:  # the site's own module stays, and the status reports SecretsUnsealed
+            return
         if os.path.isdir(marks):  # what was compiled without the module is in the clear, for all clusters
             files.remove_tree(marks)
         _write(module, formula.sealer)

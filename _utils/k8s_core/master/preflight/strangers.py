@@ -20,12 +20,16 @@ def report(run: Run) -> Iterator[Step]:
     foreign = clusters.foreign_machines(declaration.stored, declaration.name(cluster))
     assert run.basis.copy
     found = audience.strangers(declaration, run.basis.copy.declared, own, foreign)
-    if not found.certain:
+    if found.certain:
+        more = f" Probably also: {messages.some(found.unchecked, MAX_NAMES)}." if found.unchecked else ""
+        verdict = f"get its pillar: {messages.some(found.certain, MAX_NAMES)}.{more}"
+    elif found.likely:  # other suspects may only share a harmless file, or have an outdated pillar in the cache
+        verdict = f"top.sls assigns its pillar to them: {messages.some(found.likely, MAX_NAMES)}."
+    else:
         return
-    more = f" Probably also: {messages.some(found.unchecked, MAX_NAMES)}." if found.unchecked else ""
     yield warning(
         TITLE,
-        f"These minions are no controllers of this cluster, but get its pillar: {messages.some(found.certain, MAX_NAMES)}.{more} "
+        f"These minions are no controllers of this cluster, but {verdict} "
         "In top.sls, assign it only to the exact IDs of the controllers and the master (docs/install.md, 'Declare the cluster'). "
         "Unless you trust those minions, change the passwords that the pillar has.",
     )

@@ -367,6 +367,7 @@ class Etcd(ComponentSection):
     #: The peer port of a managed etcd. To change it in a running cluster, follow docs/networking.md.
     peer_port: Annotated[int, port, 2380]
     #: `true`: a member of a managed etcd compares its data with the others' at each start, and stays stopped if it is damaged.
+    #: That needs a majority to compare with. A running member is reported, not stopped.
     #: See docs/runbook-etcd.md. A change restarts etcd.
     corruption_check: Annotated[bool, True]
     probe: Annotated[Probe, SERVER_PROBE]  #: How the component's health is checked.

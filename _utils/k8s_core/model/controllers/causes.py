@@ -29,6 +29,7 @@ class Cause(str, enum.Enum):
     NOT_SYNCED = "NotSynced"
     INVALID_PILLAR = "InvalidPillar"
     UNFINISHED = "OperationUnfinished"
+    MEMBER_BLOCKS = "MemberBlocksMajority"
     NO_QUORUM = "NoQuorum"
     MEMBER_DAMAGED = "MemberDamaged"
     MEMBER_REMOVED = "MemberRemoved"
@@ -161,6 +162,13 @@ TABLE = {
     ),
     Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", "A rollout fails"),
     Cause.UNFINISHED: Advice("", RUN + "status", "An operation is unfinished"),  # each operation has its own command
+    Cause.MEMBER_BLOCKS: Advice(
+        "etcd runs here without a quorum, and most members refuse to start, because their data differ from a running member's. "
+        "Stop it, so that they can start. That deletes nothing. Then ask for the status again.",
+        "salt {node} service.stop etcd",
+        DIFFER,
+        breaks=(*OUTAGE, SAME_DATA),
+    ),
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
         RUN + "deploy",
@@ -331,6 +339,7 @@ MAY_HAVE_OWN_WRITES = (Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)  # such a me
 CANNOT_READ = (Cause.UNREADABLE_OBJECT, Cause.MISSING_KEY, Cause.READ_FAILS)
 OF_EXTENSIONS = (Cause.CONVERSION_WEBHOOK, Cause.AGGREGATED_API)  # the control plane starts and serves despite them
 OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # these do not depend on the generation
+REFUSES = "refuses"  # the subject of MEMBERS_DIFFER for a member that etcd's own check keeps from starting
 LONGER_S = 60  # the shortest timeout that is advised after a check has timed out
 
 
@@ -449,17 +458,40 @@ def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str
     member is advised only if a majority of the controllers was seen to have a leader without that member.
     """
     if not any(has_leader.values()):
-        return [*findings, *((minion, Finding(Cause.NO_QUORUM)) for minion in has_leader)]
+        return _with_blocker(findings, size) or [*findings, *((minion, Finding(Cause.NO_QUORUM)) for minion in has_leader)]
     apart = {minion for minion, finding in findings if finding.cause in BROKEN_MEMBER}  # each may lead a cluster of its own
     followers = sum(has_leader[minion] for minion in has_leader.keys() - apart)
     isolated = Finding(Cause.NOT_READY, "etcd knows no leader, although another member does.", ETCD, ETCD)
     verdict = Finding(Cause.MEMBER_CUT_OFF) if followers >= quorum(size) else isolated
 
     def is_leaderless(minion: str, finding: Finding) -> bool:
-        is_symptom = finding.component == ETCD and finding.cause in (Cause.NOT_READY, Cause.TIMEOUT)
-        return (is_symptom or finding.cause is Cause.NO_QUORUM) and has_leader.get(minion) is False
+        return _is_waiting(finding) and has_leader.get(minion) is False
 
     return [(minion, verdict if is_leaderless(minion, finding) else finding) for minion, finding in findings]
+
+
+def _with_blocker(findings: Sequence[tuple[str, Finding]], size: int) -> list[tuple[str, Finding]]:
+    """
+    Blame the members that run without a quorum while a majority refuses to start; [] if that is not the case.
+
+    After a full outage, the first member to start has no peer to compare with, so it passes etcd's check even if it is damaged.
+    """
+    refusing = {minion for minion, finding in findings if finding.cause is Cause.MEMBERS_DIFFER and finding.subject == REFUSES}
+    running = {minion for minion, finding in findings if _is_waiting(finding)} - refusing
+    if len(refusing) < quorum(size) or not running:
+        return []
+    consequences = [
+        (minion, finding._replace(needs=(*finding.needs, SAME_DATA)))
+        if _is_waiting(finding) or finding.subject == REFUSES
+        else (minion, finding)
+        for minion, finding in findings
+    ]
+    return [*consequences, *((minion, Finding(Cause.MEMBER_BLOCKS)) for minion in sorted(running))]
+
+
+def _is_waiting(finding: Finding) -> bool:
+    """Tell whether a finding is that of a member which runs and does not serve."""
+    return finding.cause is Cause.NO_QUORUM or (finding.component == ETCD and finding.cause in (Cause.NOT_READY, Cause.TIMEOUT))
 
 
 def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None) -> list[Problem]:

@@ -90,3 +90,15 @@ def test_other_clusters_are_no_strangers_for_their_own_and_shared_files(master, 
     top = {"controller-1": ["cluster"], "web": ["other"], "controller-1 or web": ["common"], pattern: ["clusters"]}
     text, compiled = master(top, cluster="cluster", **files)
     assert (text.partition("get its pillar: ")[2].partition(".")[0], "web" in compiled) == (named, False)
+
+
+def test_minion_that_the_top_file_matches_is_named_although_the_time_is_up(master, monkeypatch):
+    monkeypatch.setattr(audience, "COMPILE_S", -1)
+    text, compiled = master({"controller-*": ["cluster"], "salt_master": ["cluster"]})
+    assert ("assigns its pillar to them: controller-unifi. " in text, compiled) == (True, [])
+
+
+def test_exact_ids_get_no_warning_when_the_time_is_up(master, monkeypatch):
+    monkeypatch.setattr(audience, "COMPILE_S", -1)
+    pins = {"kubernetes_controller": {"release": "1.37.2"}}
+    assert master({**EXACT, "*_master": ["pins"]}, cached=["web"], pins=pins) == ("", [])

@@ -92,6 +92,25 @@ def test_a_member_is_stopped_only_if_a_quorum_was_seen_without_it(has_leader, ex
     assert shown(causes.with_quorum(findings(c1=[symptom]), has_leader, 3)) == expected
 
 
+REFUSING = Finding(Cause.MEMBERS_DIFFER, subject=causes.REFUSES, component=ETCD)
+
+
+@pytest.mark.parametrize("has_leader", [{}, {"c3": False}])
+@pytest.mark.parametrize("symptom", [down(ETCD), down(ETCD, cause=Cause.TIMEOUT), Finding(Cause.NO_QUORUM)])
+def test_member_that_keeps_a_majority_from_starting_is_to_be_stopped_and_none_is_rebuilt(symptom, has_leader):
+    entries = findings(c1=[REFUSING, down(API, READS)], c2=[REFUSING], c3=[symptom])
+    (problem,) = causes.problems(causes.with_quorum(entries, has_leader, 3))
+    assert (problem["cause"], problem["next"]) == ("MemberBlocksMajority", "salt c3 service.stop etcd")
+    (step,) = repair.repairs(CONFIG, Mock(confirm=True, test=False), [problem])
+    assert step.result.outcome is Outcome.FAILED
+
+
+@pytest.mark.parametrize(("second", "third"), [(down(ETCD), down(ETCD)), (REFUSING, down(ETCD, cause=Cause.STOPPED))])
+def test_no_member_is_blamed_unless_it_runs_and_a_majority_refuses(second, third):
+    entries = findings(c1=[REFUSING], c2=[second], c3=[third])
+    assert causes.with_quorum(entries, {}, 3) == entries
+
+
 def test_a_member_that_leads_itself_is_no_part_of_that_quorum():
     entries = findings(c1=[Cause.NO_QUORUM], c3=[Cause.MEMBER_DIVERGED])
     assert "MemberCutOff c1" not in shown(causes.with_quorum(entries, {"c1": False, "c2": True, "c3": True}, 3))
