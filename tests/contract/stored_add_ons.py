@@ -69,7 +69,7 @@ def apply_files(cluster: Cluster, api: Api, files: dict[str, list[Any]]) -> dict
     """Apply these contents of OBJECTS with a controller's real code, and return the reports."""
     cluster.declare(objects=OBJECTS)
     pillar = {name: yaml.safe_dump_all(documents) for name, documents in files.items()}
-    job = SimpleNamespace(pillar=pillar, context={}, is_function=False)
+    job = SimpleNamespace(pillar=pillar, context={}, opts={}, is_function=False)
     with mock.patch.object(manifests, "Client", lambda *_, **__: api):
         return manifests.converge(job, None, cluster.config | {"components": {"kube-apiserver": {"files": {}}}}, "apply")
 

@@ -87,7 +87,7 @@ def test_update_restarts_no_pod_and_asks_for_a_copy_of_the_identity(old):
     output = runner(cluster, "k8s_rollout.deploy")
     print(output)
     assert tasks.IDENTITY in output
-    assert "default/agent" in output  # which enforcement would refuse
+    assert "in default: Deployment agent (privileged)" in output  # which enforcement would refuse
     assert containers(cluster) == old.containers
     assert set(causes(cluster)) == {"IdentityNotStored"}
 

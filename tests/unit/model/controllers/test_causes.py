@@ -45,7 +45,8 @@ def shown(entries):
 def test_cause_has_command_and_section(cause):
     page = ROOT / Finding(cause).problem("c1")["runbook"].partition("#")[0]
     assert causes.TABLE[cause].section in re.findall(r"^## (.+)$", page.read_text(), re.M)
-    assert re.match(r"salt c1 |salt-run k8s_rollout\.|kubectl |ssh root@c1 ", Finding(cause, subject="c1").problem("c1")["next"])
+    programs = r"salt c1 |salt-run k8s_rollout\.|kubectl |ssh root@c1 |tools/configure-master "
+    assert re.match(programs, Finding(cause, subject="c1").problem("c1")["next"])
 
 
 def test_no_problem_is_hidden_entirely():
