@@ -192,6 +192,12 @@ def remote(site: Settings, url: str, saltenv: str, ref: str | None) -> Settings:
     }
 
 
+def is_branch(ref: str) -> bool:
+    """Tell whether a name is a branch in the clone that has this tool."""
+    command = ["git", "-C", str(formula_root()), "show-ref", "--quiet", "--", f"refs/heads/{ref}", f"refs/remotes/origin/{ref}"]
+    return (formula_root() / ".git").exists() and subprocess.run(command, check=False).returncode == 0  # noqa: S603
+
+
 def missing(whole: Any, part: Any) -> Any:
     """Return the entries of ``part`` that ``whole`` lacks."""
     if isinstance(part, Mapping):
@@ -409,6 +415,8 @@ def main() -> int:
     if bool(options.gitfs) != bool(options.ref):
         parser.error("give both --gitfs and --ref, or neither")
     try:
+        if options.ref and is_branch(options.ref):
+            raise Refused(f"--ref: {options.ref} is a branch, so scheduled runs would use each new commit. Name a commit or tag.")
         master = Master(options.config_dir.absolute())
         scheduling = schedule(master, options)
         if not options.tasks_only:

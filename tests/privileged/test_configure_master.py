@@ -347,3 +347,12 @@ def test_file_counts_as_readable_if_a_supplementary_group_can_open_it(tmp_path, 
     monkeypatch.setattr(subprocess, "run", lambda words, **how: run(["false"] if words[0].endswith("test") else words, **how))
     can_read = runpy.run_path(str(ROOT / "tools/configure_master.py"))["can_read"]
     assert can_read(pwd.getpwnam("nobody"), path) is is_member
+
+
+@pytest.mark.parametrize(("ref", "is_refused"), [("main", True), ("next", True), ("v1", False)])
+def test_gitfs_follows_no_branch(ref, is_refused, tmp_path, monkeypatch):
+    script = "git init -qb main; git -c user.name=a -c user.email=a@example.invalid commit -qm a --allow-empty; git tag v1"
+    subprocess.run(["sh", "-ec", f"{script}; git update-ref refs/remotes/origin/next HEAD"], cwd=tmp_path, check=True)
+    is_branch = runpy.run_path(str(ROOT / "tools/configure_master.py"))["is_branch"]
+    monkeypatch.setitem(is_branch.__globals__, "formula_root", lambda: tmp_path)
+    assert is_branch(ref) is is_refused
