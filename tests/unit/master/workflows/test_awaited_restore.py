@@ -22,9 +22,10 @@ def bring(cluster, *files):
 
 def test_first_deploy_is_refused_until_the_backup_is_moved(cluster):
     path = bring(cluster, f"{NAME}.tar.age")
+    before = disruptions(cluster.snapshot())
     trace = cluster.run("deploy")
     assert f"Next: salt-run k8s_rollout.restore {path}" in str(trace.errors)
-    assert (disruptions(trace), list(cluster.directory.glob("authorities/*"))) == ([], [])
+    assert (disruptions(cluster.snapshot()), list(cluster.directory.glob("authorities/*"))) == (before, [])
     path.unlink()
     assert cluster.run("deploy").errors == []
 
