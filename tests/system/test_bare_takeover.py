@@ -21,7 +21,7 @@ from kclab import packages, tasks, worker
 from tests.support.interface import numbers
 from tests.support.nodes import firewall, new_master, saved
 from tests.support.nodes.kubelets import once
-from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, forget_formula, install
+from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, install, uninstall
 from tests.support.nodes.stored import last_set
 from tests.support.nodes.two_workers import write_patch
 from tests.support.nodes.variants import SHORT_REHEARSAL
@@ -248,11 +248,7 @@ def old(request, replaceable):
         lab_master.link_formula(lab.master)
         yield old
     finally:
-        lab_master.link_formula(lab.master)
-        lab_master.write_pillar(lab.master, lab.nodes)
-        lab.pillar(None)
-        forget_formula(lab)
-        lab.remove_kubelets()
+        uninstall(lab)
 
 
 @pytest.fixture(scope="module")

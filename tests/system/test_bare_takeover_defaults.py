@@ -12,7 +12,7 @@ from kclab import tasks, worker
 
 from tests.support.nodes import advice
 from tests.support.nodes.kubelets import objects
-from tests.support.nodes.released import RELEASES, forget_formula, install
+from tests.support.nodes.released import RELEASES, install, uninstall
 from tests.support.nodes.stored import SETS, confirmed, runner
 from tests.support.nodes.variants import SHORT_REHEARSAL
 
@@ -69,11 +69,7 @@ def old(bare_shared):
         lab_master.link_formula(lab.master)
         yield SimpleNamespace(cluster=cluster, plain=plain, containers=containers(cluster))
     finally:
-        lab_master.link_formula(lab.master)
-        lab_master.write_pillar(lab.master, lab.nodes)
-        lab.pillar(None)
-        forget_formula(lab)
-        lab.remove_kubelets()
+        uninstall(lab)
         tasks.install(lab.master)
 
 

@@ -52,6 +52,15 @@ def install(lab, release, nodes):
     path.write_text(f"#!yaml\n{yaml.safe_dump({'kubernetes_controller': pillar})}")
 
 
+def uninstall(lab):
+    """Undo ``install``, and take away the workers."""
+    master.link_formula(lab.master)
+    master.write_pillar(lab.master, lab.nodes)
+    lab.pillar(None)
+    forget_formula(lab)
+    lab.remove_kubelets()
+
+
 def forget_formula(lab):
     for directory in (UNPACKED, RECORDS, DESTINATION, "/var/cache/salt/master/extmods"):
         shutil.rmtree(lab.master.root / directory[1:], ignore_errors=True)
