@@ -5,10 +5,12 @@ import hashlib
 import json
 import struct
 import tarfile
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from unittest import mock
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.backup import part
 from k8s_core.model.backups import backup, restore
 from k8s_core.model.config.schema import API
 
@@ -186,3 +188,17 @@ class Node:
         pass
 
     publish = proven
+
+
+def movable_part(directory):
+    """Leave the master's directories out of the digest of its part of backups, so that a cluster's copy has a current one."""
+    digest = part.Part.digest
+
+    def without_directory(self, encryption):
+        def moved(text):
+            return text.replace(str(directory), "")
+
+        own = encryption.identity and replace(encryption.identity, path=moved(encryption.identity.path))
+        return digest(replace(self, pillar=moved(self.pillar)), encryption._replace(identity=own))
+
+    return mock.patch.object(part.Part, "digest", without_directory)

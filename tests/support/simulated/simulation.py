@@ -266,6 +266,7 @@ class Cluster:
             simulated_age.installed(),
             _fast(),
             simulated_pillar.cached(),
+            simulated_data.movable_part(self.directory),
             self._clock(),
             _calendar(self.age),
         ):

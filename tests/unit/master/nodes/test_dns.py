@@ -100,7 +100,7 @@ def test_change_that_passes_only_the_test_pod_is_undone(cluster, monkeypatch, im
         2,
     )
     cluster.declare(coredns=MANAGED | {"replicas": 2})
-    assert jobs(cluster) == ["dns_survey"]
+    assert {*jobs(cluster)} == {"dns_survey"}
 
 
 def test_interrupted_change_is_replaced_by_a_reverted_pillar(cluster, monkeypatch):

@@ -27,7 +27,8 @@ def is_rolled_out(cluster):
 
 
 def test_plan_shows_the_difference_and_a_second_deploy_needs_one_job(cluster):
-    result, edits = [result for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
+    backups, result, edits = [result for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
+    assert {*backups.changes.values()} == {"the master's part of backups"}  # which has the file
     assert edits.message == "Would deploy the edits of objects:add-on."
     assert result.message == "Objects of add-on: 1 would be changed.\n  ~ Widget one\n      + size: 1"
     assert "size" not in masking.without_diffs(result.message)

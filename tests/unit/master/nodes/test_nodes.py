@@ -1,5 +1,7 @@
 """Declared nodes in the simulated cluster: order, interruptions, and how they meet other commands."""
 
+from dataclasses import replace
+
 import pytest
 
 from k8s_core.errors import ConfigError
@@ -90,11 +92,16 @@ def test_failed_change_reaches_no_further_node(cluster):
 def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
     cluster.declare(worker=MORE_PODS, scheduler={"settings": {"v": 3}})
     cluster.run("deploy", Interruption(kind, step))
-    before = cluster.snapshot()
+
+    def machines():
+        """A renewal does bring the keys and the deployed pillar to the scheduled backups."""
+        return {name: replace(machine, backup_keys="") for name, machine in cluster.snapshot().items()}
+
+    before = machines()
     for _ in range(2):
         cluster.wait(30 * 86400)
         trace = cluster.run("renew", scheduled=True)
-        assert (trace.errors, cluster.snapshot()) == ([], before)
+        assert (trace.errors, machines()) == ([], before)
         assert not {"objects", "backups"} & {sls for step in trace.steps for sls in getattr(step, "sls", ())}
     credentials = of_kubelets(cluster, "credentials")
     assert cluster.run("renew", scheduled=True, force=True).errors == []

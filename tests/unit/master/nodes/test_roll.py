@@ -283,7 +283,9 @@ def test_eviction_moves_the_server_and_no_pending_change(cluster):
     cluster.declare(["c2"])
     cluster.machines["w2"].kubelet.is_fragile = True
     trace = cluster.run("evict", evict="c1", confirm=True)
-    assert ("w2: kubelet keeps exiting" in trace.errors[0][0], trace.advice) == (True, [])
+    assert "w2: kubelet keeps exiting" in trace.errors[0][0]
+    (advice,) = trace.advice
+    assert "Next: salt-run k8s_rollout.rotate_encryption" in advice
     assert working(cluster) == ["w1", "w3", "w4", "w5"]
 
 
