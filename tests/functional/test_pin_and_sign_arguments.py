@@ -42,7 +42,7 @@ def test_wrong_argument(node, run, command, positional, keywords, name):
 
 @pytest.mark.parametrize(("keywords", "cosign"), [({}, "/usr/bin/cosign"), ({"verify": False}, None), ({"verify": "no"}, None)])
 def test_verify_decides_on_cosign(node, run, minions, declared, monkeypatch, keywords, cosign):
-    monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
+    monkeypatch.setattr("shutil.which", lambda name, **_: f"/usr/bin/{name}")
     monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": declared})
     minions.functions["grains.get"] = lambda node, grain: "x86_64"
     found = node.fake(pins.collect, return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])

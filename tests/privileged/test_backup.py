@@ -14,7 +14,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import ConfigError
 from k8s_core.machine.backup import part, records, scheduled, transfer
 from k8s_core.machine.clients import etcdctl, progress, readiness
-from k8s_core.machine.cluster import identity
+from k8s_core.machine.cluster import founding, identity
 from k8s_core.machine.etcd import exchange, hold, leader, snapshot
 from k8s_core.machine.generation import store
 from k8s_core.machine.operations import preview, restoration
@@ -433,6 +433,7 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
 
     node.fake(etcdctl.ask, side_effect=ask)
     node.fake(gate.wait, side_effect=wait)
+    node.fake(founding.learn, side_effect=lambda component: steps.append(f"{component['name']} learns"))
     node.fake(etcdctl.put, side_effect=CommandExecutionError("database space exceeded"))
     for quiet in (
         processes.systemctl,
@@ -443,7 +444,13 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
         node.fake(quiet)
     hold.note(resolved["etcd"], NAME, step="in", backup={"last": "yesterday"})
     assert node.run(restoration.start, resolved, {"name": NAME})["ready"]
-    assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
+    assert steps == [
+        "etcd learns",
+        "etcd/health?exclude=NOSPACE&exclude=CORRUPT",
+        "alarm disarm",
+        "kube-apiserver learns",
+        "kube-apiserver/readyz",
+    ]
 
 
 def test_without_prepared_data_the_present_ones_stay(member):
