@@ -433,24 +433,18 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
 
     node.fake(etcdctl.ask, side_effect=ask)
     node.fake(gate.wait, side_effect=wait)
-    node.fake(founding.learn, side_effect=lambda component: steps.append(f"{component['name']} learns"))
     node.fake(etcdctl.put, side_effect=CommandExecutionError("database space exceeded"))
     for quiet in (
         processes.systemctl,
         identity.remember,
+        founding.learn,
         progress.tell,
         published.publish,
     ):
         node.fake(quiet)
     hold.note(resolved["etcd"], NAME, step="in", backup={"last": "yesterday"})
     assert node.run(restoration.start, resolved, {"name": NAME})["ready"]
-    assert steps == [
-        "etcd learns",
-        "etcd/health?exclude=NOSPACE&exclude=CORRUPT",
-        "alarm disarm",
-        "kube-apiserver learns",
-        "kube-apiserver/readyz",
-    ]
+    assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
 def test_without_prepared_data_the_present_ones_stay(member):

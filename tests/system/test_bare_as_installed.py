@@ -54,7 +54,7 @@ def install(site):
     """Follow the manual, with a Secret in `objects`. Returns the line by which a shell uses the admin kubeconfig."""
     installation.configure(site)
     installation.declare(site, OBJECTS)
-    assert "No problems" in site.run(site.steps[-1])
+    installation.roll_out(site)
     kubectl = installation.install_kubectl(site)
     site.run(kubectl + "kubectl create secret generic precious --from-literal=word=treasure")
     return kubectl

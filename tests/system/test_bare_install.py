@@ -37,7 +37,7 @@ def site(bare, code_blocks):
 def roll_out(site):
     """Declare the cluster and roll it out, and check the cluster and the master's own settings."""
     installation.declare(site)
-    assert "No problems" in site.run(site.steps[-1])
+    installation.roll_out(site)
     status, table = site.cluster.health()
     assert (status, len(table)) == (0, 3), table
     kubeconfig = (site.master.root / KUBECONFIG.lstrip("/")).read_text()

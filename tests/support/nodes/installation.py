@@ -117,6 +117,16 @@ def declare(site, more=""):
     site.master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"] + top.removeprefix("base:\n"))
 
 
+def roll_out(site):
+    """Do the section "Roll out the control plane". On the lab's few cores, the status may ask for more time."""
+    deploy, status = site.steps[-1].splitlines()
+    site.run(deploy)
+    output = site.run(f"{status} || true")
+    if longer := re.search(r"Next: (salt-run k8s_rollout.status timeout_s=\d+)", output):
+        output = site.run(longer[1])
+    assert "No problems" in output
+
+
 def install_kubectl(site):
     """Return the line by which a later shell uses the admin kubeconfig."""
     block = site.blocks["kubectl: master"].replace("https://dl.k8s.io", new_master.MIRROR).replace("amd64", binaries.ARCH)
