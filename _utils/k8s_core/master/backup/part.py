@@ -25,7 +25,7 @@ from k8s_core.master.pki import handout
 from k8s_core.master.state import pins
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
-from k8s_core.model.config import pillar_copy
+from k8s_core.model.config import node_schema, pillar_copy
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.parse import clusters, fields, pillar_parts
 from k8s_core.model.config.parse.merge import with_overrides
@@ -59,10 +59,11 @@ class Part:
 
     def digest(self, encryption: Encryption) -> str:
         """Return KEYS:PILLAR:PINS, three digests by which the master tells whether a controller's copy is current."""
-        others = {path: file for path, file in self.pki.items() if not pins.is_stored(path)}
+        pki = {path: file for path, file in self.pki.items() if not _is_setting_of_node(path)}
+        others = {path: file for path, file in pki.items() if not pins.is_stored(path)}
         keys = json.dumps([FORMAT, _digests(others), encryption.recipients, encryption.note], sort_keys=True)
         pillar = self.pillar + json.dumps(_digests(self.files), sort_keys=True)
-        whole = json.dumps(_digests(self.pki), sort_keys=True)
+        whole = json.dumps(_digests(pki), sort_keys=True)
         # The pillar's digest includes the keys. Otherwise a controller could use it to test guesses of a pillar secret.
         return ":".join(hashlib.sha256(text.encode()).hexdigest() for text in (keys, keys + pillar, keys + whole))
 
@@ -163,6 +164,12 @@ def _references(config: Config, deployed: PillarCopy) -> list[list[str]]:
     names |= {":".join(path) for path in pillar_parts.references(deployed.declared.get("objects"))}
     paths = [name.partition("{")[0].rpartition(":")[0].split(":") if "{" in name else name.split(":") for name in sorted(names)]
     return [path for path in paths if path[0] not in ("", PILLAR, config["pki"]["pillar"])]
+
+
+def _is_setting_of_node(path: str) -> bool:
+    """Tell whether a file of a node follows from the pillar. Such a file also changes for a deploy that is then rolled back."""
+    directory, name = os.path.split(path)
+    return os.path.basename(directory) == node_schema.SHARE and name not in node_schema.CREDENTIALS
 
 
 def _digests(members: Mapping[str, ArchivedFile]) -> dict[str, str]:

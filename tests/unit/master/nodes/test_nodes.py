@@ -458,3 +458,15 @@ def test_cordon_belongs_to_whoever_set_it_last(managers, cordon):
 )
 def test_which_pods_a_drain_evicts(metadata, phase, leaves):
     assert drain.must_leave({"metadata": metadata, "status": {"phase": phase}}) is leaves
+
+
+def test_change_that_was_rolled_back_and_withdrawn_leaves_nothing_to_deploy(cluster):
+    pillar = cluster.pillar
+    cluster.machines["w1"].kubelet.fails = True
+    cluster.declare(worker=MORE_PODS)
+    assert "It was rolled back." in cluster.run("deploy").text
+    cluster.pillar = pillar
+    cluster.declare()
+    trace = cluster.run("deploy")
+    refreshes = [result for step, result in zip(trace.steps, trace.results, strict=True) if isinstance(step, RefreshBackupKeys)]
+    assert (trace.errors, {result.message for result in refreshes}) == ([], {"Up to date."})
