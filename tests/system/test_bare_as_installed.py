@@ -50,6 +50,10 @@ def hurry(cluster, machine, unit):
     machine.exec(["sh", "-ec", f"rm -r /etc/systemd/system/{unit}.timer.d; systemctl daemon-reload"])
 
 
+def await_health(cluster):
+    cluster.wait_for("no problem", lambda: not advice.status(cluster)["problems"])
+
+
 def install(site):
     """Follow the manual, with a Secret in `objects`. Returns the line by which a shell uses the admin kubeconfig."""
     installation.configure(site)
@@ -71,7 +75,7 @@ def outlive_certificates(site, kubectl):
     time.sleep(max((end - datetime.datetime.now(datetime.timezone.utc)).total_seconds() + 1, 0))
     for node in cluster.nodes:  # connections that are open outlive a certificate
         node.exec(["systemctl", "restart", "etcd", "kube-apiserver"])
-    advice.await_health(cluster)
+    await_health(cluster)
     assert site.run(kubectl + WORDS) == "sesame treasure "
 
 
@@ -92,7 +96,7 @@ def restore_after_loss_of_controllers(site, kubectl):
     (backup,) = (site.master.root / SETS[1:]).glob("*.tar.age")
     runner(cluster, *confirmed(cluster, backup.name.partition(".")[0]))
     assert site.run(kubectl + WORDS) == "sesame treasure "
-    advice.await_health(cluster)
+    await_health(cluster)
 
 
 @pytest.fixture(scope="module")
@@ -125,5 +129,5 @@ def test_cluster_comes_back_without_its_master(bare_shared, copied, code_blocks)
         words = [WORDS.partition(" ")[0], "--kubeconfig=/dev/stdin", *shlex.split(WORDS)[1:]]
         assert cluster.nodes[0].exec(words, input=kubeconfig).stdout == "sesame treasure "
         runner(cluster, "k8s_rollout.deploy")  # which needs the pillar's Secret
-        advice.await_health(cluster)
+        await_health(cluster)
     new_master.wait_for_minions(cluster.lab)
