@@ -65,7 +65,9 @@ def finish_update(site):
     plan = site.master.exec(["salt-run", "k8s_rollout.plan"], check=False)
     print(plan.stdout, plan.stderr)
     assert "Not known yet" in plan.stdout and "WARNING" not in plan.stderr
-    assert "Nothing to do" in site.run("salt-run k8s_rollout.deploy")
+    before = site.cluster.processes()
+    assert "it changed backups on" in site.run("salt-run k8s_rollout.deploy")  # whose program is a part of the formula
+    assert not site.cluster.renewed(before)
     assert set(site.cluster.salt("k8s_formula.stale").values()) == {False}
 
 
