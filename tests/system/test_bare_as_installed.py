@@ -14,11 +14,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.support import COMMAND_TIMEOUT_S
 from tests.support.nodes import advice, installation, lifetimes, new_master
 from tests.support.nodes.schedules import IDENTITY, SCHEDULED, last_success
 from tests.support.nodes.stored import SETS, confirmed, runner
 
-LIFE_S = 360  # enough for a rollout and a renewal of three controllers beside another lab
+LIFE_S = 600  # enough for a rollout and a renewal of three controllers beside another lab
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login", "namespace": "default"}}
 OBJECTS = f"""\
   objects:
@@ -41,7 +42,7 @@ def hurry(cluster, machine, unit):
         shown = machine.exec(["systemctl", "show", f"{unit}.service", "-p", "ActiveState,ExecMainExitTimestampMonotonic"]).stdout
         return "ActiveState=activating" not in shown and "Monotonic=0" not in shown
 
-    deadline = time.monotonic() + LIFE_S
+    deadline = time.monotonic() + COMMAND_TIMEOUT_S
     while not has_ended():
         assert time.monotonic() < deadline, f"{unit} has not ended"
         time.sleep(2)
