@@ -52,7 +52,8 @@ def test_commands_leave_the_neighbour_alone(old, new, workflow, arguments, monke
     monkeypatch.setattr(Nodes, "listed", lambda *_, **__: {})  # the machine is shared, but its Node is in the neighbour's API
     (new.directory / f"hosts/w1/kubernetes_worker/{files.SCRATCH}1-write").write_text("of a run that is under way")
     before, trace = state(new), old.run(workflow, **arguments)
-    assert (trace.errors, "w1" in trace.text, state(new)) == ([], False, before)
+    text = trace.text.replace(str(old.directory.parent), "")  # the name of a test process, such as gw1, is part of that path
+    assert (trace.errors, "w1" in text, state(new)) == ([], False, before)
 
 
 def test_neighbours_machines_are_refused(old, new):
