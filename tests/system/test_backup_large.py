@@ -3,13 +3,12 @@
 import gzip
 import json
 import re
-import tarfile
 
 import pytest
 
 from tests.support.nodes import new_master
 from tests.support.nodes.advice import ETCDCTL, etcdctl
-from tests.support.nodes.stored import last_set, runner
+from tests.support.nodes.stored import last_set, runner, unpacked
 
 VALUES = 230  # of 1 MB, so that two windows travel at once in each direction
 SOUND, DAMAGED = b"a-value-as-it-was-written", b"a-value-as-a-disk-left-it"
@@ -55,8 +54,7 @@ def back_up(cluster):
     scans = metric(cluster, "etcd_mvcc_hash_rev_duration_seconds_count")
     output = runner(cluster, "k8s_rollout.backup")
     assert metric(cluster, "etcd_mvcc_hash_rev_duration_seconds_count") == scans
-    with tarfile.open(cluster.lab.master.root / last_set(cluster)[1:]) as archive:
-        data = gzip.decompress(archive.extractfile("etcd.db.gz").read())
+    data = gzip.decompress(unpacked(cluster, (cluster.lab.master.root / last_set(cluster)[1:]).read_bytes())["etcd.db.gz"])
     assert (SOUND in data, DAMAGED in data, len(data) > VALUES * 10**6) == (True, False, True)
     return output
 

@@ -6,7 +6,6 @@ The tests go on from each other.
 
 import json
 import shutil
-import tarfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -72,8 +71,9 @@ def test_first_cluster_leaves_the_second_alone(cluster):
         assert (process.returncode, "worker-1" in process.stdout) == (0, False)
     assert "belongs to another cluster" in run(cluster, "evict", "worker-1", "cluster=old", "confirm=True").stdout
     assert state_of_new(cluster) == before
-    with tarfile.open(on_master(cluster, stored.last_set(cluster))) as backup:
-        assert [name for name in backup.getnames() if "controller-2" in name or "worker-1" in name] == []
+    names = stored.unpacked(cluster, on_master(cluster, stored.last_set(cluster)).read_bytes())
+    assert any("controller-1" in name for name in names)
+    assert [name for name in names if "controller-2" in name or "worker-1" in name] == []
     cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
     cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
 

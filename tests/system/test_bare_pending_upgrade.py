@@ -1,7 +1,6 @@
 """A repair and a restore leave an upgrade pending that is in the pillar."""
 
 import json
-import tarfile
 
 import pytest
 import yaml
@@ -9,7 +8,7 @@ from kclab import binaries
 from kclab.master import RELEASE
 
 from tests.support.nodes.advice import await_health, problem, repair, run, status
-from tests.support.nodes.stored import confirmed, last_set, runner
+from tests.support.nodes.stored import confirmed, last_set, runner, unpacked
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 from tests.support.prepare import PREVIOUS_RELEASE
 
@@ -44,8 +43,8 @@ def test_repair_rebuilds_a_member_at_the_deployed_release(cluster):
 def test_restore_keeps_the_deployed_release(cluster):
     runner(cluster, "k8s_rollout.backup")
     path = last_set(cluster)
-    with tarfile.open(cluster.lab.master.root / path[1:]) as archive:
-        assert yaml.safe_load(archive.extractfile("pillar.sls"))["kubernetes_controller"]["release"] == PREVIOUS_RELEASE
+    files = unpacked(cluster, (cluster.lab.master.root / path[1:]).read_bytes())
+    assert yaml.safe_load(files["pillar.sls"])["kubernetes_controller"]["release"] == PREVIOUS_RELEASE
     cluster.kubectl("create", "configmap", "after-the-backup")
     runner(cluster, *confirmed(cluster, path))
     assert_upgrade_is_pending(cluster)

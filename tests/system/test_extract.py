@@ -162,7 +162,8 @@ def test_deleted_definition_comes_with_its_objects(cluster, backup, output):
 
 
 def test_snapshot_without_keys_and_dead_conversion_webhook(cluster, backup, output):
-    cluster.lab.master.exec(["tar", "-C", "/root", "-xf", backup, "etcd.db.gz"])
+    root = cluster.lab.master.root
+    (root / "root/etcd.db.gz").write_bytes(stored.unpacked(cluster, (root / backup[1:]).read_bytes())["etcd.db.gz"])
     result = extract(cluster, "/root/etcd.db.gz", "kind=Gadget.shop.example,secret", "namespace=default,shop")
     cluster.lab.master.exec(["rm", "/root/etcd.db.gz"])
     assert result.returncode == 0

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.nodes import new_master
 from tests.support.nodes.interrupted_restore import UNIT, attempt, interrupt, next_command, output
-from tests.support.nodes.stored import SETS, confirmed, differing, last_set, objects, runner
+from tests.support.nodes.stored import SETS, confirmed, differing, last_set, objects, runner, unpacked
 
 PKI = "srv/kubernetes_controller/pki"
 
@@ -18,7 +18,7 @@ PKI = "srv/kubernetes_controller/pki"
 def backup(cluster):
     runner(cluster, "k8s_rollout.backup")
     path = last_set(cluster)
-    revision = json.loads(cluster.lab.master.exec(["tar", "-xOf", path, "facts.json"]).stdout)["revision"]
+    revision = json.loads(unpacked(cluster, (cluster.lab.master.root / path[1:]).read_bytes())["facts.json"])["revision"]
     yield SimpleNamespace(path=path, stored=objects(cluster.nodes[0], revision))
     cluster.wait_for("leaders and endpoints", cluster.settled)
 
