@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import mmap
 import re
 
 import pytest
@@ -59,12 +60,21 @@ def back_up(cluster):
     return output
 
 
+def damage(node):
+    """Change the value under a running member, which has its database mapped. A damaged member would not start."""
+    node.freeze()
+    try:
+        with open(node.root / "var/lib/etcd/member/snap/db", "r+b") as file, mmap.mmap(file.fileno(), 0) as database:
+            at = 0
+            while (at := database.find(SOUND, at)) >= 0:
+                database[at : at + len(SOUND)] = DAMAGED
+    finally:
+        node.thaw()
+
+
 def test_damaged_leader_gives_no_snapshot_and_no_member_is_paused(cluster):
     node = cluster.nodes[0]
-    node.exec(["systemctl", "stop", "etcd"])
-    database = node.root / "var/lib/etcd/member/snap/db"
-    database.write_bytes(database.read_bytes().replace(SOUND, DAMAGED))
-    node.exec(["systemctl", "start", "etcd"])
+    damage(node)
     assert DAMAGED.decode() in etcdctl(node, "get /marker")
     member = format(json.loads(etcdctl(node, "endpoint status -w json"))[0]["Status"]["header"]["member_id"], "x")
     for other in cluster.nodes[1:]:  # only the leader can do this
