@@ -165,9 +165,17 @@ def backup(cluster, scheduled, proven):
     return SimpleNamespace(name=name, files=files, content=files[f"{name}.tar.age"], stored=stored, **credentials)
 
 
-def test_old_backups_are_pruned_but_not_the_proven_one(backup, proven):
+@pytest.fixture(scope="module")
+def unproven(cluster, proven):
+    """The names of two more scheduled backups. Those that the master made on request are counted apart."""
+    cluster.nodes[0].exec(["systemctl", "start", "etcd"])
+    return [run_timer(cluster.nodes[0]) for _ in range(2)]
+
+
+def test_old_backups_are_pruned_but_not_the_proven_one(proven, unproven, backup):
     names = sorted(name.partition(".")[0] for name in backup.files if name.endswith(".age"))
-    assert (len(names), names[0], names[-1]) == (3, proven, backup.name)
+    scheduled = [name for name in names if json.loads(backup.files[f"{name}.json"])["scheduled"]]
+    assert scheduled == [proven, unproven[-1], backup.name]
 
 
 def test_restore_from_the_file_alone(cluster, backup, code_blocks):

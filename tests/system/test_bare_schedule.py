@@ -134,7 +134,9 @@ def test_backup_without_a_quorum_is_marked_and_prunes_nothing(site, by_hand):
     assert runner(site.cluster, "k8s_rollout.backups").count("NO QUORUM") == 2
     site.cluster.wait_for("a quorum", lambda: site.cluster.health()[0] == 0 or "BackupFailed" in causes(site.cluster))
     returncode, log = take_backup(first)
-    assert (returncode, f"Pruned from {NEW}" in log, len(notes(first, NEW))) == (0, True, 1)
+    assert (returncode, f"Pruned from {NEW}" in log) == (0, True)
+    # The backup that was made on request is counted apart.
+    assert [(note["scheduled"], note["quorum"]) for note in notes(first, NEW).values()] == [(False, False), (True, True)]
 
 
 def test_hanging_backup_ends_and_shows(site, by_hand):
@@ -193,4 +195,5 @@ def test_new_bootstrap_prunes_no_backup_of_the_real_cluster(site):
     assert "another cluster" in take_backup(cluster.nodes[0])[1]
     assert "another cluster" in runner(cluster, "k8s_rollout.backup")
     after = notes(cluster.nodes[0], NEW)
-    assert before and before.keys() < after.keys() and len(after) == len(before) + 1
+    assert before and before.keys() < after.keys()
+    assert [note["scheduled"] for name, note in after.items() if name not in before] == [True, False]
