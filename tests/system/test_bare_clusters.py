@@ -25,7 +25,7 @@ class Fleet:
 
     def __init__(self, cluster):
         self.all, self.lab = cluster, cluster.lab
-        self.root = self.lab.master.root
+        self.root, self.schedule = self.lab.master.root, master.distant_schedule()
         top = {minion: [f"clusters.{name}"] for name, minion in CLUSTERS.items()} | {"salt-master_master": ["clusters"]}
         self.lab.master.write("/srv/pillar/top.sls", yaml.safe_dump({"base": top}))
         for name in CLUSTERS:
@@ -38,6 +38,7 @@ class Fleet:
         text = master.PILLAR.format(controllers="\n".join(f"    {node.name}: {node.address}" for node in nodes))
         declared = yaml.safe_load(text)["kubernetes_controller"]
         del declared["admin"]
+        declared["backups"] = {"schedule": self.schedule}
         self.lab.master.write(f"/srv/pillar/clusters/{name}.sls", yaml.safe_dump({"kubernetes_controller": {**declared, **more}}))
 
     def run(self, command, *words):
@@ -72,7 +73,7 @@ def test_both_are_founded_at_the_same_time_each_with_its_own_keys(fleet):
         assert fleet.records(name) == 1
     own = {name: (fleet.root / HOME / f"clusters/{name}/pki/authorities/kubernetes-ca.crt").read_text() for name in CLUSTERS}
     assert own["eu"] != own["us"]
-    assert [path.name for path in (fleet.root / HOME).iterdir() if path.name not in ("pki", "clusters")] == []
+    assert sorted(path.name for path in (fleet.root / HOME).iterdir()) == ["backup.key", "backup.key.stored", "clusters", "pki"]
     assert [path.name for path in (fleet.root / HOME / "pki").iterdir()] == ["hosts"]
 
 

@@ -36,7 +36,7 @@ def cluster(bare_shared, code_blocks):
     layers = {"old": {**recipe, "admin": {"kubeconfig": f"{master.PKI}/admin/kubeconfig"}}, "new": workers}
     for (name, layer), node in zip(layers.items(), lab.nodes, strict=False):
         base = yaml.safe_load(master.PILLAR.format(controllers=f"    {node.name}: {node.address}"))[KEY]
-        declared = merge(base, layer, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY)
+        declared = merge(base, {"backups": {"schedule": master.distant_schedule()}}, layer, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY)
         lab.master.write(f"/srv/pillar/clusters/{name}.sls", "#!yaml\n" + yaml.safe_dump({KEY: declared}))
     include = [{f"clusters.{name}": {"key": f"{KEY}_clusters:{name}"}} for name in layers]
     top = {"controller-1": ["clusters.old"], "controller-2": ["clusters.new"], "salt-master_master": ["clusters"]}
