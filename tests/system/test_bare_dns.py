@@ -9,7 +9,7 @@ from kclab import network, worker
 
 from k8s_core.model.nodes import dns_objects
 from tests.support.nodes import webhook
-from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
+from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
 
 UPSTREAM, OF_ZONE = 5301, 5302  # ports on controller-1. Each server gives every name an address of its own
 ADDRESSES = {UPSTREAM: "192.0.2.1", OF_ZONE: "192.0.2.2"}
@@ -64,7 +64,9 @@ def cluster(bare_shared):
     controller = lab.nodes[0]
     for port, address in ADDRESSES.items():
         controller.exec(["systemd-run", f"--unit=dns-{port}", "python3", "-c", SERVER, controller.address, str(port), address])
-    yield variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, {"coredns": {"forwarders": [f"{controller.address}:{UPSTREAM}"]}})
+    upstream = {"coredns": {"forwarders": [f"{controller.address}:{UPSTREAM}"]}}
+    # With the formula's admission configuration, the API server would not judge the pods of kube-system.
+    yield variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, NO_POD_SECURITY, upstream)
     lab.pillar(None)
     lab.remove_kubelets()
 

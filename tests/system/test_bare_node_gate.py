@@ -21,7 +21,7 @@ from tests.support.nodes.two_workers import (
     started,
     write_patch,
 )
-from tests.support.nodes.variants import merge
+from tests.support.nodes.variants import NO_POD_SECURITY, merge
 
 BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
 UNINITIALIZED = "kubernetes-controller/uninitialized"
@@ -29,7 +29,8 @@ UNINITIALIZED = "kubernetes-controller/uninitialized"
 
 @pytest.fixture(scope="module")
 def cluster(bare_shared):
-    with deployed(bare_shared) as cluster:
+    """The formula's admission configuration would exempt kube-system from the label that the first test gives it."""
+    with deployed(bare_shared, NO_POD_SECURITY) as cluster:
         yield cluster
 
 

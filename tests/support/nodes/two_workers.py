@@ -14,12 +14,12 @@ WORKERS = ["worker-1", "worker-2"]
 
 
 @contextlib.contextmanager
-def deployed(bare, kubelets=False):
+def deployed(bare, *layers, kubelets=False):
     lab = bare.lab
     lab.boot_with_mirror(workers=2, kubelets=kubelets)
     worker.declare(lab)
     limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
-    cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
+    cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, *layers, controllers=1)
     lab.nodes[2].kill()
     run(cluster, "deploy")
     cluster.service = webhook.serve(cluster.kubectl)[0]
