@@ -6,6 +6,7 @@ import time
 from tests.support import COMMAND_TIMEOUT_S
 from tests.support.nodes import lifetimes
 from tests.support.nodes.lifetimes import PKI, is_ca, leaves
+from tests.support.nodes.stored import runner
 from tests.support.nodes.variants import variant
 
 LIFE_S = {1: 90, 3: 150}  # by the number of controllers: enough for their first rollout beside another lane
@@ -49,6 +50,10 @@ def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs
     status, table = bare.health()
     assert status == 0, table
     assert "kube-system" in bare.kubectl("get", "namespaces", "-o", "name").stdout
+    before = bare.processes()
+    # `state.apply` made this cluster, so its first deploy gives the controllers the keys for their backups.
+    assert "it changed backups on controller-1, controller-2, controller-3." in runner(bare, "k8s_rollout.deploy")
+    assert not bare.renewed(before)
     done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=COMMAND_TIMEOUT_S)
     assert (done.returncode, "up to date and healthy" in done.stdout) == (0, True), done.stdout[-3000:]
     assert "Nothing to do" in done.stdout
