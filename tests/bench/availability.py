@@ -203,9 +203,9 @@ def members(number):
     return {"controllers": {"controller-3": None}} if number % 2 else {}
 
 
-def other_key(number):
+def other_key(_number):
     """A new encryption key, as a former one never encrypts again."""
-    providers = [{"secretbox": {"keys": [f"encryption-key{1 + number}"]}}, {"identity": {}}]
+    providers = [{"secretbox": {"keys": [f"key-{time.time():.0f}"]}}, {"identity": {}}]
     return {"encryption": [{"resources": ["secrets"], "providers": providers}]}
 
 
@@ -252,6 +252,8 @@ class Pillar:
         self.endpoint = {"managed": True, "address": SHARED} if shared else {"host": network.GATEWAY, "port": PORT}
 
     def declare(self, declared):
+        if "encryption" in declared:  # there is no way back to the lab's own key
+            self.before = merged(self.before, {"kubernetes_controller": {"encryption": declared["encryption"]}})
         ours = {"kubernetes_controller": merged({"endpoint": self.endpoint}, declared)}
         self.lab.pillar(json.dumps(merged(self.before, ours)))
 

@@ -334,7 +334,8 @@ def run(lab, kit):
 def differences(lab):
     """Return what the formula would still change on the floor's nodes, as ``node: state: why``; binaries are not its record."""
     lab.salt("--timeout=60", "*", "saltutil.sync_all", timeout=120)
-    words = ["state.apply", "kubernetes_controller", "test=True", "--out=json", "--static"]
+    pillar = json.dumps({"kubernetes_controller": {"backups": {"schedule": False}}})  # the floor sets up no backups
+    words = ["state.apply", "kubernetes_controller", "test=True", f"pillar={pillar}", "--out=json", "--static"]
     answer = lab.salt("--timeout=60", "*", *words, check=False, timeout=180)
     nodes = json.loads(answer.stdout or "{}")
     found = [f"{node.name}: no answer: {answer.stderr}" for node in lab.nodes if node.name not in nodes]
