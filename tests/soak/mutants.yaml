@@ -38,7 +38,7 @@ areas:
       - -k test_backup_rules or and_prunes or preparing or generations_are_pruned or oldest_releases or killed_download
   signatures:
     code:
-      master/backup/signing.py: [own_signer, ensure_key, sign, signer, trusted, _load, _fingerprint]
+      master/backup/signing.py: [own_signer, ensure_key, sign, signers, trusted, _verified, _load, _fingerprint]
       master/backup/reading.py: [_read_part, _unknown_signer]
       model/pki/pem.py: [is_pair]
       master/backup/keys.py: [require, require_either]
