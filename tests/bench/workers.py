@@ -16,6 +16,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
+from k8s_core.master.backup import transfer
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.reporter import Reporter
 from k8s_core.master.minions import minion_keys
@@ -23,7 +24,7 @@ from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
 from k8s_core.master.workflows import deploy
 from k8s_core.model.runs.request import Request, Workflow
-from tests.support.simulated import simulated_pillar, simulation
+from tests.support.simulated import simulated_age, simulated_data, simulated_pillar, simulation
 
 
 def bootstrap(directory, count):
@@ -48,6 +49,8 @@ def roll_out(cluster, responses, ending="Nothing to do."):
     jobs, events, simulated_s = [], collections.deque(), []
 
     class Simulated(Transport):
+        machines = cluster.machines  # where the simulated transfer leaves the keys of backups
+
         def _connect(self):
             self._client = SimpleNamespace(opts={"timeout": 5, "gather_job_timeout": 10}, destroy=lambda: None)
 
@@ -71,9 +74,15 @@ def roll_out(cluster, responses, ending="Nothing to do."):
     declaration, request = simulated_pillar.Pillar(cluster), Request(Workflow.DEPLOY)
     reporter = Reporter("1", "rollout", request, lambda line: None, print)
     began, written = time.process_time(), bytes_written()
-    with mock.patch.object(loop, "Transport", Simulated), mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys):
+    with (
+        mock.patch.object(loop, "Transport", Simulated),
+        mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys),
+        mock.patch.multiple(transfer, **simulated_data.TRANSFER),
+        simulated_age.installed(),
+        simulated_data.movable_part(cluster.directory),
+    ):
         loop.run(deploy.DEPLOY, request, declaration, reporter)
-    assert (text := summary.summary(reporter.record)).count(ending), text
+    assert (text := summary.summary(reporter.record)).count(ending) and "Scheduled backups lack" not in text, text
     return len(jobs), time.process_time() - began - sum(simulated_s), bytes_written() - written
 
 
