@@ -21,7 +21,7 @@ from k8s_core.master.backup.identity import Encryption
 from k8s_core.master.engine import basis
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import references
-from k8s_core.master.pki import handout
+from k8s_core.master.pki import archive, handout
 from k8s_core.master.state import pins
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import ArchivedFile
@@ -59,7 +59,7 @@ class Part:
 
     def digest(self, encryption: Encryption) -> str:
         """Return KEYS:PILLAR:PINS, three digests by which the master tells whether a controller's copy is current."""
-        pki = {path: file for path, file in self.pki.items() if not _is_setting_of_node(path)}
+        pki = {path: file for path, file in self.pki.items() if not _is_incidental(path)}
         others = {path: file for path, file in pki.items() if not pins.is_stored(path)}
         keys = json.dumps([FORMAT, _digests(others), encryption.recipients, encryption.note], sort_keys=True)
         pillar = self.pillar + json.dumps(_digests(self.files), sort_keys=True)
@@ -166,10 +166,15 @@ def _references(config: Config, deployed: PillarCopy) -> list[list[str]]:
     return [path for path in paths if path[0] not in ("", PILLAR, config["pki"]["pillar"])]
 
 
-def _is_setting_of_node(path: str) -> bool:
-    """Tell whether a file of a node follows from the pillar. Such a file also changes for a deploy that is then rolled back."""
+def _is_incidental(path: str) -> bool:
+    """
+    Tell whether a file can be made again from the pillar, and also changes in a deploy that is refused or rolled back.
+
+    These are the settings of nodes, and withdrawn certificates. Their change alone does not outdate a controller's copy.
+    """
     directory, name = os.path.split(path)
-    return os.path.basename(directory) == node_schema.SHARE and name not in node_schema.CREDENTIALS
+    is_setting = os.path.basename(directory) == node_schema.SHARE and name not in node_schema.CREDENTIALS
+    return is_setting or path.startswith(tuple(f"{archive.KEPT}/{place}/" for place in archive.WITHDRAWN))
 
 
 def _digests(members: Mapping[str, ArchivedFile]) -> dict[str, str]:

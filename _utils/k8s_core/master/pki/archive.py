@@ -24,7 +24,7 @@ from k8s_core.system import files
 from k8s_core.system.pki import tree
 from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep
 
-__all__ = ["keep", "listed", "locked", "now", "sweep"]  # the master uses these through this module, too
+__all__ = ["KEPT", "keep", "listed", "locked", "now", "sweep"]  # the master uses these through this module, too
 
 WITHDRAWN = ("withdrawn", "withdrawn-2", "withdrawn-3", "withdrawn-4")  # directories in kept/, beside those named by timestamps
 Undo = Callable[[], None]

@@ -39,7 +39,7 @@ def faults(manifests: Iterable[Manifest], admission: Admission) -> dict[str, str
 
 def _fault(namespace: str, workloads: Sequence[Manifest], admission: Admission) -> str:
     """Return the error for the workloads of one file in one namespace; "" if it allows them, or if that is not known."""
-    if admission.default and namespace == EXEMPT:
+    if admission.default == BASELINE and namespace == EXEMPT:
         return ""
     stored, declaration = admission.stored(namespace), admission.declaration(namespace)
     present = pod_security.level_of(stored)

@@ -5,7 +5,7 @@ import pytest
 from k8s_core.errors import ConfigError
 from k8s_core.model.checks import pod_security
 from k8s_core.model.checks.impact import Subject
-from k8s_core.model.config.derive.pod_security import FILE, FLAG
+from k8s_core.model.config.derive.pod_security import FILE, FLAG, document
 
 OWN = {"settings": {FLAG: "{live}/own.yaml"}, "files": {"own.yaml": {"pillar": "site:admission"}}}
 DISABLED = {"settings": {"disable-admission-plugins": ["LimitRanger", "PodSecurity"]}}
@@ -36,3 +36,9 @@ def test_only_workloads_that_enforcement_would_refuse_are_listed():
 @pytest.mark.parametrize("spec", [None, [], {"containers": "a", "volumes": [None]}, {"containers": [{"ports": 1}, "b"]}])
 def test_malformed_pod_is_left_to_the_api_server(spec):
     assert pod_security.beyond_baseline({"metadata": {"annotations": []}, "spec": spec}) == []
+
+
+@pytest.mark.parametrize(("is_enforced", "exempt"), [(True, ["kube-system"]), (False, [])])
+def test_cluster_that_only_warns_keeps_the_level_that_a_label_gives_kube_system(is_enforced, exempt):
+    (plugin,) = document(is_enforced)["plugins"]
+    assert plugin["configuration"]["exemptions"] == {"namespaces": exempt}

@@ -41,7 +41,8 @@ def document(is_enforced: bool) -> dict[str, Any]:
         "apiVersion": "pod-security.admission.config.k8s.io/v1",
         "kind": "PodSecurityConfiguration",
         "defaults": {"enforce": BASELINE if is_enforced else PRIVILEGED, "warn": BASELINE, "audit": BASELINE},
-        "exemptions": {"namespaces": [EXEMPT]},
+        # An exemption also voids the namespace's labels, with which an existing cluster may enforce a level there.
+        "exemptions": {"namespaces": [EXEMPT] if is_enforced else []},
     }
     plugins = [{"name": PLUGIN, "configuration": configuration}]
     return {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": plugins}
