@@ -7,6 +7,7 @@ With ``_shared``, the tests of a module go on from each other.
 KC_LAB names the lab, and each lane of a whole run has one of its own; KC_KEEP=1 leaves it for a look around.
 """
 
+import math
 import os
 import re
 import shutil
@@ -31,7 +32,8 @@ INTACT = set()  # the labs that run the shared control plane as its rollout left
 
 def pytest_addoption(parser):
     parser.addoption("--scenarios", action="store_true", help="run exactly the tests of tests/scenarios.txt")
-    parser.addoption("--resume", action="store_true", help="leave out the files that have passed for this version")
+    parser.addoption("--rota", action="store_true", help="record the results, and choose the files by the earlier ones")
+    parser.addoption("--minutes", type=float, default=math.inf, help="with --rota: start only the files that fit this budget")
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m and xdist read the markers
@@ -41,8 +43,6 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("system")
             if not scenarios.find(SCENARIOS, item.nodeid):
                 item.add_marker("long")
-    if plugin := config.pluginmanager.get_plugin("results"):
-        items[:] = plugin.select(items)
     # What a rollout left in /run is gone once a saved copy boots.
     items.sort(key=lambda item: (wipes_the_lab(item), item.path.name != "test_secrets.py", not has_rollout(item)))
     if config.getoption("scenarios", False):
@@ -132,8 +132,12 @@ class Progress:
 
 def pytest_configure(config):
     config.pluginmanager.register(Progress(config))
-    if config.getoption("resume", False):
-        config.pluginmanager.register(results.Results(config, binaries.default_cache() / "results.jsonl"), "results")
+    minutes = config.getoption("minutes", math.inf)
+    if not minutes > 0 or (minutes < math.inf and not config.getoption("rota")):
+        raise pytest.UsageError("--minutes takes a positive number, and goes with --long: tests/run --long --minutes 60")
+    if config.getoption("rota", False):
+        path = binaries.default_cache() / "results.jsonl"
+        config.pluginmanager.register(results.Rota(config, path, minutes, needs_fresh_lab="tests/system/test_secrets.py"))
 
 
 def pytest_runtest_teardown(item):
