@@ -214,6 +214,8 @@ def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str,
     """Check the master, with Salt's default settings, and each controller as a new machine. Raises ConfigError."""
     cfg = resolve.resolve(defaults, declared)
     findings = Findings(schedules.errors(cfg) + consistency.served(cfg, FILE_ROOTS), [*_absent_keys(cfg, pillar)])
+    if not findings.errors:
+        findings.notes += unaccepted(cfg, schedules.notes(cfg))
     pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
     _check_nodes(cfg, arch, pillar, findings)

@@ -364,11 +364,10 @@ def create_directory(path: Path, user: pwd.struct_passwd) -> None:
 
 def remarks(task: str, when: str) -> Iterator[str]:
     """Yield what is valid in the schedule of a task, but seldom intended."""
-    oncalendar = core("model.config.grammar.oncalendar")
-    yield from oncalendar.remarks(when)
+    yield from core("model.config.grammar.oncalendar").remarks(when)
     if task == "renewal":
         lifetime = yaml.safe_load((formula_root() / DEFAULTS).read_bytes())["pki"]["certificates"]["admin"]["days_valid"]
-        gap, window = oncalendar.longest_gap_h(when) / 24, lifetime / 3
+        gap, window = core("system.schedules").longest_gap_h(when) / 24, lifetime / 3
         if gap >= window:
             yield (
                 f"leaves up to {gap:.0f} days between renewals, so certificates can expire. By default, the admin kubeconfig "

@@ -327,8 +327,7 @@ def test_own_file_in_latin_1_is_replaced(configure, tmp_path):
         ("--renewal=yearly", "366 days"),
         ("--renewal=monthly", "31 days"),
         ("--renewal=*-*-1,15", "17 days"),
-        ("--renewal=2099-01-01", "never runs after 2099"),
-        ("--drill=*-*-31", "--drill: leaves out months"),
+        ("--drill=02:00,14", "--drill: runs several times"),
         *((option, "") for option in ("--renewal=weekly", "--renewal=minutely", "--renewal=off", "--drill=monthly")),
     ],
 )

@@ -1,8 +1,12 @@
 """Let systemd evaluate calendar events (systemd.time(7)) in this machine's time zone."""
 
+import datetime
+import itertools
 import os
 import re
 import shutil
+import time
+from collections.abc import Iterator
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.controllers import tasks
@@ -12,6 +16,7 @@ from k8s_core.system import run
 PROGRAM = "systemd-analyze"
 # The second line is printed only where the local zone is another one.
 ELAPSE = re.compile(r"^ *(?:Next elapse|Iter\w*\.? #\d+|\(in UTC\)): \w+ (\S+) (\S+) UTC$", re.M)
+TIME_OF_DAY = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
 
 
 def is_available() -> bool:
@@ -24,11 +29,23 @@ def occurrences(schedule: str, after: float, count: int = 1) -> list[float]:
 
     Raises FormulaError with systemd's reason if it is no calendar event.
     """
+    if TIME_OF_DAY.fullmatch(schedule):  # as all defaults are, which each status asks for
+        return [*itertools.islice(_daily(datetime.time.fromisoformat(schedule), after), count)]
     command = [PROGRAM, "calendar", f"--base-time=@{int(after)}", f"--iterations={count}", "--", schedule]
     process = run.program(command, {"TZ": os.environ["TZ"]} if "TZ" in os.environ else {}, timeout_s=20)
     if process.returncode:
         raise FormulaError(process.stderr.strip().partition("\n")[0] or f"{PROGRAM} cannot read {schedule!r}")
-    return sorted({clock.epoch(f"{day}T{time}Z") for day, time in ELAPSE.findall(process.stdout)})
+    return sorted({clock.epoch(f"{day}T{hour}Z") for day, hour in ELAPSE.findall(process.stdout)})
+
+
+def _daily(time_of_day: datetime.time, after: float) -> Iterator[float]:
+    """Yield when the local clock first shows a time on each day. Like systemd, skip a day on which summer time leaves it out."""
+    time.tzset()  # the zone may have changed since Salt started
+    now = datetime.datetime.fromtimestamp(after)
+    for days in itertools.count():
+        local = datetime.datetime.combine(now.date() + datetime.timedelta(days), time_of_day)
+        if local > now and datetime.datetime.fromtimestamp(local.timestamp()) == local:
+            yield local.timestamp()
 
 
 def deadline(schedule: str, since: float) -> float:

@@ -1,23 +1,16 @@
-"""Write and read gzip in large blocks. Python's own module reads 8 KiB at a time, and the program gzip is slower still."""
+"""Write gzip in blocks, on several threads, and without compressing what would not shrink."""
 
 import collections
 import concurrent.futures
 import os
 import zlib
-from collections.abc import Callable, Iterable, Iterator
-from typing import Protocol
-
-from k8s_core.model.util.units import MIB
+from collections.abc import Iterable, Iterator
 
 MAGIC = b"\x1f\x8b"
 GZIP = 31  # zlib's wbits for that format
 SAMPLE, SAMPLES = 2048, 8
 # One thread compresses more slowly than etcd sends. A larger machine keeps half of its cores for the cluster.
 THREADS = max(2, min(4, len(os.sched_getaffinity(0)) // 2))
-
-
-class Readable(Protocol):
-    def read(self, size: int, /) -> bytes: ...
 
 
 def compress(block: bytes) -> bytes:
@@ -44,25 +37,3 @@ def compressed(blocks: Iterable[bytes]) -> Iterator[bytes]:
                 yield ahead.popleft().result()
         while ahead:
             yield ahead.popleft().result()
-
-
-def decompressed(source: Readable, copy: Callable[[bytes], object] = lambda data: None) -> Iterator[bytes]:
-    """
-    Yield the content of consecutive gzip streams in blocks of at most 1 MiB, and give ``copy`` the compressed bytes.
-
-    Raises zlib.error if they are damaged, and EOFError if they are incomplete. Zeros may follow a stream, as on a tape.
-    """
-    data = b""
-    while data := data or source.read(MIB):
-        if not (data := data.lstrip(b"\0")):
-            continue
-        stream = zlib.decompressobj(GZIP)
-        while not stream.eof:
-            block = stream.decompress(data, MIB)
-            rest = stream.unused_data if stream.eof else stream.unconsumed_tail
-            copy(data[: len(data) - len(rest)])
-            data = rest
-            if block:
-                yield block
-            elif not stream.eof and not (data := data or source.read(MIB)):
-                raise EOFError("the gzip stream is incomplete")

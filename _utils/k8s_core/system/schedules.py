@@ -1,51 +1,57 @@
-"""Check a schedule with what this machine knows: the date, the time zones, and systemd if it is installed."""
+"""Let systemd judge a schedule. A machine without systemd leaves that to the controllers."""
 
-import datetime
+import functools
+import itertools
 import time
-import zoneinfo
+from collections.abc import Iterator
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.derive.schedule import UNIT
 from k8s_core.model.config.grammar import oncalendar
 from k8s_core.model.config.grammar.kinds import Invalid
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Shared
-from k8s_core.model.util import messages
-from k8s_core.system import calendar
+from k8s_core.system import calendar, files
+
+RUNS = 1000  # that are searched for gaps: more than a week of quarter hours
+
+
+@functools.cache  # one command resolves its configuration several times
+def _rejection(schedule: str) -> str:
+    try:
+        if calendar.is_available() and not calendar.occurrences(schedule, time.time()):
+            return "is in the past, or on a day that no calendar has, so it would never run"
+    except FormulaError as exc:
+        return f"systemd rejects it ({exc}). Write {oncalendar.EXPECTED}. A time zone is UTC, or a name such as Europe/Berlin"
+    return ""
 
 
 def check(value: object) -> str:
-    """Check a schedule as ``oncalendar.check`` does, and with this machine's knowledge. Raises Invalid, a ValueError."""
-    now = time.time()
-    yesterday = datetime.datetime.fromtimestamp(now, datetime.timezone.utc).date() - datetime.timedelta(1)  # in any zone
-    schedule = oncalendar.check(value, yesterday)
-    zone = oncalendar.parse(schedule).zone
-    if zone.upper() not in ("", "UTC") and zone not in time.tzname and not _exists(zone):
-        zones = zoneinfo.available_timezones()
-        if zones:  # otherwise this machine has no database of them
-            raise Invalid(f"no such time zone as {zone}{messages.hint(zone, zones)}. Write UTC, or a name such as Europe/Berlin")
-    try:
-        is_over = calendar.is_available() and not calendar.occurrences(schedule, now)
-    except FormulaError as exc:
-        if "Failed to parse calendar" in str(exc):
-            raise Invalid(f"systemd rejects it ({exc})") from None
-        log_ignored(exc)  # an old or broken systemd-analyze says nothing about the schedule
-        return schedule
-    if is_over:
-        raise Invalid(oncalendar.PAST)
+    """Check a schedule as ``oncalendar.check`` does, and ask systemd. Raises Invalid, a ValueError."""
+    if reason := _rejection(schedule := oncalendar.check(value)):
+        raise Invalid(reason)
     return schedule
 
 
 def errors(cfg: Shared) -> list[str]:
-    """Return the errors of the configuration's schedule that ``resolve`` cannot see."""
-    try:
-        if cfg["backups"]["schedule"]:
-            check(cfg["backups"]["schedule"])
-    except Invalid as exc:
-        return [f"{PILLAR}:backups:schedule: {exc}."]
-    return []
+    """Return the error that systemd has for the schedule of the backups, unless this machine's timer already runs by it."""
+    schedule = cfg["backups"]["schedule"]
+    if not schedule or f"OnCalendar={schedule}\n" in files.text(f"{UNIT}.timer") or not (reason := _rejection(schedule)):
+        return []
+    return [f"{PILLAR}:backups:schedule: {reason}."]
 
 
-def _exists(zone: str) -> bool:
-    with suppress(zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        return bool(zoneinfo.ZoneInfo(zone))
-    return False
+def longest_gap_h(schedule: str) -> int:
+    """Return the longest time between two of the next runs, in whole hours; 0 for a single run, or without systemd."""
+    times = calendar.occurrences(schedule, time.time(), RUNS) if calendar.is_available() else []
+    return int(max((later - earlier for earlier, later in itertools.pairwise(times)), default=0) // 3600)
+
+
+def notes(cfg: Shared) -> Iterator[str]:
+    """Yield a note if ``backups:max_age_h`` is too short for the schedule, which must be valid."""
+    schedule, limit_h = cfg["backups"]["schedule"], cfg["backups"]["max_age_h"]
+    if schedule and limit_h and limit_h <= (gap_h := longest_gap_h(schedule)):
+        yield (
+            f"{PILLAR}:backups:max_age_h: {limit_h}, but the schedule leaves up to {gap_h} hours between backups, so health "
+            "would fail before each. Remove it: the age then follows from the schedule."
+        )

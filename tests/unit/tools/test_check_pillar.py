@@ -15,6 +15,7 @@ import yaml
 from k8s_core.errors import ConfigError
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.config.parse import limits
+from k8s_core.system import calendar
 from tests.support import ROOT
 from tests.support.oversized import CASES, aliases
 
@@ -272,9 +273,11 @@ def test_minion_id_that_yaml_changes_gets_a_note(check):
     assert "no notes" in check({"p.sls": GOOD.replace("c1", "7") + "other: {007: 0400}\n"})[1]
 
 
-@pytest.mark.parametrize("schedule", ["02:00 Europe/Berln", "2020-01-01"])
-def test_schedule_is_checked_on_this_machine(check, schedule):
-    status, output = check({"p.sls": f"{GOOD}  backups: {{schedule: '{schedule}'}}\n"})
+def test_schedule_is_checked_on_this_machine(check, monkeypatch):
+    monkeypatch.setattr(calendar, "is_available", lambda: True)
+    assert "max_age_h: 12" in check({"p.sls": f"{GOOD}  backups: {{max_age_h: 12}}\n"})[1]
+    monkeypatch.setattr(calendar, "occurrences", lambda *_: [])
+    status, output = check({"p.sls": f"{GOOD}  backups: {{schedule: '2020-01-01'}}\n"})
     assert status == 1 and f"error: {KEY}:backups:schedule: " in output
 
 

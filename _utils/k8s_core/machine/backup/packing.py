@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import gzip
 import hashlib
 import os
 import threading
@@ -81,12 +82,12 @@ def pack(path: str) -> str:
 def unpack(path: str) -> None:
     """Replace ``path``.gz by its content, flushed to disk. Raises FormulaError if it is damaged, and removes it then."""
     try:
-        with files.naming(path), open(f"{path}.gz", "rb") as source, open(f"{path}.part", "wb", opener=files.private) as target:
+        with files.naming(path), gzip.open(f"{path}.gz") as source, open(f"{path}.part", "wb", opener=files.private) as target:
             write = files.flushing(target)
-            for block in compression.decompressed(source):
+            while block := source.read(MIB):
                 write(block)
         files.move(f"{path}.part", path)
-    except (zlib.error, EOFError) as exc:  # as after a loss of power
+    except (gzip.BadGzipFile, zlib.error, EOFError) as exc:  # as after a loss of power
         os.unlink(f"{path}.gz")
         raise FormulaError("the snapshot on this controller is damaged. Run this again.") from exc
     finally:

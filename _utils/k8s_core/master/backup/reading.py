@@ -6,6 +6,7 @@ The file may be encrypted, compressed or in an archive. It is read once, as a st
 
 import bz2
 import contextlib
+import gzip
 import hashlib
 import io
 import json
@@ -48,7 +49,7 @@ BOLT_MAGIC = {b"\xed\xda\x0c\xed": "<", b"\xed\x0c\xda\xed": ">"}  # with the by
 HASH_BYTES, SECTOR = 32, 512  # etcd appends a SHA-256 to a snapshot, and detects it by the file size modulo SECTOR
 DIRECTORIES = (f"{backup.PKI}/", f"{backup.FILES}/")
 MAX_LAYERS = 4
-EARLY_BLOCKS = 8  # of gzip, which are held until it is known whether they are the snapshot's
+EARLY_BYTES = 8 * MIB  # of gzip, which are held until it is known whether they are the snapshot's
 MAX_PART_BYTES = 512 * MIB  # all but the snapshot is held in memory
 
 
@@ -80,38 +81,34 @@ class Stream:
         return self.head[257:262] == b"ustar"
 
 
-class Gunzipped:
-    """Reads what a source has in gzip. From ``keep`` on, it also passes on the compressed bytes, with those read before."""
+class Tap:
+    """Reads a source for gzip. From ``keep`` on, it also passes on the compressed bytes, with those read before."""
 
     def __init__(self, source: Stream) -> None:
-        self._blocks, self._rest = compression.decompressed(source, self._copy), b""
-        self._early: list[bytes] | None = []
+        self._source, self._early = source, list[bytes]()
         self._write: Write | None = None
 
-    def read(self, size: int = -1) -> bytes:
-        parts, count = [self._rest], len(self._rest)
-        while (size < 0 or count < size) and (block := next(self._blocks, b"")):
-            parts.append(block)
-            count += len(block)
-        data = b"".join(filter(None, parts))
-        data, self._rest = (data, b"") if size < 0 else (data[:size], data[size:])
+    def read(self, size: int) -> bytes:
+        data = self._source.read(size)
+        if self._write:
+            self._write(data)
+        elif self._source.count <= EARLY_BYTES:
+            self._early.append(data)
         return data
 
     def keep(self, write: Write) -> bool:
         """Pass the compressed bytes to ``write``. Return False if it is too late for that."""
-        if self._early is None:
+        if self._source.count > EARLY_BYTES:
             return False
         write(b"".join(self._early))
-        self._early, self._write = None, write
+        self._write = write
         return True
 
-    def _copy(self, data: bytes) -> None:
-        if self._write:
-            self._write(data)
-        elif self._early is not None:
-            self._early.append(data)
-            if len(self._early) > EARLY_BLOCKS:
-                self._early = None
+
+class Gunzipped(gzip.GzipFile):
+    def __init__(self, source: Stream) -> None:
+        self.tap = Tap(source)
+        super().__init__(mode="rb", fileobj=cast(IO[bytes], self.tap))
 
 
 DECOMPRESSORS = {compression.MAGIC: Gunzipped, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
@@ -248,7 +245,7 @@ def _stage(stream: Stream, staged: str, contents: Contents) -> None:
                 backups.require_room(os.path.dirname(staged), len(data), "the snapshot")
                 write_behind(data)
 
-        is_copied = not staged or isinstance(stream.source, Gunzipped) and stream.source.keep(write)
+        is_copied = not staged or isinstance(stream.source, Gunzipped) and stream.source.tap.keep(write)
         checksum = _verify(stream, lambda block: None if is_copied else write(compression.compress(block)))
         write(compression.compress(checksum) if checksum else b"")
     contents.size = stream.count

@@ -79,11 +79,6 @@ def _backups(cfg: Shared) -> Iterator[str]:
     backups, here = cfg["backups"], f"{PILLAR}:backups"
     if backups["schedule"]:
         yield from (f"{here}:schedule: {remark}." for remark in oncalendar.remarks(backups["schedule"]))
-        if backups["max_age_h"] and backups["max_age_h"] <= (gap_h := oncalendar.longest_gap_h(backups["schedule"])):
-            yield (
-                f"{here}:max_age_h: {backups['max_age_h']}, but the schedule leaves up to {gap_h:g} hours between backups, so "
-                "health would fail before each. Remove it: the age then follows from the schedule."
-            )
     elif backups["command"]:
         yield f"{here}:command: has no effect, as it runs only after scheduled backups, and {here}:schedule is off."
     if backups["remotes"] and not backups["command"] and not remotes.REMOTE.fullmatch(backups["destination"]):

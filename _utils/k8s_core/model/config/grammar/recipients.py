@@ -1,8 +1,10 @@
 """This module validates the public keys that backups are encrypted to, so that a damaged key is found before a backup fails."""
 
-import base64
 import re
 from typing import Any
+
+from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
+from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar.kinds import IS_NOT, Invalid, Json, Many, Scalar, outline
@@ -47,17 +49,13 @@ def _is_intact_age(key: str) -> bool:
 
 
 def _is_intact_ssh(key: str) -> bool:
-    """Tell whether an SSH public key is complete. Its blob is a sequence of length-prefixed fields (RFC 4253, 6.6)."""
-    kind, encoded = key.split()[:2]
-    blob, fields = base64.b64decode(encoded, validate=True) if len(encoded) % 4 == 0 else b"", list[bytes]()
-    while len(fields) < 3 and len(blob) >= (end := 4 + int.from_bytes(blob[:4], "big")):
-        fields.append(blob[4:end])
-        blob = blob[end:]
-    if blob or fields[:1] != [kind.encode()]:
+    try:
+        public = load_ssh_public_key(key.encode())
+    except ValueError:
         return False
-    if kind == "ssh-rsa" and len(fields) == 3 and (bits := int.from_bytes(fields[2], "big").bit_length()) < LEAST_RSA_BITS:
-        raise Invalid(f"an RSA key has {bits} bits, and age needs {LEAST_RSA_BITS} or more")
-    return len(fields) == 3 if kind == "ssh-rsa" else [*map(len, fields[1:])] == [32]
+    if isinstance(public, RSAPublicKey) and public.key_size < LEAST_RSA_BITS:
+        raise Invalid(f"an RSA key has {public.key_size} bits, and age needs {LEAST_RSA_BITS} or more")
+    return True
 
 
 FORMS: Json = {"type": "string", "pattern": f"^({PATTERN})$"}

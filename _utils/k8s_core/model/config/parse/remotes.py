@@ -1,12 +1,9 @@
 """This module interprets the options of rclone's remotes. No message shows a value, because most are credentials."""
 
-import base64
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
-
-from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from k8s_core.model.config.schema import PILLAR
 
@@ -14,7 +11,8 @@ Remotes = Mapping[str, Any]
 
 # Options that rclone reads only in obscured form: those with IsPassword in `rclone config providers`.
 PASSWORD = re.compile(r"pass|password2?|key_file_pass|library_key|(api|file|folder|mailbox|plex)_password")
-OBSCURING_KEY = bytes.fromhex("9c935b48730a554d6bfd7c63c886a92bd390198eb8128afbf4de162b8b95f638")  # the same in every rclone
+# The form of what `rclone obscure` prints, or a value that is encrypted for the master.
+OBSCURED = re.compile(r"^[A-Za-z0-9_-]{23,}$|-----BEGIN PGP MESSAGE|^NACL\[")
 CREDENTIAL = re.compile(r"(.*_)?(key|key_id|pass|password2?|secret|token|user|username|account|tenant|id)")
 WRAPPERS = ("alias", "cache", "chunker", "compress", "crypt", "hasher")  # their option `remote` names another place
 FILE_SERVERS = {"ftp": 21, "sftp": 22}  # with their ports; a path without a slash begins in the user's home
@@ -28,27 +26,12 @@ def notes(remotes: Remotes) -> Iterator[str]:
         for option, value in (options or {}).items():
             here = f"{PILLAR}:backups:remotes:{name}:{option}"
             is_password = PASSWORD.fullmatch(option) or (options["type"], option) == ("netstorage", "secret")
-            if is_password and value not in (None, "") and not _is_obscured(str(value)):
+            if is_password and value not in (None, "") and not OBSCURED.search(str(value)):
                 yield f"{here}: rclone takes no password in plain text. Write what `rclone obscure -` prints when you type it."
             elif isinstance(value, (int, float)) and CREDENTIAL.fullmatch(option) and not re.match(r"(use|ask|no)_", option):
                 yield f"{here}: YAML reads this as a number or boolean, and may have changed it, as 007 to 7. Quote it."
             elif option == "remote" and (match := REMOTE.fullmatch(str(value))) and not remotes.get(match[1]):
                 yield f"{here}: names a remote that is not declared. Add it to {PILLAR}:backups:remotes."
-
-
-def _is_obscured(text: str) -> bool:
-    """
-    Tell whether a password is the output of ``rclone obscure``.
-
-    That output is an IV and AES-CTR ciphertext in base64. Any other text in that alphabet decrypts to noise.
-    """
-    if "-----BEGIN PGP MESSAGE" in text or text.startswith("NACL["):  # encrypted, so only the master can check it
-        return True
-    if not re.fullmatch(r"[A-Za-z0-9_-]{22,}", text) or len(text) % 4 == 1:
-        return False
-    data = base64.urlsafe_b64decode(f"{text}==")
-    password = Cipher(algorithms.AES(OBSCURING_KEY), modes.CTR(data[:16])).decryptor().update(data[16:]).decode(errors="replace")
-    return bool(password) and password.isprintable() and "\ufffd" not in password
 
 
 def location(destination: str, remotes: Remotes) -> tuple[str, ...]:
