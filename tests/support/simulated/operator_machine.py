@@ -199,7 +199,7 @@ class Operator(RuleBasedStateMachine):
     def _check_refusals(self, trace, machines, interruption):
         """Every refusal comes before the first disruptive step. The list of what a run has left out is no refusal."""
         ended = zip(trace.steps, trace.results, strict=False)
-        failed = [step for step, result in ended if result.outcome is Outcome.FAILED and not result.is_final]
+        failed = [step for step, result in ended if result.outcome is Outcome.FAILED]
         if not interruption and any(
             type(step).__name__ in CHECKS or getattr(step, "sls", ()) == ["rehearsal"] for step in failed
         ):

@@ -9,7 +9,6 @@ from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Run, Step, phase
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.pki import eviction
 
 KEYS = "Update the keys of scheduled backups"
 
@@ -27,14 +26,19 @@ def remind_of_identity(run: Run) -> Iterator[Step]:
 
 @phase("Take a backup")
 def back_up(run: Run) -> list[Step]:
-    """
-    Take a backup before a change of release or of etcd's members.
+    """Take a backup before a change of release or of etcd's members."""
+    return _backup_steps(run, for_members=controllers.plan_of(run).membership.changes)
 
-    A command that ends with a rollout takes its own backup if it replaces a member itself.
-    """
+
+@phase("Take a backup")
+def back_up_once(run: Run) -> list[Step]:
+    """Take such a backup in a command that ends with a rollout, and takes its own if it replaces a member itself."""
+    is_due = controllers.plan_of(run).membership.changes and controllers.change_members(run) and not run.backed_up
+    return _backup_steps(run, for_members=is_due)
+
+
+def _backup_steps(run: Run, for_members: bool) -> list[Step]:
     config, cluster, plan = run.config, run.cluster, controllers.plan_of(run)
-    changed = eviction.changed_controllers(cluster.state, config["controllers"])
-    for_members = plan.membership.changes and (controllers.is_own_command(run) or changed and not run.backed_up)
     if not (plan.serving and plan.mode == "automatic" and (for_members or planning.changes_release(config, cluster))):
         return []
     members = cluster.state.get("members") or config["controllers"]

@@ -17,7 +17,7 @@ from k8s_core.model.config.pillar_copy import RELEASE
 from k8s_core.model.config.schema import API
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs import needs
-from k8s_core.model.runs.operation import ROLLOUTS, OperationKind
+from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import RESTART_LOCK, Options, Workflow, command
 from k8s_core.model.runs.result import Result
 
@@ -28,11 +28,6 @@ NAMES = {
     "controller_manager": "the controller manager",
     "scheduler": "the scheduler",
 }
-
-
-def is_own_command(run: Run) -> bool:
-    """Tell whether the rollout is what the operator has asked for, and not the end of a restore, a rotation or the like."""
-    return run.request.workflow in ROLLOUTS
 
 
 def plan_of(run: Run) -> RolloutPlan:
@@ -87,8 +82,7 @@ def _taking_part(run: Run) -> list[str]:
 @phase("Survey the controllers")
 def survey(run: Run) -> Iterator[Step]:
     """Survey the controllers. Unless they are sure to get new files, they also check whether they have anything to do."""
-    may_be_done = is_own_command(run) and not _is_forced(run)
-    compare = options(run.config, mode="renewals" if run.request.is_renewal else "automatic") if may_be_done else None
+    compare = None if _is_forced(run) else options(run.config, mode="renewals" if run.request.is_renewal else "automatic")
     yield Survey(compare=compare, pending=run.request.is_renewal and run.basis.is_assumed)
     if run.request.is_renewal and len(_empty(run.cluster)) == len(run.config["controllers"]):
         yield refusal("Check the controllers", f"There is no cluster to renew yet.\n  Next: {command(run.request, 'deploy')}")
@@ -124,12 +118,10 @@ def rehearse(run: Run) -> Iterator[Step]:
     yield Apply("Run preflight" if run.test else "Run preflight and rehearsal", _taking_part(run), ["rehearsal"], _options(run))
 
 
-@phase("")
+@phase("", when=lambda run: plan_of(run).membership.changes or run.cluster.former)
 def begin_change(run: Run) -> Iterator[Step]:
-    """Keep the new certificates from now on, and record a change of members. Another command records its own operation."""
-    yield KeepCertificates()
-    if run.request.workflow is Workflow.DEPLOY and (plan_of(run).membership.changes or run.cluster.former):
-        yield departure.begin(run)
+    """Record a deploy's change of members. Another command records its own operation."""
+    yield departure.begin(run)
 
 
 @phase("Update the controllers")

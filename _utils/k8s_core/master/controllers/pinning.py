@@ -105,9 +105,15 @@ def steps(run: Run, controllers: Sequence[str], options: Options, may_differ: bo
 
 
 @phase("", when=lambda run: not run.test)
+def follow_pillar(run: Run) -> Iterator[Step]:
+    """Record the files that a deploy has rolled out by the pillar's pins."""
+    return record(run, _witnesses(run), follows_pillar=True)
+
+
+@phase("", when=lambda run: not run.test)
 def hand_out(run: Run) -> Iterator[Step]:
-    """Record the files that a deploy has rolled out by the pillar's pins, and give all pins to the present controllers."""
-    yield from record(run, _witnesses(run), follows_pillar=run.request.workflow is Workflow.DEPLOY)
+    """Record the pins that are still missing, and give all pins to the present controllers."""
+    yield from record(run, _witnesses(run))
     if known_pins(run):
         yield HandOutPins()
 

@@ -91,10 +91,21 @@ def of_control_plane(run: Run) -> Iterator[Step]:
     """Record all but the settings of nodes that this deploy has yet to roll out."""
     deployed, copy = run.basis.deployed, run.basis.copy
     assert copy
+    own = copy.with_keys_of(deployed, needs.OF_NODES) if deployed else copy
+    return _record(run, own if own == copy or _is_valid(run, own) else copy)
+
+
+@phase("", when=is_recorded)
+def of_command(run: Run) -> Iterator[Step]:
+    """Record the configuration of another command than a deploy, with the keys that it has taken from the pillar."""
+    assert run.basis.copy
+    return _record(run, run.basis.copy)
+
+
+def _record(run: Run, own: PillarCopy) -> Iterator[Step]:
     if not run.test and (behind := [name for name, status in run.cluster.controllers.items() if not status.get("is_kept", True)]):
         yield KeepOnControllers(f"{TITLE} on the controllers", behind)
-    own = copy.with_keys_of(deployed, needs.OF_NODES) if deployed and run.request.workflow is Workflow.DEPLOY else copy
-    yield RecordConfiguration(TITLE, own if own == copy or _is_valid(run, own) else copy, _of_controllers(run))
+    yield RecordConfiguration(TITLE, own, _of_controllers(run))
 
 
 def steps(run: Run) -> Iterator[Step]:

@@ -121,28 +121,42 @@ def perform(workflow: Phases, run: Run, observer: Observer) -> Outcome:
 
 
 def execute(workflow: Phases, run: Run, observer: Observer) -> Outcome:
-    """Execute the steps of a workflow, one at a time. After a failure, a pause or a request to stop, no later step begins."""
+    """
+    Execute the steps of a workflow, one at a time. After a failure, a pause or a request to stop, no later step begins.
+
+    The failures that were left for later are reported in any case.
+    """
     queue = collections.deque(workflow)
     try:
         outcome = _execute_queue(queue, run, observer)
-        not_started = [] if outcome is Outcome.OK else _remaining(queue, run)
+        run.is_complete = outcome is Outcome.OK
+        not_started = [] if run.is_complete else _remaining(queue, run)
         for step in _pull(collections.deque(run.fallback if outcome is Outcome.FAILED else ()), run, observer):
             if run.stop_requested():
                 break
             _execute_step(step, run, observer)
+        if not _report_late_failures(run, observer) and run.is_complete:
+            outcome = Outcome.FAILED
     except BaseException:  # the observer has failed, so recover and undo without reporting to it
         if run.outage:
             run.outage.attempt(run)
         while run.undo:
             run.undo.pop().attempt(run)
         raise
-    if run.outage and outcome is not Outcome.OK:
+    if run.outage and not run.is_complete:
         _execute_step(run.outage, run, observer)
     run.outage = None
     while run.undo and outcome is not Outcome.OK:
         _execute_step(run.undo.pop(), run, observer)
     observer.skipped(not_started)
     return outcome
+
+
+def _report_late_failures(run: Run, observer: Observer) -> bool:
+    """Report what was passed to ``Run.fail_later``, and return whether nothing has failed."""
+    run.skips_rest = False
+    results = [_execute_step(step, run, observer) for step in _pull(collections.deque(run.late_failures), run, observer)]
+    return all(result.passed for result in results)
 
 
 def _execute_queue(queue: Queue, run: Run, observer: Observer) -> Outcome:
@@ -219,6 +233,8 @@ def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
     except Exception as exc:  # noqa: BLE001 (as above)
         result = Result(_internal_error(exc), Outcome.FAILED)
     run.results.append(result)
+    if not run.test and (result.changes or result.rows or result.affected_minions):
+        run.up_to_date.clear()
     if result.passed and (result.changes or result.affected_minions):
         operations.note_step(run, step.title)
     observer.ended(step, result)

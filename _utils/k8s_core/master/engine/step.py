@@ -68,6 +68,8 @@ class Run:
     health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
     fallback: "Phases" = ()  # tried before ``undo`` if the run fails
+    late_failures: list["Phase"] = field(default_factory=list)  # see ``fail_later``
+    is_complete: bool = False  # the workflow has reached its end, so only late failures can still fail the run
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_machines: bool = False  # a step that may change a machine has begun
@@ -78,6 +80,7 @@ class Run:
     backed_up: bool = False  # this run has taken a backup before its changes, or has tried to
     planned_paths: set[str] = field(default_factory=set)  # in a dry run: the files that the master would have created by now
     planned_files: dict[str, Any] = field(default_factory=dict)  # in a dry run: what controllers are told about those files
+    up_to_date: set[type] = field(default_factory=set)  # kinds of kept values; emptied by each step that changes something
     _kept: dict[type, Any] = field(default_factory=dict)
 
     def keep(self, value: Kept) -> Kept:
@@ -88,16 +91,25 @@ class Run:
     def kept(self, kind: type[Kept]) -> Kept:
         return cast(Kept, self._kept[kind])
 
+    def has(self, kind: type) -> bool:
+        """Tell whether an earlier phase has kept a value of this type."""
+        return kind in self._kept
+
+    def fail_later(self, report: Callable[["Run"], Iterable["Step"]]) -> None:
+        """
+        Let the run go on in spite of a failure, and have ``report`` called once when the run ends, however it ends.
+
+        ``report`` yields a ``LateFailure`` for what is still wrong by then, and changes nothing. Call this before the step that
+        may go wrong, because a phase is not resumed after a request to stop.
+        """
+        if Phase("", report) not in self.late_failures:
+            self.late_failures.append(Phase("", report))
+
     def announce(self, steps: Iterable["Step"]) -> list["Step"]:
         """Return steps that are all known beforehand, and note them for the record in case the run ends among them."""
         steps = [*steps]
         self.upcoming = [step.title for step in steps if step.listed]
         return steps
-
-    @property
-    def is_complete(self) -> bool:
-        """Tell whether the run has failed only after all its work was done."""
-        return any(result.is_final for result in self.results)
 
     def stop_requested(self) -> bool:
         """Tell whether the run should stop now. A request to stop is deferred while the run has all API servers stopped."""
@@ -204,6 +216,17 @@ class Report(Step):
 
     def execute(self, run: Run) -> Result:
         return self.result
+
+
+@dataclass(frozen=True)
+class LateFailure(Report):
+    """Reports a failure that has held up no other step. See ``Run.fail_later``."""
+
+    about: str = field(default="", kw_only=True)  # for its heading
+
+    @property
+    def subject(self) -> str:
+        return self.about
 
 
 def refusal(title: str, message: str) -> Report:

@@ -1,11 +1,11 @@
 """This module keeps the list of the nodes that a run has set aside for trouble of their own, and ends the run with it."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Report, Run, Step, warning
+from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
 from k8s_core.master.nodes.wording import by_reason, leave_out, some
 from k8s_core.model.nodes.inventory import Node
-from k8s_core.model.runs.operation import ROLLOUTS
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import Outcome, Result
 
@@ -13,9 +13,15 @@ TITLE = "Name the nodes that were left out"
 MANY = 5  # nodes in a row that worked and have the same kind of trouble, which then is hardly their own
 
 
+@dataclass(frozen=True)
+class AsideList:
+    """Is kept by a command that ends with the list. Any other warns of each node at once."""
+
+    next_command: Callable[[Run], str]  # returns the command that takes these nodes again, or ""
+
+
 def is_listed(run: Run) -> bool:
-    """Tell whether this command ends with the list. Any other warns of each node at once."""
-    return run.request.workflow in (*ROLLOUTS, Workflow.REBOOT)
+    return run.has(AsideList)
 
 
 def add(run: Run, reasons: Mapping[str, str]) -> None:
@@ -54,23 +60,30 @@ def lines(run: Run) -> list[str]:
     return [heading, *(f"  {line}" for line in by_reason(run.set_aside, len(run.set_aside)))] if run.set_aside else []
 
 
-def verdict(run: Run, next_command: str) -> Iterator[Step]:
-    """
-    Yield the steps that name the nodes that were skipped or set aside.
-
-    The latter fail the run, unless it is scheduled, or a dry run that has other changes to show. The status reports these nodes.
-    """
+def name_skipped(run: Run) -> Iterator[Step]:
+    """Yield the step that names the nodes that the operator has left out."""
     if skipped := [node.name for node in run.nodes if node.is_skipped]:
         yield warning(TITLE, f"{some(skipped)}: left out, as requested.", pending=f"has left out {some(skipped)}")
+
+
+def failure(run: Run) -> Iterator[Step]:
+    """
+    Yield the step that names the nodes that were set aside.
+
+    They fail the run, unless it is scheduled, or a dry run that has other changes to show. The status reports these nodes.
+    """
     if not run.set_aside:
         return
-    # A reboot is over by now, so the same command with skip= would reboot all other machines again.
-    skip = "" if run.request.workflow is Workflow.REBOOT and not run.test else leave_out(run, run.set_aside)
-    summaries = [result.summary for result in run.results[-2:] if result.summary]  # which a failed run would not print
-    advice = f"That holds up no other node. Fix it, and run the next command. {skip}".rstrip()
-    text, fields = "\n".join([*summaries, *lines(run), advice, f"  Next: {next_command}"]), {"set_aside": run.set_aside}
+    parts, fields = lines(run), {"set_aside": run.set_aside}
+    if run.is_complete:  # otherwise, whatever has ended the run has the advice
+        # A reboot is over by now, so the same command with skip= would reboot all other machines again.
+        skip = "" if run.request.workflow is Workflow.REBOOT and not run.test else leave_out(run, run.set_aside)
+        summaries = [result.summary for result in run.results[-2:] if result.summary]  # which a failed run would not print
+        parts = [*summaries, *parts, f"That holds up no other node. Fix it, and run the next command. {skip}".rstrip()]
+    next_command = run.kept(AsideList).next_command(run)
+    text = "\n".join([*parts, f"  Next: {next_command}"] if next_command else parts)
     if run.request.scheduled or (run.test and any(result.outcome is Outcome.PLANNED for result in run.results)):
         pending = f"{'would set' if run.test else 'has set'} aside {some(run.set_aside)}"
         yield Report(TITLE, Result(text, warnings=[text], fields=fields, pending=pending))
     else:
-        yield Report(TITLE, Result(text, Outcome.FAILED, fields=fields, is_final=True))
+        yield LateFailure(TITLE, Result(text, Outcome.FAILED, fields=fields))

@@ -5,12 +5,12 @@ A change first runs in a test pod that gets no queries, then replaces the pods, 
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import phases as controllers
-from k8s_core.master.engine.step import Report, Run, Step, Stopped, error_of, phase, refusal, warning
+from k8s_core.master.engine.step import LateFailure, Report, Run, Step, Stopped, error_of, phase, refusal, warning
 from k8s_core.master.nodes import jobs, removal
 from k8s_core.master.nodes.wording import override
 from k8s_core.model.config.derive import coredns
@@ -41,26 +41,20 @@ class DnsWork:
 
     server: DnsServer
     survey: DnsSurvey | None = None
-    position: int = 0  # the number of results that the run had when ``survey`` was last acted on
     is_tried: bool = False
-    failure: DnsReport | None = None
+    failure: str = ""  # for the end of the run
 
     def is_stale(self, run: Run) -> bool:
         if run.has_reached_machines and self.survey and self.survey["places"]["obstacle"]:  # a node may have become Ready
             return True
-        return not run.test and any(own.changes or own.rows or own.affected_minions for own in run.results[self.position :])
+        return DnsWork not in run.up_to_date
 
     def refresh(self, run: Run) -> DnsSurvey:
         """Survey the cluster's DNS. Raises FormulaError."""
         leaving = [node.name for node in removal.confirmed(run)]
-        self.survey, self.position = cast(DnsSurvey, jobs.ask(run, "dns_survey", self.server, leaving)), len(run.results)
+        self.survey = cast(DnsSurvey, jobs.ask(run, "dns_survey", self.server, leaving))
+        run.up_to_date.add(DnsWork)
         return self.survey
-
-    def set_failure(self, run: Run, message: str) -> None:
-        """Keep a failure for the end of the run, also if something else ends it first. "" withdraws the failure."""
-        run.undo[:] = [step for step in run.undo if step is not self.failure]
-        self.failure = DnsReport(TITLE, Result(message, Outcome.FAILED)) if message else None
-        run.undo += [self.failure] if self.failure else []
 
 
 def is_deployed(run: Run) -> bool:
@@ -72,6 +66,7 @@ def is_deployed(run: Run) -> bool:
 def check(run: Run) -> Iterator[Step]:
     """Refuse before anything is touched. Without an API there is no refusal yet, because this run may be what starts it."""
     work = run.keep(DnsWork(coredns.server(run.config)))
+    run.fail_later(_failure)
     if controllers.plan_of(run).serving:
         with suppress(FormulaError):
             work.refresh(run)
@@ -91,12 +86,9 @@ def update(run: Run) -> Iterator[Step]:
     return _steps(run, is_last=True)
 
 
-@phase("", when=is_deployed)
-def verdict(run: Run) -> Iterator[Step]:
-    work = run.kept(DnsWork)
-    if failure := work.failure:
-        work.set_failure(run, "")
-        yield replace(failure, result=replace(failure.result, is_final=True))
+def _failure(run: Run) -> Iterator[Step]:
+    if message := run.kept(DnsWork).failure:
+        yield LateFailure(TITLE, Result(message, Outcome.FAILED), about=DnsReport.part)
 
 
 def _refusal(run: Run, server: DnsServer, survey: DnsSurvey) -> str:
@@ -113,21 +105,22 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         if run.test:
             yield DnsReport(TITLE, Result("Not known yet: CoreDNS, which a real run installs or updates.", Outcome.UNKNOWN))
         else:
-            work.set_failure(run, f"CoreDNS cannot be compared with the pillar: {exc}\n  Next: {deploy}")
+            work.failure = f"CoreDNS cannot be compared with the pillar: {exc}\n  Next: {deploy}"
         return
     server, lines = work.server, dns_change.differences(work.server, survey)
     if message := _refusal(run, server, survey):
-        work.set_failure(run, message)
+        work.failure = message
         return
     # In a dry run, the nodes have not got the changes that may let them run it.
     obstacle = "" if run.test and any(result.rows for result in run.results) else _obstacle(run, survey)
     is_undone = work.is_tried and survey["notes"].get("undone") == dns_change.digest(server)
     is_due = bool(lines) and not (obstacle or is_undone)
     if is_due or not work.is_tried:
-        work.set_failure(run, "")
+        work.failure = ""
     if is_due:
         yield UpdateDns(TITLE, work, survey)
-        work.is_tried, work.survey, work.position = True, None, len(run.results)
+        work.is_tried, work.survey = True, None
+        run.up_to_date.add(DnsWork)
         return
     if BUDGET in survey["changed"] and not run.test:  # or the last workers could not be removed
         yield UpdateDnsBudget("Update the budget of CoreDNS", survey["places"]["count"])
@@ -194,7 +187,7 @@ class UpdateDns(Step):
         except FormulaError as exc:
             advice = f"Correct {KEY}, or what the error names. If one node is at fault, cordon it. {change.advice}".rstrip()
             lines = [f"{str(exc).rstrip('.')}.", change.undo(), advice, next_command]
-            self.work.set_failure(run, "\n".join(lines))
+            self.work.failure = "\n".join(lines)
             return Result("failed, for the reason at the end of this run")
         return Result(f"CoreDNS is {verb}.", changes=changes)
 

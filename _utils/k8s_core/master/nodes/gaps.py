@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from k8s_core.master.engine.step import Report, Run, Step, warning
+from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
 from k8s_core.master.nodes import findings, roll, update
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.model.controllers import causes
@@ -10,7 +10,6 @@ from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_health import CHECKS, Impact
-from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import Outcome, Result
 
 TITLE = "Check that all nodes were reached"
@@ -65,14 +64,9 @@ def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Itera
         yield warning(TITLE, *map(causes.describe, problems), pending=pending)
 
 
-def verdict(run: Run) -> Iterator[Step]:
-    """
-    Yield the step that fails a deploy if a machine lacks its declared address, as no rollout can make that node as declared.
-
-    It comes last, so that this node holds up no other.
-    """
+def failure(run: Run) -> Iterator[Step]:
+    """Yield the step that names the machines that lack their declared address, which no rollout can give them."""
     errors = {node.name: node.failures.get(node_health.DECLARED_ADDRESS) for node in run.nodes}
-    lines = by_reason({name: f"{error}." for name, error in errors.items() if error})
-    if lines and run.request.workflow is Workflow.DEPLOY:
+    if lines := by_reason({name: f"{error}." for name, error in errors.items() if error}):
         advice = f"{findings.ADDRESS_ADVICE} This holds up nothing else."
-        yield Report(TITLE, Result("\n".join([*lines, advice]), Outcome.FAILED, is_final=True))
+        yield LateFailure(TITLE, Result("\n".join([*lines, advice]), Outcome.FAILED))

@@ -13,7 +13,7 @@ from typing import NamedTuple, cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step, Stopped, error_of
-from k8s_core.master.nodes import aside, drain, jobs, traffic
+from k8s_core.master.nodes import drain, jobs, traffic
 from k8s_core.master.nodes.action import Action
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import ignores, override, some
@@ -305,7 +305,6 @@ class AwaitWorkloads(Step):
                 *reasons,
                 f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node "
                 f"is drained. Fix that, and run this again. {override(run, 'node-gate', [turn.name for turn in owners()])}",
-                *aside.lines(run),
                 "  Next: kubectl get pods --all-namespaces -o wide",
             ])  # fmt: skip
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run
-from k8s_core.master.nodes import aside, drain, gate, jobs
+from k8s_core.master.nodes import drain, gate, jobs
 from k8s_core.master.nodes.action import Batch, NodeTask, outcome
 from k8s_core.master.nodes.course import Course
 from k8s_core.master.nodes.trials import Turn
@@ -192,7 +192,7 @@ def halt(
     ]
     if skip := leave_out(run, errors):
         advice.append(f"If the node is to blame, and not the change, you can go on without it. {skip}")
-    return "\n".join([*by_reason(errors), *notes, *aside.lines(run), " ".join(filter(None, advice)), f"  Next: {next_command}"])
+    return "\n".join([*by_reason(errors), *notes, " ".join(filter(None, advice)), f"  Next: {next_command}"])
 
 
 def _inspection(run: Run, node: Node, verdict: GateVerdict | None) -> str:

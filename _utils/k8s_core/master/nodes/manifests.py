@@ -7,19 +7,19 @@ because a file may be their pod network. No other command applies them, and a fa
 
 import math
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.engine.step import Report, Run, Step, phase, refusal, warning
+from k8s_core.master.engine.step import LateFailure, Report, Run, Step, phase, refusal, warning
 from k8s_core.master.nodes import drain, jobs, registration
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.objects import outcome
-from k8s_core.model.objects.outcome import FileReport
+from k8s_core.model.objects.outcome import FileReport, FileReports
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import waiting
@@ -27,19 +27,6 @@ from k8s_core.system import waiting
 CHECK, APPLY, NETWORK = "Check the files of manifests", "Apply the files of manifests", "Wait for the pod network"
 JOB_S = 20  # how long one job waits for objects. A request to stop is noticed between two jobs
 SAY_S = 60
-
-
-@dataclass
-class FileReports:
-    """Holds the latest report of each file."""
-
-    by_name: dict[str, FileReport] = field(default_factory=dict)
-    is_compared: bool = False  # with the cluster
-    failures: list[str] = field(default_factory=list)  # those that are in no report
-
-    @property
-    def errors(self) -> list[str]:
-        return [*(line for report in self.by_name.values() for line in outcome.errors(report)), *self.failures]
 
 
 def are_applied(run: Run) -> bool:
@@ -69,6 +56,7 @@ def check(run: Run) -> Iterator[Step]:
 def apply(run: Run) -> Iterator[Step]:
     """Apply what is due, and admit the nodes that have got their pod network by that."""
     reports = run.kept(FileReports)
+    run.fail_later(_failure)
     if run.test and not reports.is_compared:
         text = f"Not known yet: the objects of {some(run.config['manifests'])} can be compared only while the API is healthy."
         yield Report(APPLY, Result(text, Outcome.UNKNOWN))
@@ -78,8 +66,6 @@ def apply(run: Run) -> Iterator[Step]:
         yield ApplyFiles()
     if not run.test:
         yield from _await_network(run, reports)
-    if reports.errors:  # in case a later step fails, too
-        run.fallback = [_failure(run, is_final=False)]
 
 
 def _await_network(run: Run, reports: FileReports) -> Iterator[Step]:
@@ -101,21 +87,14 @@ def _await_network(run: Run, reports: FileReports) -> Iterator[Step]:
         yield warning(NETWORK, text, pending=f"leaves {names} without a pod network")
 
 
-@phase("", when=are_applied)
-def verdict(run: Run) -> Iterator[Step]:
-    """Fail the deploy for what it could not apply."""
-    run.fallback = ()
-    if run.kept(FileReports).errors:
-        yield _failure(run, is_final=True)
-
-
 def _ask(run: Run, task: outcome.Task, wait_s: float = 0) -> dict[str, FileReport]:
     return jobs.ask(run, "manifests", task, run.config["rollout"]["ignore"], run.basis.manifests, wait_s)
 
 
-def _failure(run: Run, is_final: bool) -> Step:
-    advice = f"That holds up nothing else. Fix it, and run the next command.\n  Next: {command(run.request, 'deploy')}"
-    return ReportFiles(APPLY, Result("\n".join([*run.kept(FileReports).errors, advice]), Outcome.FAILED, is_final=is_final))
+def _failure(run: Run) -> Iterator[Step]:
+    if errors := run.kept(FileReports).errors:
+        advice = f"That holds up nothing else. Fix it, and run the next command.\n  Next: {command(run.request, 'deploy')}"
+        yield LateFailure(APPLY, Result("\n".join([*errors, advice]), Outcome.FAILED), about=ApplyFiles.part)
 
 
 def _without_network(run: Run) -> list[Node]:
@@ -134,13 +113,6 @@ def _result(run: Run, reports: Mapping[str, FileReport]) -> Result:
     names = [line for name, report in reports.items() for line in outcome.names(name, report)]
     message = "\n".join(lines) or "No object has changed."
     return Result(message, run.changed if changes else Outcome.OK, changes, warnings, names=names)
-
-
-@dataclass(frozen=True)
-class ReportFiles(Report):
-    """Reports a result under the heading of objects."""
-
-    part = "objects"
 
 
 @dataclass(frozen=True)
@@ -179,12 +151,17 @@ class ApplyFiles(Step):
             wait_s = min(JOB_S, *(deadlines[name].left_s for name in awaited))
             if not attempt or is_due():
                 run.say(f"Waiting for {reports.by_name[awaited[0]]['waiting'][0]}")
-        return _result(run, reports.by_name)
+        result = _result(run, reports.by_name)
+        if not (run.stop_requested() and any(report["waiting"] for report in reports.by_name.values())):
+            return result
+        for report in reports.by_name.values():  # a wait that was cut short has not failed
+            report["waiting"] = []
+        return replace(result, outcome=Outcome.STOPPED)
 
 
 @dataclass(frozen=True)
 class AwaitNetwork(Step):
-    """Waits until nodes have a pod network, and leaves the verdict to its phase."""
+    """Waits until nodes have a pod network, and leaves the judgement to its phase."""
 
     members: list[Node]
     timeout_s: float

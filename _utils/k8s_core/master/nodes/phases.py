@@ -40,7 +40,7 @@ from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.nodes import handover
 from k8s_core.model.nodes.inventory import NodeKind
-from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.request import command
 
 FORMER = "Check the nodes of former controllers"
 
@@ -105,8 +105,7 @@ def preflight(run: Run) -> Iterator[Step]:
 
 def _have_leaving_controllers(run: Run) -> bool:
     plan = controllers.plan_of(run)
-    is_deploy = run.request.workflow is Workflow.DEPLOY
-    return is_deploy and plan.serving and bool(plan.membership.leaving) and inventory.has_nodes(run.config)
+    return plan.serving and bool(plan.membership.leaving) and inventory.has_nodes(run.config)
 
 
 @phase("Remove the kubelets of former controllers", when=_have_leaving_controllers)
@@ -120,11 +119,44 @@ def _departure(run: Run, leaving: Collection[str]) -> Roll:
     return removal.roll(run, [node for node in run.nodes.of(NodeKind.LEAVING) if node.id in leaving and not node.error])
 
 
+@phase("")
+def list_at_end(run: Run) -> list[Step]:
+    """From now on, let a node with trouble of its own be set aside, and fail the run only at its end."""
+    run.keep(aside.AsideList(_repetition))
+    run.fail_later(aside.failure)
+    return []
+
+
+def _repetition(run: Run) -> str:
+    """Return the deploy that takes the nodes that were set aside."""
+    request, leaving = run.request, [] if run.test else [node.id for node in removal.confirmed(run)]
+    names = request.remove if request.plan else leaving  # the ID of a plan covers them
+    arguments = {"remove": ",".join(names), "skip": ",".join(request.skip), "batch_size": request.batch_size or None}
+    return command(request, "deploy", plan=request.plan, **arguments)
+
+
 @phase(renewal.TITLE, when=exist)
 def renew_certificates(run: Run) -> Iterator[Step]:
     """Survey the nodes, and renew their certificates. No node can fail these steps."""
+    return _renew(run, waits_for_authorities=False)
+
+
+@phase(renewal.TITLE, when=exist)
+def require_certificates(run: Run) -> Iterator[Step]:
+    """Renew the certificates, and fail the run at its end if a node still lacks one."""
+    run.fail_later(renewal.failure)
+    yield from _renew(run, waits_for_authorities=False)
+
+
+@phase(renewal.TITLE, when=exist)
+def renew_under_same_authorities(run: Run) -> Iterator[Step]:
+    """Renew the certificates of the nodes that need no other CAs. ``keep_connected`` brings the others both."""
+    return _renew(run, waits_for_authorities=True)
+
+
+def _renew(run: Run, waits_for_authorities: bool) -> Iterator[Step]:
     yield SurveyNodes()
-    yield from renewal.steps(run)
+    yield from renewal.steps(run, waits_for_authorities)
     if run.cluster.has_workers and not run.cluster.unsynced and any(not node.machine for node in run.nodes.of(NodeKind.MANUAL)):
         yield RenewWorkers()
 
@@ -146,6 +178,7 @@ def plan(run: Run) -> Iterator[Step]:
     if run.nodes.listing_error and not run.test:
         raise FormulaError(run.nodes.listing_error)
     work = run.keep(node_work.plan(run))
+    run.fail_later(gaps.failure)
     if not run.test:
         # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
         managed = {*shares.managed(run.config["pki"])} if work.errors else ()
@@ -173,7 +206,7 @@ def prepare_machines(run: Run) -> Iterator[Step]:
     """Prepare all machines, so that each has its binaries before any kubelet restarts."""
     work = run.kept(NodeWork)
     names = {node.name for node in work.machines}
-    yield from node_work.prepare(run, [node for node in run.nodes if node.name in names])
+    yield from node_work.prepare(run, [node for node in run.nodes if node.name in names], follows_pillar=True)
     if run.nodes is not work.survey:  # only a new survey has the version of a runtime that was just installed
         work = run.keep(node_work.plan(run))
     if work.errors:
@@ -283,12 +316,5 @@ def check_after_member_change(run: Run) -> Iterator[Step]:
         yield warning(FORMER, *texts)
 
 
-@phase("")
-def verdict(run: Run) -> Iterator[Step]:
-    """Fail a deploy or a renewal for what it could not do on single nodes."""
-    yield from renewal.verdict(run)
-    request, leaving = run.request, [node.id for node in removal.confirmed(run)] if run.set_aside and not run.test else []
-    names = request.remove if request.plan else leaving  # the ID of a plan covers them
-    arguments = {"remove": ",".join(names), "skip": ",".join(request.skip), "batch_size": request.batch_size or None}
-    yield from aside.verdict(run, command(request, "deploy", plan=request.plan, **arguments))
-    yield from gaps.verdict(run)
+name_unrenewed = Phase("", renewal.name_unrenewed)
+name_skipped = Phase("", aside.name_skipped)

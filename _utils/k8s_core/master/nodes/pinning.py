@@ -8,16 +8,15 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.derive.pins import Witness
 from k8s_core.model.config.schema import ARCHITECTURES
-from k8s_core.model.runs.request import Workflow
 
 
-def record(run: Run) -> Iterator[Step]:
+def record(run: Run, follows_pillar: bool) -> Iterator[Step]:
     """
     Yield the step that records the pins that the nodes agree on.
 
     Call it only after all nodes have downloaded, or the first worker that claims to have a new release would decide alone.
     """
-    return pinning.record(run, _witnesses(run), follows_pillar=run.request.workflow is Workflow.DEPLOY)
+    return pinning.record(run, _witnesses(run), follows_pillar)
 
 
 def errors(run: Run) -> dict[str, str]:

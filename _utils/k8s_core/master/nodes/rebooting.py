@@ -1,7 +1,7 @@
 """This module has the phases of a rolling reboot of the controllers and the declared workers."""
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from k8s_core.master.controllers.steps import Survey
@@ -103,6 +103,9 @@ def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: li
     left = [minion for minion in progress.remaining if minion not in skipped]
     due = [members[minion] for minion in left if minion in again or minion not in rebooted]
     required, _ = patching.requiring(run, [node for node in due if not node.error])
+    run.keep(aside.AsideList(lambda run: _repetition(run, members.values())))
+    if run.request.confirm:  # the question has the list, too
+        run.fail_later(aside.failure)
     aside.add(run, {node.name: node.error for node in due if node.error})
     idle = [
         node.minion for node in due if not (node.error or node.minion in required or wanted.sls or action.name in node.unverified)
@@ -133,8 +136,13 @@ def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: li
         yield Finish("Finish the reboot", progress, rebooted)
         if run.operation and run.set_aside and not run.test:  # or the next patch day would take only these nodes
             yield operations.End("Record the end of the operation", run.operation)
-        minions = [node.minion for node in members.values() if node.name in run.set_aside]
-        yield from aside.verdict(run, f"{steps.resume_command(run.request, minions)} confirm=True")
+        yield from aside.name_skipped(run)
+
+
+def _repetition(run: Run, members: Iterable[Node]) -> str:
+    """Return the command that reboots the nodes that were set aside; "" if the reboot is unfinished, as it would discard that."""
+    minions = [node.minion for node in members if node.name in run.set_aside]
+    return f"{steps.resume_command(run.request, minions)} confirm=True" if run.is_complete else ""
 
 
 @dataclass(frozen=True)

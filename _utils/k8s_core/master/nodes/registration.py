@@ -15,7 +15,8 @@ from k8s_core.model.nodes import node_gate, node_health, node_reports, traffic
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Observation
 from k8s_core.model.nodes.node_health import CHECKS, Impact
-from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.objects.outcome import FileReports
+from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import net
 from k8s_core.system.waiting import Deadline
@@ -89,8 +90,7 @@ class Admit(Step):
         run.warnings += by_reason({name: f"{error}. That is ignored, as requested." for name, error in ignored.items()})
         mark(run, declared(members), obstacles)
         waiting = [node.name for node in members if node.api and node_reports.lacks_only_network(node.api)]
-        has_files = run.config["manifests"] and "manifests" not in run.config["rollout"]["ignore"]
-        if waiting and not (has_files and run.request.workflow is Workflow.DEPLOY):  # a file may yet bring one
+        if waiting and not run.has(FileReports):  # a file may yet bring one
             run.warnings.append(f"{some(waiting)}: NotReady until a pod network runs there. See docs/workers.md.")
         if not obstacles:
             return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import Report, Run, Step, error_of, warning
+from k8s_core.master.engine.step import LateFailure, Run, Step, error_of, warning
 from k8s_core.master.nodes import credentials, inventory, jobs, roll
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import workers as shares
@@ -17,8 +17,7 @@ from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_health import LOGS
-from k8s_core.model.runs.operation import ROLLOUTS
-from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import pillar_cache
 
@@ -26,17 +25,17 @@ TITLE = "Renew the nodes' certificates"
 MAX_LOSSES = 2  # batches in a row after which a kubelet is out of reach. A single one may be a node's own trouble
 
 
-def steps(run: Run) -> Iterator[Step]:
+def steps(run: Run, waits_for_authorities: bool = False) -> Iterator[Step]:
     """
     Yield the steps that bring each node its current certificate: one node first, and then batches.
 
-    In a rotation, a node that needs other CAs gets its certificate with them. A rollout does not wait for these.
+    With ``waits_for_authorities``, a node that needs other CAs is left out, and gets its certificate with them.
     """
     due = [
         node
         for node in credentials.installed(run)
         if node.name not in run.unrenewed and (node.api or run.nodes.listing_error) and _is_outdated(run, node)
-        if run.request.workflow in ROLLOUTS or credentials.outdated(run, node).isdisjoint(node_schema.AUTHORITIES)
+        if not waits_for_authorities or credentials.outdated(run, node).isdisjoint(node_schema.AUTHORITIES)
     ]
     if not (run.test or run.request.overrule_test) and (
         forbidden := {node.name: roll.FORBIDDEN for node in due if node.machine and node.machine["test"]}
@@ -112,23 +111,30 @@ def _may_run(run: Run, node: Node) -> bool:
     return bool(node.target) and node.reports and (not node.machine or node.machine["installed"])  # the notes may be lost
 
 
-def verdict(run: Run) -> Iterator[Step]:
-    """
-    Yield the step that names the nodes whose kubelets run, and still lack their current certificate.
-
-    It fails a renewal. A node that is off gets its certificate when it is back, and fails nothing.
-    """
-    left = {
-        node.name: run.unrenewed.get(node.name) or node.error or "it has not confirmed its certificate."
+def _left(run: Run) -> dict[str, str]:
+    """Return the nodes whose kubelets run without their current certificate, each with the reason, or "" if none is known."""
+    return {
+        node.name: run.unrenewed.get(node.name) or node.error
         for node in run.nodes
-        if node.has_files and _may_run(run, node) and not node.is_broken
+        if not run.test and node.has_files and _may_run(run, node) and not node.is_broken
         if (node.machine or node.kind is not NodeKind.MANUAL) and _is_outdated(run, node)
     }
-    if run.test or not left:
-        return
-    if run.request.workflow is Workflow.RENEW:
+
+
+def name_unrenewed(run: Run) -> Iterator[Step]:
+    """Yield the step by which a deploy names the nodes that still lack their certificate."""
+    if left := _left(run):
+        yield warning(TITLE, pending=f"has not renewed the certificate of {some(left)}")
+
+
+def failure(run: Run) -> Iterator[Step]:
+    """
+    Yield the step that fails a renewal for the nodes that still lack their certificate.
+
+    A node that is off gets its certificate when it is back, and fails nothing. Nor does one whose turn has not come.
+    """
+    unconfirmed = "it has not confirmed its certificate."
+    if left := {name: reason or unconfirmed for name, reason in _left(run).items() if reason or run.is_complete}:
         lines = [f"These nodes still lack their new certificate: {some(left)}.", *by_reason(left)]
         text = "\n".join([*lines, f"  Next: {command(run.request, 'status')}"])
-        yield Report(TITLE, Result(text, Outcome.FAILED, unrenewed=[*left], is_final=True))
-    else:
-        yield warning(TITLE, pending=f"has not renewed the certificate of {some(left)}")
+        yield LateFailure(TITLE, Result(text, Outcome.FAILED, unrenewed=[*left]))

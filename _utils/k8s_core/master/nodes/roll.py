@@ -225,8 +225,8 @@ class Roll:
         if needed and self.must_finish and self.is_required:
             yield refusal(title, "\n".join([*by_reason(needed), "Fix that, and run this again."]))
         elif len(names) >= aside.MANY and course.queue and self.is_required:
-            lines = aside.lines(run) or by_reason(course.aside)
-            advice = f"That is {len(names)} in a row, so the cause is hardly their own, and no other node is changed."
+            lines = [] if aside.is_listed(run) else by_reason(course.aside)
+            advice = f"{len(names)} in a row were set aside, so the cause is hardly their own. No other node is changed."
             yield refusal(title, "\n".join([*lines, f"{advice} {leave_out(run, names)}".rstrip()]))
 
     def _end(self, run: Run, course: Course, forecast: Forecast) -> Iterator[Step]:

@@ -145,14 +145,15 @@ def lacks(node: Node) -> list[str]:
     return [*node.machine["unprepared"], *node.machine["downloads"]] if node.machine else []
 
 
-def prepare(run: Run, members: Sequence[Node]) -> Iterator[Step]:
+def prepare(run: Run, members: Sequence[Node], follows_pillar: bool = False) -> Iterator[Step]:
     """
     Yield the steps that give machines their runtime, kernel settings and programs, and then survey the nodes again.
 
-    New programs are pinned, and a node that has got another file is set aside before it runs that.
+    New programs are pinned, and a node that has got another file is set aside before it runs that. With
+    ``follows_pillar``, a pin in the pillar replaces a recorded one.
     """
     yield from _provide(run, members)
-    yield from pinning.record(run)
+    yield from pinning.record(run, follows_pillar)
     names = {node.name for node in members} - run.unprepared
     if errors := {name: error for name, error in pinning.errors(run).items() if name in names}:
         aside.add_unprepared(run, errors)

@@ -4,17 +4,17 @@ import glob
 import os
 from collections.abc import Iterator
 
-from k8s_core.master.engine.step import Run, Step, refusal
+from k8s_core.master.engine.step import Run, Step, phase, refusal
 from k8s_core.model.backups import backup
-from k8s_core.model.runs.request import Workflow, command
+from k8s_core.model.runs.request import command
 
 TITLE = "Check for a backup to restore"
 
 
+@phase("")
 def refuse(run: Run) -> Iterator[Step]:
     """Refuse to found a cluster while ``backups:sets`` has a backup that somebody has brought there."""
-    is_known = run.cluster.state or any(status["live"] for status in run.cluster.controllers.values())
-    if run.request.workflow is not Workflow.DEPLOY or is_known:
+    if run.cluster.state or any(status["live"] for status in run.cluster.controllers.values()):
         return
     if brought := _brought(run.config["backups"]["sets"]):
         yield refusal(

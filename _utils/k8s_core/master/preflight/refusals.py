@@ -15,7 +15,7 @@ from k8s_core.master.engine.step import Phase, Run, Step, refusal, warning
 from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import admin, eviction
-from k8s_core.master.preflight import awaited_restore, former_keys
+from k8s_core.master.preflight import former_keys
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.etcd.bootstrap import FOUNDED, Mark
@@ -35,7 +35,6 @@ def of_rollout(run: Run) -> Iterator[Step]:
     is_restore = workflow is Workflow.RESTORE
     yield from departure.refuse_omission(run)
     yield from former_keys.refuse(run)
-    yield from awaited_restore.refuse(run)
     if workflow is not Workflow.ADOPT:
         yield from _of_other_installers(run, is_restore)
     # After a restore, former controllers that serve are left alone.

@@ -4,54 +4,58 @@ from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.controllers import departure, fallback, pinning, recording
 from k8s_core.master.controllers import phases as controllers
+from k8s_core.master.controllers.certificates import KeepCertificates
+from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine.step import When, set_fallback
 from k8s_core.master.nodes import dns, manifests, rescue
 from k8s_core.master.nodes import phases as nodes
-from k8s_core.master.preflight import approval, former_keys, refusals, strangers
+from k8s_core.master.preflight import approval, awaited_restore, former_keys, refusals, strangers
 
-RENEW_AFTER_FAILURE = set_fallback(
-    When(fallback.is_due, fallback.TITLE).then(fallback.renew_controllers, leftovers.renew, nodes.renew_certificates),
-)
-NO_FALLBACK = set_fallback()
+RENEW_CONTROLLERS = (fallback.renew_controllers, leftovers.renew)
+PREPARE = (controllers.announce_plan, controllers.pin_programs)
+UPDATE = (When(controllers.change_members).then(recording.of_machines), backups.add_new_keys, controllers.update)
+CONCLUDE = (controllers.remove_former, controllers.check_health)
+RECORD = (pinning.hand_out, departure.report_unreached, controllers.record_cluster)
+IF_OUTDATED = When(controllers.are_outdated, "Update the controllers")
 
 CONTROL_PLANE = (
-    controllers.announce_plan,
-    controllers.pin_programs,
-    When(controllers.are_outdated, "Update the controllers").then(
-        controllers.rehearse,
-        backups.back_up,
-        controllers.begin_change,
-        When(controllers.change_members).then(recording.of_machines),
-        backups.add_new_keys,
-        controllers.update,
-        nodes.remove_from_former_controllers,
-        controllers.remove_former,
-        controllers.check_health,
-    ),
-    pinning.hand_out,
-    departure.report_unreached,
-    controllers.record_cluster,
+    *PREPARE,
+    IF_OUTDATED.then(controllers.rehearse, backups.back_up_once, KeepCertificates(), *UPDATE, *CONCLUDE),
+    *RECORD,
 )
 
 DEPLOY = (
-    RENEW_AFTER_FAILURE,
+    set_fallback(When(fallback.is_due, fallback.TITLE).then(*RENEW_CONTROLLERS, nodes.renew_certificates)),
+    nodes.list_at_end,
     backups.remind_of_identity,
     controllers.survey,
     strangers.report,
     approval.check,
     nodes.check_declaration,
+    awaited_restore.refuse,
     refusals.refuse_unsafe_change,
     manifests.check,
     dns.check,
     controllers.issue_certificates,
     nodes.preflight,
-    *CONTROL_PLANE,
+    *PREPARE,
+    IF_OUTDATED.then(
+        controllers.rehearse,
+        backups.back_up,
+        KeepCertificates(),
+        controllers.begin_change,
+        *UPDATE,
+        nodes.remove_from_former_controllers,
+        *CONCLUDE,
+    ),
+    pinning.follow_pillar,
+    *RECORD,
     former_keys.note_deployed,
     recording.of_control_plane,
     backups.refresh_keys,
     controllers.end_change,
     nodes.renew_certificates,
-    NO_FALLBACK,  # every certificate is renewed by now, before any node is updated
+    set_fallback(),  # every certificate is renewed by now, before any node is updated
     When(nodes.exist, "Update the nodes").then(
         nodes.plan,
         nodes.recover,
@@ -77,13 +81,12 @@ DEPLOY = (
     recording.report,
     nodes.check_after_member_change,
     controllers.remind_of_migration,
-    nodes.verdict,
-    manifests.verdict,
-    dns.verdict,
+    nodes.name_unrenewed,
+    nodes.name_skipped,
 )
 
 RENEW = (
-    RENEW_AFTER_FAILURE,
+    set_fallback(When(fallback.is_due, fallback.TITLE).then(*RENEW_CONTROLLERS, nodes.require_certificates)),
     controllers.survey,
     When(fallback.may_have_edits).then(fallback.renew_beside_edits),
     When(fallback.has_no_edits).then(
@@ -94,21 +97,20 @@ RENEW = (
         When(recording.exists).then(backups.refresh_keys),
     ),
     leftovers.renew,
-    nodes.renew_certificates,
-    NO_FALLBACK,
+    nodes.require_certificates,
+    set_fallback(),
     nodes.keep_connected,
     When(leftovers.is_renewal).then(leftovers.report),
-    nodes.verdict,
 )
 
 # The end of other workflows. It has no checks, because a refusal would leave the cluster half changed.
 ROLLOUT = (
-    controllers.survey,
+    Survey(),
     controllers.issue_certificates,
     *CONTROL_PLANE,
-    recording.of_control_plane,
+    recording.of_command,
     backups.refresh_keys,
-    nodes.renew_certificates,
+    nodes.renew_under_same_authorities,
     nodes.keep_connected,
     nodes.check_after_member_change,
 )

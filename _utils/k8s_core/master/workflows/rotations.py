@@ -74,5 +74,5 @@ ROTATE_ENCRYPTION = (
     Survey(pending=True),
     pending.check(is_rotation=True, own=[encryption.FILE_CHANGE]),
     encryption.rotate,
-    recording.of_control_plane,
+    recording.of_command,
 )

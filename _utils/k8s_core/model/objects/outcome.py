@@ -4,6 +4,7 @@ import difflib
 import json
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Literal, TypedDict
 
 from k8s_core.model.config import masking
@@ -75,6 +76,19 @@ def continued(earlier: FileReport, later: FileReport) -> FileReport:
 def record_name(entry: str) -> str:
     """Return the name of the ConfigMap in kube-system that says what was applied of a file."""
     return f"kubernetes-controller.objects.{entry}"
+
+
+@dataclass
+class FileReports:
+    """Holds the latest report of each file in a deploy."""
+
+    by_name: dict[str, FileReport] = field(default_factory=dict)
+    is_compared: bool = False  # with the cluster
+    failures: list[str] = field(default_factory=list)  # those that are in no report
+
+    @property
+    def errors(self) -> list[str]:
+        return [*(line for report in self.by_name.values() for line in errors(report)), *self.failures]
 
 
 def errors(report: FileReport) -> list[str]:

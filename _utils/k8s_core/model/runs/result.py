@@ -33,7 +33,6 @@ class Result:
     rows: Sequence[Mapping[str, Any]] = ()  # for the record's table: the changes of kubelets, which run no state
     pending: str = ""  # what is left to do although nothing failed, as a phrase that follows the command's name
     unrenewed: Sequence[str] = ()  # the working machines that still lack a renewed certificate
-    is_final: bool = False  # of a failure: the run has done all its work, and only reports what it could not fix
     concerns: str = "master"  # the machines that a failure without responses is about, for its heading
 
     @property

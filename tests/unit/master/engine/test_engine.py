@@ -12,7 +12,7 @@ import salt.utils.msgpack
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine import loop
 from k8s_core.master.engine.reporter import Reporter
-from k8s_core.master.engine.step import Phase, Report, Step, When, refusal, set_fallback
+from k8s_core.master.engine.step import LateFailure, Phase, Report, Step, When, refusal, set_fallback
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store, summary
 from k8s_core.master.state.lock import run_lock
@@ -161,6 +161,66 @@ def test_fallback_follows_only_a_failure_while_it_is_set(execute, steps):
 )
 def test_no_step_follows_one_that_did_not_pass(execute, outcome, result):
     assert course(execute(Report("a", Result("why", outcome)), Do("b"), Do("c"))) == (result, ["a"], ["b", "c"])
+
+
+def late(title):
+    return lambda run: [LateFailure(title, Result(f"why\n  Next: mend {title}", Outcome.FAILED), about=title)]
+
+
+def skip_rest(run):
+    run.skips_rest = True
+
+
+# By ending: what brings it about, the steps that have failed by it, and the steps that were not started.
+ENDINGS = {
+    "success": (Do("b"), [], []),
+    "failure": (Do("b", fail(FormulaError("why"))), ["b"], ["c"]),
+    "error in a phase": (Phase("b", fail(KeyError())), ["b"], ["c"]),
+    "refusal": (refusal("b", "why"), ["b"], ["c"]),
+    "question": (Report("b", Result("sure?", Outcome.UNCONFIRMED)), ["b"], ["c"]),
+    "pause": (Report("b", Result("wait", Outcome.PAUSED)), [], ["c"]),
+    "stop": (Do("b", interrupt), [], ["c"]),
+    "skips_rest": (Do("b", skip_rest), [], []),
+}
+
+
+@pytest.mark.parametrize("test", [False, True])
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_each_late_failure_is_reported_once_however_the_run_ends(execute, ending, test):
+    step, failed, not_started = ENDINGS[ending]
+    first, second = late("DNS"), late("objects")
+
+    def defer(run):
+        for report in (first, second, first):
+            run.fail_later(report)
+
+    record = execute(Do("a", defer), step, Do("c"), test=test)
+    assert (record["result"], record["retcode"], record["not_started"]) == ("failed", 1, not_started)
+    assert [failure["state"] for failure in record["failures"]] == [*failed, "DNS", "objects"]
+    assert [failure["part"] for failure in record["failures"][-2:]] == ["DNS", "objects"]
+    assert all(f"Next: mend {title}" in summary.summary(record) for title in ("DNS", "objects"))
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_late_failure_that_is_mended_changes_no_ending(execute, ending):
+    seen, steps = [], (ENDINGS[ending][0], Do("c"))
+    record = execute(Do("a", lambda run: run.fail_later(lambda run: seen.append(run.is_complete) or ())), *steps)
+    assert course(record) == course(execute(Do("a"), *steps))
+    assert seen == [ending in ("success", "skips_rest")]
+
+
+def test_late_failure_alone_is_followed_by_the_undo_and_not_by_the_fallback(execute):
+    def prepare(run):
+        run.undo.append(Do("undo"))
+        run.fail_later(late("late"))
+
+    assert course(execute(set_fallback(Do("fallback")), Do("a", prepare))) == ("failed", ["a", "late", "undo"], [])
+
+
+def test_late_failure_of_the_fallback_is_reported_although_another_report_is_broken(execute):
+    fallback = set_fallback(Do("fallback", lambda run: run.fail_later(late("late"))))
+    record = execute(fallback, Do("a", lambda run: run.fail_later(fail(KeyError()))), refusal("b", "why"))
+    assert [failure["state"] for failure in record["failures"]] == ["b", loop.PLANNING, "late"]
 
 
 def test_undo_is_executed_if_the_reporter_fails(execute, monkeypatch):
