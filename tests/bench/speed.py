@@ -48,7 +48,7 @@ class Line(NamedTuple):
 
 TABLE = (
     Line("noop", "deploy, nothing to do", "deploy", "nop", "1.5x"),
-    Line("noop", "plan, nothing to do", "plan", "nop", "2x"),
+    Line("noop", "plan, nothing to do", "plan", "nop", "1.5x"),
     Line("noop", "status", "status", "nop", "1.5x"),
     Line("rollout", "first rollout", "rollout", "rollout", "1.5x"),
     Line("flag", "one API server flag", "flag", "flag", "1.8x"),
@@ -64,6 +64,10 @@ def cpu_seconds(nodes):
         paths = [directory / "cpu.stat" for directory in node.cgroup.directories if (directory / "cpu.stat").exists()]
         total += int(paths[0].read_text().split()[1]) / 1e6 if paths else 0
     return total
+
+
+def clocks(lab):
+    return {"seconds": time.monotonic(), "nodes_cpu_s": cpu_seconds(lab.nodes), "master_cpu_s": cpu_seconds([lab.master])}
 
 
 def running_processes(lab):
@@ -110,9 +114,9 @@ class Bench:
                 with self.keep_going(f"{contender}, {LARGE} controllers"):
                     self.measure_large(contender)
 
-    def boot(self, count):
+    def boot(self, count, kubelets=None):
         """The lab's master does not cache its list of files. Salt then lets simultaneous state runs sleep a second for a lock."""
-        self.lab.boot_with_mirror(count)
+        self.lab.boot_with_mirror(count, kubelets=kubelets)
         path = self.lab.master.root / "etc/salt/master.d/bench.conf"
         path.parent.mkdir(exist_ok=True)
         path.write_text("fileserver_list_cache_time: 20\n")  # Salt's default
@@ -215,13 +219,9 @@ class Bench:
     def timed(self, contender, work, restarts=(), components=COMPONENTS):
         """Time the block. The sample is kept if, of ``components``, exactly ``restarts`` have a new process on every node."""
         lab, sample = self.lab, {"load": round(os.getloadavg()[0], 1)}
-
-        def clocks():
-            return {"seconds": time.monotonic(), "nodes_cpu_s": cpu_seconds(lab.nodes), "master_cpu_s": cpu_seconds([lab.master])}
-
-        before, start = running_processes(lab), clocks()
+        before, start = running_processes(lab), clocks(lab)
         yield sample
-        sample |= {name: round(value - start[name], 2) for name, value in clocks().items()}
+        sample |= {name: round(value - start[name], 2) for name, value in clocks(lab).items()}
         after = {key: pid for key, pid in running_processes(lab).items() if key[1] in components}
         expect(f"{work}: running components", sorted(after), on_all_nodes(lab, components))
         replaced = {key for key in after if after[key] != before.get(key)}
@@ -302,6 +302,11 @@ def summarize(samples, rows):
     ]
 
 
+def align(lines):
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+
+
 def format_table(table):
     def text(cell):
         return (
@@ -310,8 +315,7 @@ def format_table(table):
 
     lines = [["work", *CONTENDERS, "target"]]
     lines += [[line["work"], *(text(line[contender]) for contender in CONTENDERS), line["target"]] for line in table]
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+    return align(lines)
 
 
 def format_profile(work, samples):

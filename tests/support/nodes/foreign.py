@@ -49,10 +49,10 @@ OVERLAY = {
 }
 
 
-def programs(etcd_release):
-    """Return the paths of the binaries by name. They are of the previous release, so that the cluster can be upgraded."""
-    mirror = binaries.ensure([PREVIOUS_RELEASE, master.RELEASE], [etcd_release], workers=[PREVIOUS_RELEASE])
-    paths = {path.name: path for path in (mirror / f"v{PREVIOUS_RELEASE}/bin/linux/{binaries.ARCH}").iterdir()}
+def programs(etcd_release, release=PREVIOUS_RELEASE):
+    """Return the binaries by name. By default they are of the previous release, so that the cluster can be upgraded."""
+    mirror = binaries.ensure([*dict.fromkeys([release, master.RELEASE])], [etcd_release], workers=[release])
+    paths = {path.name: path for path in (mirror / f"v{release}/bin/linux/{binaries.ARCH}").iterdir()}
     with tarfile.open(*mirror.glob(f"etcd/v{etcd_release}/*.tar.gz")) as archive:
         etcd = {Path(entry.name).name: archive.extractfile(entry).read() for entry in archive if entry.name.endswith("/etcd")}
     return {name: paths[name].read_bytes() for name in (*COMPONENTS[1:], "kubelet")} | etcd

@@ -92,11 +92,10 @@ def build(cluster, directory, count=3, address="", **changes):
 
     The first controller advertises ``address``. ``changes`` are merged into the ClusterConfiguration.
     """
-    lab, programs = cluster.lab, foreign.programs(master.ETCD_RELEASE)
+    lab = cluster.lab
     first, *others = controllers = lab.nodes[:count]
-    _pack(programs, directory / "images.tar")
     foreign.balance(lab)
-    foreign.at_once(lambda node: _furnish(node, programs["kubelet"], directory / "images.tar"), [*controllers, *lab.workers])
+    furnish([*controllers, *lab.workers], directory)
     config, kubelet = yaml.safe_load_all(CONFIG)
     config = merge(config, {"controlPlaneEndpoint": f"{foreign.ENDPOINT}:6443"} if others else {}, changes)
     init = {"apiVersion": config["apiVersion"], "kind": "InitConfiguration", "localAPIEndpoint": {"advertiseAddress": address}}
@@ -115,6 +114,13 @@ def build(cluster, directory, count=3, address="", **changes):
     return foreign.Foreign(cluster, directory, {"ca": read(first, f"{PKI}/ca.crt"), **pair}, controllers)
 
 
+def furnish(nodes, directory, release=PREVIOUS_RELEASE):
+    """Give nodes what kubeadm needs: its packages, and on controllers its images. Offer ``worker.PACKAGES`` first."""
+    programs = foreign.programs(master.ETCD_RELEASE, release)
+    _pack(programs, release, directory / "images.tar")
+    foreign.at_once(lambda node: _furnish(node, programs["kubelet"], directory / "images.tar"), nodes)
+
+
 def read(node, path):
     return (node.root / path.lstrip("/")).read_text()
 
@@ -124,7 +130,7 @@ def join(node, *options):
     node.exec([*shlex.split(node.lab.nodes[0].exec(admin).stdout), ANYWAY, *options])
 
 
-def _pack(programs, target):
+def _pack(programs, release, target):
     """Make the images that kubeadm asks for: all of them have the same programs."""
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w") as archive:
@@ -133,7 +139,7 @@ def _pack(programs, target):
             entry.size, entry.mode = len(programs[name]), 0o755
             archive.addfile(entry, io.BytesIO(programs[name]))
     kubeadm = binaries.ensure(kubeadm=[master.RELEASE]) / f"v{master.RELEASE}/bin/linux/{binaries.ARCH}/kubeadm"
-    names = run([kubeadm, "config", "images", "list", f"--kubernetes-version=v{PREVIOUS_RELEASE}"]).stdout.split()
+    names = run([kubeadm, "config", "images", "list", f"--kubernetes-version=v{release}"]).stdout.split()
     worker.save(target, layer.getvalue(), dict.fromkeys(names, {"Env": ["PATH=/usr/local/bin"]}))
 
 
