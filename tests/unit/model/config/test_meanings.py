@@ -201,10 +201,3 @@ def test_login_for_an_ipv6_address_is_in_no_name_of_a_table():
 def test_another_note_does_not_hide_the_lost_thresholds():
     settings = {"evictionHard": {"memory.available": "200Mi"}, "cpuManagerPolicy": "Static"}
     assert "turns off the default thresholds" in "".join(notes({"worker": {"files": {"kubelet.yaml": settings}}}))
-
-
-def test_issuers_ca_in_base64_is_named():
-    issuer = {"url": "https://a.example", "audiences": ["a"], "certificateAuthority": "LS0tLS1CRUdJTg=="}
-    document = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration", "jwt": [{"issuer": issuer}]}
-    section = {"settings": {"authentication-config": "{live}/a.yaml"}, "files": {"a.yaml": {"yaml": document}}}
-    assert "not in base64" in "".join(notes({"apiserver": section}))

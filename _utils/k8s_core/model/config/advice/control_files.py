@@ -56,9 +56,6 @@ def notes(cfg: Shared, key: ComponentKey, declared: Mapping[str, Any]) -> Iterat
             yield f"{PILLAR}:{key}:files:{name}:text: {program} reads only the first YAML document. Remove the line `---`."
         place = f"{PILLAR}:{key}:files:{name}:{'yaml' if 'yaml' in files[name] else 'text'}"
         yield from (f"{':'.join((place, *path))}: {text}" for path, text in _problems(cfg, document, program))
-    if declared.get("config"):
-        problems = fields.of_kind(cfg["scheduler"]["config"], program)
-        yield from (f"{':'.join((PILLAR, key, 'config', *path))}: {text}" for path, text in problems)
 
 
 def _has_second_document(text: str) -> bool:

@@ -1,12 +1,10 @@
-"""This module warns of kubelet and kube-proxy settings that these programs cannot read, or that contradict the pillar."""
+"""This module warns of settings that kubelet and kube-proxy ignore or check too late, or that contradict the pillar."""
 
 import ipaddress
 import json
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any
-
-import yaml
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election, workers
@@ -21,16 +19,12 @@ from k8s_core.model.util import messages, net
 
 KUBELET, PROXY = "kubelet.yaml", "kube-proxy.yaml"
 NAME, ADDRESS = "any-node", "192.0.2.1"  # sample values for a node's placeholders
-HEADERS = {
-    KUBELET: {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"},
-    PROXY: {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration"},
-}
-CHOICES = {
+CONFIGURATIONS = (KUBELET, PROXY)
+CHOICES = {  # the kubelet looks at these only when it starts
     (KUBELET, "cgroupDriver"): ("systemd", "cgroupfs"),
     (KUBELET, "cpuManagerPolicy"): ("none", "static"),
     (KUBELET, "memoryManagerPolicy"): ("None", "Static"),
     (KUBELET, "authorization", "mode"): ("Webhook", "AlwaysAllow"),
-    (PROXY, "mode"): ("nftables", "iptables", "ipvs"),
 }
 CREDENTIALS = {  # where the formula puts them
     (KUBELET, "authentication", "x509", "clientCAFile"): "/etc/kubernetes/client-ca.crt",
@@ -93,7 +87,7 @@ MISPLACED = {
 def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any], members: Sequence[workers.DeclaredNode]) -> Notes:
     """Yield the notes on the settings that ``members`` share. ``pool`` is their pool as it is written, or empty."""
     files, arguments = workers.filled(cfg, [own["files"], own["flags"]], NAME, ADDRESS, net.url(ADDRESS, 6443))
-    documents = {name: _document(name, files[name]) for name in HEADERS if name in files}
+    documents = {name: _document(name, files[name]) for name in CONFIGURATIONS if name in files}
     of_files = [*_unread(cfg, own), *(note for name in documents for note in _content(name, files[name], documents[name]))]
     yield from ((("files", *path), text) for path, text in of_files)
     documents = {name: document for name, document in documents.items() if isinstance(document, Mapping)}
@@ -158,7 +152,7 @@ def _unread(cfg: Shared, own: NodeSettings) -> Notes:
     for name, content in files.items():
         if _is_source(content):
             yield (name,), "is the file's content, not its source. Read a file with Jinja's import_text or import_yaml."
-        elif name in HEADERS or (cfg["flannel"]["managed"] and name in node_schema.FLANNEL_FILES):
+        elif name in CONFIGURATIONS or (cfg["flannel"]["managed"] and name in node_schema.FLANNEL_FILES):
             continue
         elif isinstance(content, dict) and {*content} & {*fields.SOURCES} and {*content} <= {*fields.SOURCES, "mode", "reload"}:
             yield (name,), f"would be written as YAML with the key {next(iter(content))}. {fields.SOURCE_ADVICE}"
@@ -187,22 +181,10 @@ def _right_place(name: str, content: object) -> str:
 
 def _content(name: str, content: Any, document: Any) -> Notes:
     if not isinstance(document, Mapping):
-        if not _is_source(content):
-            yield (name,), f"is not a YAML dictionary{_yaml_line(content)}, so {name.partition('.')[0]} would not start."
         return
-    if isinstance(content, str) and not HEADERS[name].keys() <= document.keys():
+    if isinstance(content, str) and not {"apiVersion", "kind"} <= document.keys():
         yield (name,), "is a text, which replaces the whole default, and lacks apiVersion or kind. Remove the | to merge it."
-    else:
-        yield from (((name, key), f"must be {value}.") for key, value in HEADERS[name].items() if document.get(key) != value)
     yield from (((name, *path), text) for path, text in fields.problems(name, document))
-
-
-def _yaml_line(text: str) -> str:
-    try:
-        yaml.safe_load(text)
-    except (yaml.YAMLError, RecursionError, ValueError) as exc:
-        return f" (line {mark.line + 1})" if (mark := getattr(exc, "problem_mark", None)) else ""
-    return ""
 
 
 def _values(documents: Mapping[str, Any]) -> Notes:

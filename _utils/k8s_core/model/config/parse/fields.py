@@ -33,17 +33,7 @@ EXPECTED = {
 }
 SOURCES = ("yaml", "text", "pillar")  # of a component's file
 SOURCE_ADVICE = "Unlike a component's file, a node's file has its content directly below its name."
-# The kinds whose programs ignore an unknown field. They refuse one in the others.
-LENIENT = (
-    *("audit.k8s.io/Policy", "/Config", "imagePolicy", "eventratelimit.admission.k8s.io/Configuration"),
-    "podtolerationrestriction.admission.k8s.io/Configuration",
-)
-# The fields that have the content of a file, where most others have its path.
-CONTENTS = {
-    "certificateAuthority": "the CA's certificate in PEM",
-    **dict.fromkeys(("certificate-authority-data", "client-certificate-data", "client-key-data"), "a PEM file in base64"),
-    **dict.fromkeys(("caData", "certData", "keyData"), "a PEM file in base64"),
-}
+STRICT = "kubelet.config.k8s.io/CredentialProviderConfig"  # in files of the other kinds, an unknown field is ignored
 
 
 class _Reader(NamedTuple):
@@ -67,22 +57,21 @@ def _kinds() -> dict[str, Any]:
 
 
 def kind_of(document: Any) -> str:
-    """Return the API group and kind of a configuration file, as GROUP/KIND; "" if its fields are not known."""
+    """Return the API group and kind of a configuration file, as GROUP/KIND; "" for another document."""
     if not isinstance(document, Mapping):
         return ""
     if "imagePolicy" in document and "kind" not in document:
         return "imagePolicy"
-    name = f"{str(document.get('apiVersion')).rpartition('/')[0]}/{document.get('kind')}"
-    return name if name in _kinds() else ""
+    return f"{str(document['apiVersion']).rpartition('/')[0]}/{document.get('kind')}" if "apiVersion" in document else ""
 
 
 def of_kind(document: Any, program: str) -> Iterator[tuple[Path, str]]:
-    """Yield the problems of a file that has any name, by its apiVersion and kind."""
+    """Yield the problems of a file that has any name, by its kind. What a program refuses in time has no table."""
     kind = kind_of(document)
     if kind == "imagePolicy":  # such a file may configure another plugin, too
         document = {kind: document[kind]}
-    if kind:
-        reader = _Reader(program, _kinds()[kind], is_strict=kind not in LENIENT, ignores_case=kind == "imagePolicy")
+    if kind in _kinds():
+        reader = _Reader(program, _kinds()[kind], is_strict=kind == STRICT, ignores_case=kind == "imagePolicy")
         yield from _problems(reader, document, reader.fields, ())
 
 
@@ -159,10 +148,6 @@ def _problems(reader: _Reader, value: Any, expected: Any, path: Path) -> Iterato
         is_whole = expected == "integer" and isinstance(value, float) and value.is_integer()
         if not (is_whole or type(value) in TYPES[expected]) or (expected == "duration" and not DURATION.fullmatch(value)):
             yield path, f"{program} expects {EXPECTED[expected]} here, and would not start."
-        elif path[-1] in CONTENTS and re.match(r"/|\{live\}|[\w/-]*\.", value):
-            yield path, f"takes {CONTENTS[path[-1]]} itself, not a path. Write the content, or read it with Jinja's import_text."
-        elif path[-1] == "certificateAuthority" and re.fullmatch(r"[A-Za-z0-9+/=\s]+", value):
-            yield path, f"takes {CONTENTS[path[-1]]} as it is, not in base64."
     elif not isinstance(value, list if "[]" in expected else Mapping):
         yield path, f"{program} expects a {'list' if '[]' in expected else 'dictionary'} here, and would not start."
     elif isinstance(value, list):

@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model.config.grammar.flags import WRITTEN
-from k8s_core.model.config.parse import fields
 from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.config.types import Component, ControllerConfig
 from k8s_core.model.util.paths import SHARED, holds
@@ -29,7 +28,7 @@ SYSTEMD_DIRECTORIES = {
 }
 OTHER_INSTALLERS = "/etc/kubernetes"
 PRIVILEGED_PORTS = 1024
-CONTENT = re.compile(rf"""({"|".join(fields.CONTENTS)})[\\"': ]+/""")  # a path there has its own note, and is never opened
+CONTENT = re.compile(r"""(certificateAuthority|-data|[a-z]Data)[\\"': ]+/""")  # fields that take a file's content, and no path
 
 
 def errors(cfg: ControllerConfig) -> Iterator[str]:
