@@ -22,7 +22,7 @@ def status() -> dict[str, Any]:
     127.0.0.1 regardless of the components' flags.
 
     This function is safe to run on a schedule, because it does not scan an etcd that holds more than 16 MiB.
-    ``salt-run k8s_rollout.status`` scans an etcd of any size.
+    ``salt-run k8s_rollout.repair`` scans an etcd of any size.
 
     CLI Example:
 

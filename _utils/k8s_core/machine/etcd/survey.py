@@ -172,7 +172,8 @@ def _kept_hashes(etcd: Component, access: Access, voters: list[str]) -> dict[str
     revision = _previous_compaction(etcd, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
     if not revision:
         return {}
-    hashes = _hashes(etcd, access, [url for url in voters if _has_compacted(etcd, access, url, revision)], revision)
+    has_compacted = observations.parallel(lambda url: _has_compacted(etcd, access, url, revision), voters)
+    hashes = _hashes(etcd, access, [url for url in voters if has_compacted[url]], revision)
     starts = [entry.get("compact_revision", 0) for entry in hashes.values()]  # a member that missed a compaction hashes more
     usual = max(starts, key=starts.count, default=0)
     return {url: str(entry["hash"]) for url, entry in hashes.items() if entry.get("compact_revision", 0) == usual}

@@ -43,20 +43,25 @@ OTHER_CAUSE = re.compile(rf"conversion webhook|rpc error|decrypt DEK|deadline ex
 FETCHED = re.compile(rf"not transformable|not decodable|decrypt DEK|{UNKNOWN_VERSION}")  # so etcd is not the cause
 STORAGE_KEY = re.compile(r'[Kk]ey:? "?(/[^\s",]+)')
 PLAIN_OBJECT = (b"k8s\0", b"{")  # how protobuf and JSON begin
+# The API server has this metric only after it has reloaded a changed EncryptionConfiguration.
+RELOADED = re.compile(r'^apiserver_encryption_config_controller_automatic_reloads_total\{.*status="success"', re.M)
 RECENT_S, SCAN_S = 120, 3
 
 
-def findings(api: Component, scan_s: float = SCAN_S) -> list[Finding]:
+def findings(api: Component, scan_s: float = SCAN_S, thorough: bool = True) -> list[Finding]:
     """
-    Return the objects that the API server cannot read. The cache of a running API server hides an object whose key is gone, and
-    logs one that it cannot decode.
+    Return the objects that the API server cannot read.
+
+    The API server decrypts and decodes each object for its watch cache, and logs one that fails within a minute. A ``thorough``
+    check does not wait for that: it also reads all encrypted objects from etcd, for at most ``scan_s``. Any other check does so
+    only if the cache proves nothing.
 
     With a ``scan_s`` of 0 only the log is read: etcd counts all keys of a range for each page of it, and writes wait for that.
     """
     if not scan_s:
         return checks.attempt("the API server's log", lambda: _logged(_stuck_caches()))
     deadline = Deadline(scan_s)
-    results = checks.attempt("encrypted objects", lambda: _without_key(api, deadline), checks.OF_API)
+    results = checks.attempt("encrypted objects", lambda: _without_key(api, deadline, thorough), checks.OF_API)
     results += checks.attempt("stored objects", lambda: _unlistable(api, _stuck_caches(), deadline), checks.OF_API)
     return [*dict.fromkeys(results)]
 
@@ -133,7 +138,17 @@ def _is_plugin_down(api: Component, value: bytes) -> bool:
     return value.startswith(encrypted.MARK + b"kms:") and not apiserver.is_ready(api, "/kms-providers")
 
 
-def _without_key(api: Component, deadline: Deadline) -> Finding | None:
+def _has_read_all(api: Component) -> bool:
+    """Tell whether the API server has read all objects with the keys that it has now. Its cache hides one whose key is gone."""
+    flags = live.flags(api)
+    if flags.get("watch-cache") == "false" or "#0" in str(flags.get("watch-cache-sizes")):
+        return False
+    return not RELOADED.search(Client(api).send("/metrics", accept="text/plain", probe=True)["body"])
+
+
+def _without_key(api: Component, deadline: Deadline, thorough: bool) -> Finding | None:
+    if not thorough and _has_read_all(api):
+        return None
     findings = (judge(api, key, value) for key, value in encrypted.without_key(api, deadline))
     return next(filter(None, findings), None)
 
@@ -143,10 +158,12 @@ def _unlistable(api: Component, errors: dict[str, str], deadline: Deadline) -> I
     for resources in _by_webhook(errors):
         if any(_list_error(api, resource, errors[resource]) for resource in resources):
             yield _conversion(resources, errors[resources[0]])
-    for resource in sorted(errors):
-        if CONVERSION.search(errors[resource]) or not (error := _list_error(api, resource)):
+    for resource in sorted(name for name in errors if not CONVERSION.search(errors[name])):
+        if (key := _named_key(api, errors[resource])) and (finding := _judge_stored(api, resource, key)):
+            yield finding  # without a list, which would read all objects up to this one
+        elif not (error := _list_error(api, resource)):
             continue
-        if CONVERSION.search(error):
+        elif CONVERSION.search(error):
             yield _conversion([resource], error)
         elif not BAD_BYTES.search(error) and not FETCHED.search(error):
             raise FormulaError(f"{resource} cannot be listed: {error[:200]}")
@@ -156,9 +173,8 @@ def _unlistable(api: Component, errors: dict[str, str], deadline: Deadline) -> I
 
 def _suspects(api: Component, resource: str, error: str, deadline: Deadline) -> Iterator[str]:
     """Yield the keys that may be damaged. Before 1.37, the error of a list does not name an undecodable object."""
-    if match := STORAGE_KEY.search(error):
-        root = schema.prefix(live.flags(api))
-        yield match[1] if match[1].startswith(f"{root}/") else root + match[1]
+    if named := _named_key(api, error):
+        yield named
         return
     for key in encrypted.keys(api, resource):
         if deadline.is_over():
@@ -166,10 +182,21 @@ def _suspects(api: Component, resource: str, error: str, deadline: Deadline) -> 
         yield key
 
 
+def _named_key(api: Component, error: str) -> str:
+    """Return the key in etcd that an error of the API server names; "" if it names none."""
+    if not (match := STORAGE_KEY.search(error)):
+        return ""
+    root = schema.prefix(live.flags(api))
+    return match[1] if match[1].startswith(f"{root}/") else root + match[1]
+
+
+def _judge_stored(api: Component, resource: str, key: str) -> Finding | None:
+    entry = fetch(api, key)
+    return judge(api, key, entry.value, resource) if entry else None
+
+
 def _failing(api: Component, resource: str, keys: Iterable[str]) -> Iterator[Finding]:
-    for key in keys:
-        if (entry := fetch(api, key)) and (finding := judge(api, key, entry.value, resource)):
-            yield finding
+    yield from filter(None, (_judge_stored(api, resource, key) for key in keys))
     if _list_error(api, resource):
         raise FormulaError(f"{resource} cannot be listed, and no object was found that causes it")
 

@@ -41,14 +41,18 @@ def run(
     The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
     by then is returned.
 
-    With ``scan_s``, the members of etcd hash all their data, and objects that cannot be decrypted are searched for that long.
-    Both pause etcd's writes, the longer the more it holds. So by default, which suits a schedule, only a small etcd is scanned,
-    and a check starts once the one before has ended or is slow: a burst of processes makes etcd wait for a core.
+    In a scan, the members of etcd hash all their data, and objects that cannot be decrypted are searched. Both pause etcd's
+    writes, the longer the more it holds. So a large etcd is scanned only with a ``scan_s``, which limits the search: always if
+    that is infinite, and otherwise to explain a fault that a cheaper check has found.
+
+    Without ``scan_s``, which suits a schedule, a check starts once the one before has ended or is slow: a burst of processes
+    makes etcd wait for a core.
     """
+    deadline = None if timeout_s is None else Deadline(timeout_s)
     components, on_request = cfg["components"], scan_s is not None
+    thorough = scan_s == math.inf or _is_small(components)
     if scan_s is None:
-        client = components.get(ETCD) or components.get(API)
-        scan_s = math.inf if client and quota.is_small(client) else 0
+        scan_s = math.inf if thorough else 0
     # By name: the probe, and the services without which it cannot run.
     probes: dict[str, tuple[Callable[[], Results], tuple[str, ...]]] = {
         name: (functools.partial(_component, component, bool(scan_s)), diagnosis.needs(component))
@@ -56,9 +60,9 @@ def run(
     }
     probes |= {
         "the machine": (lambda: _machine(cfg), ()),
-        "etcd's members": (lambda: _members(cfg, bool(scan_s)), (ETCD, READS)),
+        "etcd's members": (lambda: _members(cfg, thorough, on_request), (ETCD, READS)),
         "etcd's disk": (lambda: _etcd_disk(cfg), (ETCD,)),
-        "the cluster's objects": (lambda: _numbered("cluster", _of_cluster(cfg, scan_s, on_request)), checks.OF_API),
+        "the cluster's objects": (lambda: _numbered("cluster", _of_cluster(cfg, scan_s, thorough, on_request)), checks.OF_API),
         "the shared address": (lambda: _endpoint(cfg), checks.OF_API),
         "backups": (lambda: scheduled.checks(cfg).items() if tasks else (), (ETCD, READS)),
         "clocks": (lambda: _clock(cfg, on_request), ()),
@@ -79,7 +83,6 @@ def run(
     threads = {
         name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in probes
     }
-    deadline = None if timeout_s is None else Deadline(timeout_s)
     for thread in threads.values():
         thread.start()
         thread.join(0 if on_request else STAGGER_S)
@@ -96,18 +99,29 @@ def run(
 
 
 def wait(components: Components, endpoint: Endpoint | None, timeout_s: float) -> tuple[dict[str, Check], list[Finding]]:
-    """Wait for each component and for the shared address. Returns their checks, and what is wrong among etcd's members."""
+    """
+    Wait for each component and for the shared address. Returns their checks, and what is wrong among etcd's members.
+
+    With a ``timeout_s`` of 0, as in a survey or a preview, a large etcd is not scanned.
+    """
     gates = {name: gate.wait(component, timeout_s=timeout_s, consecutive=1) for name, component in components.items()}
     results = {name: consensus.with_room(components[name], check) for name, check in gates.items()}
     if endpoint and endpoint["managed"]:
         results["endpoint"] = vip.check(endpoint, components[API], timeout_s)
-    return results, consensus.known(consensus.findings(components, timeout_s))
+    return results, consensus.known(consensus.findings(components, timeout_s, timeout_s > 0 or _is_small(components)))
 
 
 def risks(cfg: ControllerConfig) -> list[Finding]:
     """Return what the running components tolerate, on this machine and in the cluster, and no rollout repairs."""
-    findings = checks.attempt("the machine", lambda: _host(cfg)) + _of_cluster(cfg, storage.SCAN_S, on_request=False)
+    findings = checks.attempt("the machine", lambda: _host(cfg))
+    findings += _of_cluster(cfg, storage.SCAN_S, _is_small(cfg["components"]), on_request=False)
     return [finding for finding in findings if finding.cause not in (Cause.DAMAGED_FILES, *causes.OF_EXTENSIONS)]
+
+
+def _is_small(components: Components) -> bool:
+    """Tell whether etcd holds so little that any check may scan it."""
+    client = components.get(ETCD) or components.get(API)
+    return bool(client and quota.is_small(client))
 
 
 def _without_explained(table: dict[str, Check]) -> dict[str, Check]:
@@ -159,14 +173,14 @@ def _host(cfg: ControllerConfig) -> list[Finding]:
     return host.findings(installed) if installed else []
 
 
-def _of_cluster(cfg: ControllerConfig, scan_s: float, on_request: bool) -> list[Finding]:
+def _of_cluster(cfg: ControllerConfig, scan_s: float, thorough: bool, on_request: bool) -> list[Finding]:
     """Check the objects. Aggregated APIs come and go with their pods, so they count only ``on_request``, never for alerts."""
     api = cfg["components"].get(API)
     if not api or not disk.is_installed(api):
         return []
     if not readiness.serves(api):
         return [causes.unknown("the cluster's objects", f"{API} does not serve", checks.OF_API)]
-    findings = storage.findings(api, scan_s)
+    findings = storage.findings(api, scan_s, thorough)
     findings += checks.attempt("the RBAC defaults", lambda: rbac.missing_rbac(api), checks.OF_API)
     findings += checks.attempt("admission webhooks", lambda: extensions.blocking_webhook(api), checks.OF_API)
     if on_request:
@@ -174,9 +188,12 @@ def _of_cluster(cfg: ControllerConfig, scan_s: float, on_request: bool) -> list[
     return findings
 
 
-def _members(cfg: ControllerConfig, scan: bool) -> Results:
+def _members(cfg: ControllerConfig, scan: bool, on_request: bool) -> Results:
     etcd, api = cfg["components"].get(ETCD), cfg["components"].get(API)
     findings = consensus.findings(cfg["components"], scan=scan)
+    if on_request and not scan and any(finding.cause is Cause.MEMBERS_DIFFER for finding in findings):
+        scan = True  # a repair goes by the present data, and the kept hashes are up to ten minutes old
+        findings = consensus.findings(cfg["components"], scan=scan)
     yield from _numbered("members of etcd", findings)
     is_suspect = any(finding.cause is Cause.MEMBERS_DIFFER or finding.subject for finding in consensus.known(findings))
     if etcd and (is_suspect or not datadir.has_data(damage.as_live(etcd))) and readiness.serves(etcd):

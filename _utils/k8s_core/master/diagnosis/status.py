@@ -175,7 +175,7 @@ class ShowStatus(Step):
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
         elif kubelets and not (problems or of_nodes):
             findings += _unchecked(run, reports)
-        problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
+        problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster, problems)
         if not is_running:  # an operation that a run is still working on is not a problem
             problems = with_operations(problems, unfinished, [minion for minion in notes if restore.is_held(notes[minion])], now)
         problems += schedule.problems(run.transport.opts, log)

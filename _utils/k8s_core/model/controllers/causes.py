@@ -266,8 +266,8 @@ TABLE = {
     Cause.NODE_MTU: Advice("", "salt {node} cmd.run 'ip -oneline link'", NO_TRAFFIC),
     Cause.NODE_NAMES: Advice("", "kubectl get services,pods -n kube-system -o wide", NO_TRAFFIC),
     Cause.NODE_POD_RULES: Advice("", RUN + "reboot {node}", NO_PODS),
-    Cause.NODE_UNREACHABLE: Advice(
-        "", "salt {node} cmd.run 'ss -ltn; nft list ruleset | grep -B 8 -wE \"drop|reject\"'", NO_PODS
+    Cause.NODE_UNREACHABLE: Advice(  # the API server reads the Node from etcd before it connects to the kubelet
+        "", "salt {node} cmd.run 'ss -ltn; nft list ruleset | grep -B 8 -wE \"drop|reject\"'", NO_PODS, needs=(READS,)
     ),
     Cause.NODE_FILES: Advice("", RUN + "plan", NO_PODS),
     Cause.NODE_UNPREPARED: Advice("", RUN + "deploy", NO_PODS),
@@ -437,14 +437,15 @@ def at(component: str, machine: str) -> str:
     return f"{component}@{machine}"
 
 
-def roots(findings: Iterable[tuple[str, Finding]]) -> list[tuple[str, Finding]]:
-    """Return the root causes: the pairs of machine and finding that are not consequences of other findings."""
+def roots(findings: Iterable[tuple[str, Finding]], known: Iterable[Problem] = ()) -> list[tuple[str, Finding]]:
+    """Return the root causes: the pairs of machine and finding that follow from no other finding, and no ``known`` problem."""
 
     def services(machine: str, names: Iterable[str]) -> set[str]:
         return {name if name in SHARED or "@" in name else at(name, machine) for name in names if name}
 
     entries = list(findings)
     broken = {name for minion, finding in entries for name in services(minion, (finding.component, *TABLE[finding.cause].breaks))}
+    broken |= {name for problem in known for name in TABLE[Cause(problem["cause"])].breaks if name in SHARED}
     return [
         (name, finding) for name, finding in entries if not broken & services(name, (*finding.needs, *TABLE[finding.cause].needs))
     ]
@@ -494,10 +495,10 @@ def _is_waiting(finding: Finding) -> bool:
     return finding.cause is Cause.NO_QUORUM or (finding.component == ETCD and finding.cause in (Cause.NOT_READY, Cause.TIMEOUT))
 
 
-def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None) -> list[Problem]:
+def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None, known: Iterable[Problem] = ()) -> list[Problem]:
     """Turn findings into problems, the gravest first. Equal findings are merged, and consequences of others are dropped."""
     groups: dict[tuple[str, ...], list[tuple[str, Finding]]] = {}
-    for machine, finding in sorted(roots(findings), key=lambda entry: list(Cause).index(entry[1].cause)):
+    for machine, finding in sorted(roots(findings, known), key=lambda entry: list(Cause).index(entry[1].cause)):
         is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each controller has its own evidence of one fault
         key = (finding.cause, finding.subject, finding.command, "" if is_shared else finding.detail)
         groups.setdefault(key, []).append((machine, finding))

@@ -141,6 +141,16 @@ def test_only_bytes_that_are_the_cause_are_moved_aside(cluster, case, force):
         assert cluster.value
 
 
+@pytest.mark.parametrize(("value", "error"), [(NEW, UNDECRYPTABLE + "no matching prefix found"), (OLD, WRONG_KEY)])
+def test_object_that_the_log_names_is_found_without_reading_any_other(cluster, monkeypatch, value, error):
+    cluster.value, cluster.error = value, error.format(key=SECRET.removeprefix("/registry"))
+    monkeypatch.setattr(storage, "_has_read_all", lambda _: True)
+    monkeypatch.setattr(storage.encrypted, "_stored", None)
+    monkeypatch.setattr(storage, "_list_error", None)
+    (finding,) = storage.findings(cluster.api, thorough=False)
+    assert (finding.cause, finding.subject) == (Cause.UNREADABLE_OBJECT, SECRET)
+
+
 def test_declared_key_needs_only_a_rollout(cluster):
     cluster.value, cluster.api["files"]["encryption.yaml"]["encryption"] = NEW, rules("old", "new")
     assert [finding.cause for finding in storage.findings(cluster.api)] == [Cause.DAMAGED_FILES]

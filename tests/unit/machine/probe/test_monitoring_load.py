@@ -1,21 +1,25 @@
-"""What the health check asks of etcd. On a schedule, nothing may cost more with more data."""
+"""What the health check asks of etcd. In a sound cluster, nothing that runs by routine may cost more with more data."""
+
+import math
 
 import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.machine.backup import scheduled
-from k8s_core.machine.clients import etcdctl, readiness
+from k8s_core.machine.clients import apiserver, etcdctl, readiness
 from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.etcd import datadir, quota
-from k8s_core.machine.generation import disk
+from k8s_core.machine.generation import disk, live
 from k8s_core.machine.probe import consensus, damage, extensions, gate, inherited, rbac, space, storage
-from k8s_core.machine.report import health
+from k8s_core.machine.report import drift, health
 from k8s_core.model.controllers.causes import Cause, Check, failed
 from k8s_core.system import processes
 from k8s_core.system.processes import Process
 from tests.support.compacted_etcd import LARGE, SMALL, URLS, Etcd, Member
 
+STATUS, THOROUGH = {"scan_s": 9}, {"scan_s": math.inf}
 STUCK = "cacher (secrets): unexpected ListAndWatch error: failed to list *core.Secret: {}"
+RELOADS = 'apiserver_encryption_config_controller_automatic_reloads_total{{apiserver_id_hash="sha256:0",status="{}"}} 1\n'
 
 
 @pytest.fixture
@@ -33,6 +37,7 @@ def findings(node, resolve, etcd, monkeypatch):
     for function, value in {
         etcdctl.environment: {"ETCDCTL_ENDPOINTS": URLS[0]},
         etcdctl.complaints: {},
+        apiserver.request: {"status": 200, "body": RELOADS.format("failure")},
         datadir.has_data: True,
         datadir.member: "1",
         disk.links: {"live": "a", "good": "a"},
@@ -69,11 +74,36 @@ def causes(findings):
 
 
 @pytest.mark.parametrize("failing", [(), ("etcd",), ("kube-apiserver",)])
-@pytest.mark.parametrize(("size", "options", "scans"), [(LARGE, {}, False), (SMALL, {}, True), (LARGE, {"scan_s": 9}, True)])
+@pytest.mark.parametrize(("size", "options", "scans"), [(LARGE, {}, False), (SMALL, {}, True), (LARGE, THOROUGH, True)])
 def test_a_large_etcd_is_scanned_only_on_request(findings, etcd, failing, size, options, scans):
     etcd.size = size
     assert bool(findings(failing, [STUCK.format("conversion webhook failed")], **options)) is bool(failing)
     assert set(etcd.scans) == ({"hash", "range"} if scans else set())
+
+
+@pytest.mark.parametrize(("size", "scans"), [(LARGE, set()), (SMALL, {"hash", "range"})])
+def test_status_and_idle_deploy_scan_only_a_small_etcd(findings, node, resolve, etcd, size, scans):
+    etcd.size = size
+    assert (findings(**STATUS), set(etcd.scans)) == ([], scans)
+    etcd.scans.clear()
+    node.fake(health._host, return_value=[])
+    node.fake(gate.wait, return_value=Check(""))
+    assert (node.run(health.risks, resolve()), node.run(drift._health, resolve()), set(etcd.scans)) == ([], False, scans)
+
+
+@pytest.mark.parametrize(
+    ("flags", "reload"), [({}, "success"), ({"watch-cache": "false"}, "failure"), ({"watch-cache-sizes": "secrets#0"}, "failure")]
+)
+def test_status_searches_a_large_etcd_if_the_cache_proves_nothing(findings, node, etcd, flags, reload):
+    node.fake(live.flags, return_value=flags)
+    node.fake(apiserver.request, return_value={"status": 200, "body": RELOADS.format(reload)})
+    assert (findings(**STATUS), set(etcd.scans)) == ([], {"range"})
+
+
+@pytest.mark.parametrize(("present", "expected"), [(2, {Cause.MEMBERS_DIFFER, Cause.MEMBER_DIVERGED}), (1, set())])
+def test_status_confirms_different_kept_hashes_by_a_scan(findings, etcd, present, expected):
+    etcd.members[URLS[0]].kept[30]["hash"], etcd.members[URLS[0]].scanned = 8, present
+    assert (causes(findings(**STATUS)), set(etcd.scans)) == (expected, {"hash"})
 
 
 @pytest.mark.parametrize(("url", "expected"), [(URLS[0], {Cause.MEMBER_DIVERGED}), (URLS[1], set())])
@@ -121,9 +151,9 @@ def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, comp
     ],
 )
 def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, resolve, function, error):
-    assert findings(scan_s=9) == []
+    assert findings(**THOROUGH) == []
     node.fake(function, side_effect=error)
-    (finding,) = findings(may_fail=True, scan_s=9)
+    (finding,) = findings(may_fail=True, **THOROUGH)
     assert finding.cause == (Cause.TIMEOUT if isinstance(error, TimeoutError) else Cause.CHECK_FAILED)
     assert "hunter2" not in finding.detail
     assert len(node.run(health.before_reboot, resolve())) == 1
@@ -131,11 +161,12 @@ def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, re
 
 def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
     monkeypatch.setattr(etcd, "hash", lambda url, revision: url != URLS[1] and {"hash": 1, "compact_revision": 40})
-    (finding,) = findings(may_fail=True, scan_s=9)
+    (finding,) = findings(may_fail=True, **THOROUGH)
     assert (finding.cause, URLS[1] in finding.detail) == (Cause.CHECK_FAILED, True)
 
 
-def test_a_scan_that_is_cut_short_is_unknown(findings, node):
+def test_a_scan_that_is_cut_short_is_unknown(findings, node, etcd):
+    etcd.size = SMALL
     node.fake(encrypted._stored, return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
     assert causes(findings(scan_s=-1)) == {Cause.TIMEOUT}
 

@@ -79,6 +79,17 @@ def test_node_that_still_runs_pods_is_a_problem_and_a_spare(cluster, fields, cau
     assert reboot(cluster, "w1").errors == []
 
 
+@pytest.mark.parametrize(
+    ("cause", "of_nodes"),
+    [(Cause.MEMBER_CUT_OFF, ["NodeDiskFull"]), (Cause.SLOW_DISK, ["NodeDiskFull", "KubeletUnreachable"])],
+)
+def test_request_to_a_kubelet_that_hangs_on_etcd_is_no_second_problem(cluster, monkeypatch, cause, of_nodes):
+    monkeypatch.setattr(cluster, "_member_fault", lambda node: cause if node == [*cluster.controllers][0] else None)
+    damage(cluster, FIT["closed port"][0], ["w1"])
+    damage(cluster, FAULTS["full disk"])
+    assert [problem["cause"] for problem in problems(cluster)] == [cause.value, *of_nodes]
+
+
 def test_node_under_pressure_keeps_its_pods_if_no_other_can_take_them(cluster):
     damage(cluster, FAULTS["pressure"], WORKERS)
     assert "w1: it cannot be drained: it is the last worker" in reboot(cluster, "w1").errors[0][0]
