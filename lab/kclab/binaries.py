@@ -51,6 +51,10 @@ GO_SUMS = {
     "arm64": "h1:xqtd9UKflCdYzddKKf91/hK230lMTqlPHPimV/aLMlw=",
 }
 CONNECT_TIMEOUT, READ_TIMEOUT, HEARTBEAT = 5, 25, 20
+# These save processor time and change no instruction of a program: the linker drops the debug information anyway, Go already
+# compiles one package on each core, and the compiler has the memory to collect its garbage late.
+COMPILER_FLAGS = "-gcflags=all=-dwarf=false -c=1"
+COMPILER_MEMORY = {"GOGC": "800", "GOMEMLIMIT": "3GiB"}
 
 
 class Unreachable(Exception):
@@ -318,7 +322,7 @@ def _fetch(go, work, modules, version):
 def _compile(go, package, target, version, module, flags=""):
     """Build one program, statically linked and with no traces of this machine; it must know its version."""
     started, label = time.monotonic(), f"{target.name} {version}"
-    options = ["-mod=mod", "-trimpath", "-buildvcs=false", "-ldflags", f"-s -w {flags}", "-o", str(target)]
+    options = ["-mod=mod", "-trimpath", "-buildvcs=false", COMPILER_FLAGS, "-ldflags", f"-s -w {flags}", "-o", str(target)]
     verb = ["test", "-c", "-vet=off"] if target.suffix == ".test" else ["build"]
     go([*verb, *options, package], module, f"compiling {label}")
     say(f"built {label}: {target.stat().st_size >> 20} MB in {time.monotonic() - started:.0f} s")
@@ -373,6 +377,7 @@ def _go(go, arguments, cwd, label):
     """Run Go with a heartbeat and return its standard output."""
     # A workspace of the operator's, or another Go's library, must not reach in here.
     environment = {**os.environ, "GOWORK": "off", "GOROOT": "", "CGO_ENABLED": "0", "GOOS": "linux", "GOARCH": ARCH}
+    environment |= COMPILER_MEMORY
     beat = _heartbeat()
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
         process = subprocess.Popen([go, *arguments], cwd=cwd, env=environment, stdout=out, stderr=err)
