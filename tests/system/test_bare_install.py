@@ -129,7 +129,7 @@ def machines(bare, tmp_path):
     bare.lab.remove_kubelets()
 
 
-def test_clone(machines, site):
+def test_clone(site):
     installation.configure(site)
     roll_out(site)
     site.run("salt-run saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
@@ -137,6 +137,11 @@ def test_clone(machines, site):
     assert f"{release} Release {NEXT}" in site.run(site.blocks["clone: releases"])
     site.run(site.blocks["clone: update"], release)
     finish_update(site)
+
+
+def test_pods(machines, site):
+    installation.configure(site)
+    roll_out(site)
     run_pods(site)
 
 
