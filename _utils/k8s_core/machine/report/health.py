@@ -62,7 +62,7 @@ def run(
         "the machine": (lambda: _machine(cfg), ()),
         "etcd's members": (lambda: _members(cfg, thorough, on_request), (ETCD, READS)),
         "etcd's disk": (lambda: _etcd_disk(cfg), (ETCD,)),
-        "the cluster's objects": (lambda: _numbered("cluster", _of_cluster(cfg, scan_s, thorough, on_request)), checks.OF_API),
+        "the cluster's objects": (lambda: _numbered("cluster", _of_cluster(cfg, scan_s, on_request)), checks.OF_API),
         "the shared address": (lambda: _endpoint(cfg), checks.OF_API),
         "backups": (lambda: scheduled.checks(cfg).items() if tasks else (), (ETCD, READS)),
         "clocks": (lambda: _clock(cfg, on_request), ()),
@@ -113,8 +113,7 @@ def wait(components: Components, endpoint: Endpoint | None, timeout_s: float) ->
 
 def risks(cfg: ControllerConfig) -> list[Finding]:
     """Return what the running components tolerate, on this machine and in the cluster, and no rollout repairs."""
-    findings = checks.attempt("the machine", lambda: _host(cfg))
-    findings += _of_cluster(cfg, storage.SCAN_S, _is_small(cfg["components"]), on_request=False)
+    findings = checks.attempt("the machine", lambda: _host(cfg)) + _of_cluster(cfg, storage.SCAN_S, on_request=False)
     return [finding for finding in findings if finding.cause not in (Cause.DAMAGED_FILES, *causes.OF_EXTENSIONS)]
 
 
@@ -173,14 +172,14 @@ def _host(cfg: ControllerConfig) -> list[Finding]:
     return host.findings(installed) if installed else []
 
 
-def _of_cluster(cfg: ControllerConfig, scan_s: float, thorough: bool, on_request: bool) -> list[Finding]:
+def _of_cluster(cfg: ControllerConfig, scan_s: float, on_request: bool) -> list[Finding]:
     """Check the objects. Aggregated APIs come and go with their pods, so they count only ``on_request``, never for alerts."""
     api = cfg["components"].get(API)
     if not api or not disk.is_installed(api):
         return []
     if not readiness.serves(api):
         return [causes.unknown("the cluster's objects", f"{API} does not serve", checks.OF_API)]
-    findings = storage.findings(api, scan_s, thorough)
+    findings = storage.findings(api, scan_s, thorough=scan_s == math.inf or _is_small(cfg["components"]))
     findings += checks.attempt("the RBAC defaults", lambda: rbac.missing_rbac(api), checks.OF_API)
     findings += checks.attempt("admission webhooks", lambda: extensions.blocking_webhook(api), checks.OF_API)
     if on_request:
