@@ -19,8 +19,8 @@ from k8s_core.machine.clients.neighbours import Neighbour
 from k8s_core.machine.generation import build, disk, store
 from k8s_core.machine.preflight import accepted, capacity, etcd_safety, suite, units
 from k8s_core.machine.probe import foreign, host, ports
-from k8s_core.machine.rehearsal import steps
-from k8s_core.system import confined, processes, run
+from k8s_core.machine.rehearsal import stamps, steps
+from k8s_core.system import confined, deployed, processes, run
 from k8s_core.system.pki import kubeconfig
 from k8s_core.system.processes import Process
 from tests.support import TIMEOUT_S
@@ -405,6 +405,22 @@ def scheduler(components):
 
 def patience(monkeypatch, seconds):
     monkeypatch.setattr(confined, "TIMEOUT_S", seconds)
+
+
+@pytest.mark.parametrize(("rehearsed_in", "run", "asked"), [("a", "a", 0), ("a", "b", 1), ("a", None, 1), (None, None, 1)])
+def test_binary_is_asked_about_a_generation_once_in_each_deploy(node, components, rehearsed_in, run, asked):
+    def in_deploy(name):
+        node.fake(deployed.view, return_value={"source": "pillar", "run": name})
+
+    resolved, name = components(), "kube-scheduler"
+    generation, other = node.run(store.prepare, resolved[name]), components({"scheduler": {"settings": {"v": 7}}})[name]
+    problems = node.fake(accepted.problems, return_value=[])
+    in_deploy(rehearsed_in)
+    node.run(stamps.record, resolved, {name: generation}, [name], None)
+    in_deploy(run)
+    for component in (resolved[name], other):
+        node.run(suite.problems, component, f"{component['home']}/generations/{generation}")
+    assert problems.call_count == asked + 1
 
 
 def test_help_is_read_as_data(scheduler):

@@ -122,7 +122,8 @@ def problems(component: Component, directory: str) -> list[Finding]:
         findings += _run(refusals, component, directory)
     for warnings in (certificates.unrooted, certificates.passes_as_apiserver, clients.bind_address_warnings):
         findings += [Finding(Cause.RISKY, warning) for warning in warnings(component, directory)]
-    return findings + accepted.problems(component, directory)
+    # Unlike the cluster and the machine, the program's answer to the same flags and files cannot have changed meanwhile.
+    return findings if stamps.passed_in_this_deploy(component) else findings + accepted.problems(component, directory)
 
 
 def _against_cluster(changing: Components, components: Components, drafts: dict[str, str], test: bool) -> Iterator[Finding]:

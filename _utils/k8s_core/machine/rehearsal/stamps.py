@@ -16,7 +16,7 @@ from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.model.config.types import Component, Components, Instance
 from k8s_core.model.runs.operation import is_fresh
 from k8s_core.model.util import clock
-from k8s_core.system import files, pillar
+from k8s_core.system import deployed, files, pillar
 
 STAMPS = "rehearsed.json"
 ACCEPTED_LOSSES = {impact.OVERRIDE, "removed-apis"}
@@ -65,6 +65,12 @@ def needed(component: Component, generation: str) -> bool:
     return not _is_without_api(component) and not _still_holds(with_neighbours(component), _stamp_of(component, generation))
 
 
+def passed_in_this_deploy(component: Component) -> bool:
+    """Tell whether the declared generation has passed preflight and rehearsal in an earlier job of this very deploy."""
+    run = deployed.view(component["job"]).get("run")
+    return bool(run) and _stamps(component["home"]).get(build.digest(component), {}).get("run") == run
+
+
 def with_neighbours(component: Component) -> Components:
     """Return the controller's components, with this one as it is given."""
     return {**pillar.components(component["job"]), component["name"]: component}
@@ -94,6 +100,7 @@ def record(components: Components, generations: dict[str, str], names: list[str]
         "restore": _last_restore(components),
         "mode": components[names[0]]["mode"],
         "ignore": components[names[0]]["ignore"],
+        "run": deployed.view(components[names[0]]["job"]).get("run"),
     }
     for name in names:
         home = components[name]["home"]
