@@ -43,13 +43,14 @@ def replaced(component: Instance, pid: int) -> bool:
 
 
 def install_unit(component: Instance) -> None:
-    """Copy the live generation's unit to systemd's directory, for root's eyes only, reload systemd, and enable the unit."""
-    path = f"{UNITS}/{component['name']}.service"
-    if unit_differs(component):
-        files.write(path, files.text(f"{component['home']}/live/unit"), mode=f"{UNIT_MODE:o}", user="root", group="root")
-        if processes.of_unit(component["name"]).enabled:
-            processes.systemctl("daemon-reload")
-            return
-    os.chmod(path, UNIT_MODE)
-    processes.systemctl("enable", "--quiet", f"{component['name']}.service")  # which reloads systemd, too
+    """Copy the live generation's unit to systemd's directory, for root's eyes only, and see that it is loaded and enabled."""
+    unit = f"{component['name']}.service"
+    if is_new := unit_differs(component):
+        text = files.text(f"{component['home']}/live/unit")
+        files.write(f"{UNITS}/{unit}", text, mode=f"{UNIT_MODE:o}", user="root", group="root")
+    os.chmod(f"{UNITS}/{unit}", UNIT_MODE)
+    if not processes.of_unit(component["name"]).enabled:
+        processes.systemctl("enable", "--quiet", unit)  # which reloads systemd, too
+    elif is_new or processes.needs_reload(unit):  # the latter after an interrupted run
+        processes.systemctl("daemon-reload")
     files.flush([UNITS])
