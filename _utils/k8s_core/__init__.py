@@ -106,6 +106,8 @@ def _without_collector() -> Iterator[None]:
     try:
         yield
     finally:
+        gc.freeze()  # with the next line, this moves the imports to the oldest generation, which is seldom collected
+        gc.unfreeze()
         if was_enabled:
             gc.enable()
 

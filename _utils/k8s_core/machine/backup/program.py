@@ -4,6 +4,7 @@ Install the program of scheduled backups: a copy of the machine's core, run by S
 A copy, because a sync or a cleared cache of the minion must not change or break what runs at night.
 """
 
+import glob
 import io
 import os
 import shlex
@@ -90,10 +91,12 @@ def _python() -> str:
 
 def _archive() -> bytes:
     """Return the zipped core. The same code gives the same bytes."""
-    paths = [*CORE.glob("*.py"), *(path for package in PACKAGES for path in (CORE / package).rglob("*.py"))]
+    patterns = ["*.py", *(f"{package}/**/*.py" for package in PACKAGES)]
+    names = [name for pattern in patterns for name in glob.glob(pattern, root_dir=CORE, recursive=True)]
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as archive:
         archive.writestr(zipfile.ZipInfo("__main__.py"), MAIN)
-        for path in sorted(paths):
-            archive.writestr(zipfile.ZipInfo(str(path.relative_to(CORE.parent))), path.read_bytes())
+        for name in sorted(names):
+            with open(f"{CORE}/{name}", "rb") as file:
+                archive.writestr(zipfile.ZipInfo(f"{CORE.name}/{name}"), file.read())
     return buffer.getvalue()
