@@ -34,7 +34,8 @@ def _entries(members: Mapping[str, ArchivedFile]) -> bytes:
     for path, file in members.items():
         parts = path.split("/")
         for directory in ["/".join(parts[:depth]) for depth in range(1, len(parts))]:
-            entries.setdefault(directory, _entry(directory, 0o700, 0, tarfile.DIRTYPE).tobuf())
+            if directory not in entries:
+                entries[directory] = _entry(directory, 0o700, 0, tarfile.DIRTYPE).tobuf()
         entries[path] = _entry(path, file.mode, len(file.data)).tobuf() + file.data + _padding(len(file.data))
     return b"".join(entries.values())
 

@@ -12,6 +12,7 @@ import datetime
 import functools
 import itertools
 import json
+import os
 import shutil
 import time
 from dataclasses import dataclass, field, replace
@@ -45,6 +46,7 @@ from tests.support.simulated import (
     simulated_age,
     simulated_data,
     simulated_dns,
+    simulated_keys,
     simulated_leftovers,
     simulated_manifests,
     simulated_nodes,
@@ -78,6 +80,31 @@ trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(t
 
 def address(node):
     return f"10.8.0.{node[1:]}" if node.startswith("c") else f"10.8.{1 + int(node[1:]) // 250}.{int(node[1:]) % 250}"
+
+
+def _names(directory):
+    try:
+        return os.listdir(directory)
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+def _text(path):
+    """Read a file without Python's layers, which take most of the time: all shares are read after each step."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        data = b""
+        while piece := os.read(descriptor, 65536):
+            data += piece
+    finally:
+        os.close(descriptor)
+    return data.decode()
+
+
+@functools.lru_cache(maxsize=256)
+def _exposed(*files):
+    """Return the keys in a share. Of a CA that does not sign yet, a machine has only what is public."""
+    return {key for name, text in files for key in public_keys(text)[: 1 if name in BUNDLES else None]}
 
 
 @contextlib.contextmanager
@@ -266,6 +293,7 @@ class Cluster:
             simulated_age.installed(),
             _fast(),
             simulated_pillar.cached(),
+            simulated_keys.cached(),
             simulated_data.movable_part(self.directory),
             self._clock(),
             _calendar(self.age),
@@ -413,8 +441,9 @@ class Cluster:
 
     def share(self, node):
         if node not in self.shares:
-            kind = "kubernetes_controller_pki" if node.startswith("c") else "*"
-            self.shares[node] = {path.name: path.read_text() for path in (self.directory / "hosts" / node).glob(f"{kind}/*")}
+            home = f"{self.directory}/hosts/{node}"
+            kinds = ["kubernetes_controller_pki"] if node.startswith("c") else _names(home)
+            self.shares[node] = {name: _text(f"{home}/{kind}/{name}") for kind in kinds for name in _names(f"{home}/{kind}")}
         return dict(self.shares[node])
 
     def running(self, component):
@@ -447,8 +476,8 @@ class Cluster:
     def _read_shares(self):
         self.shares = {}
         for node in self.machines.keys() - self.rejected:
-            for name, text in self.share(node).items():  # of a CA that does not sign yet, a machine has only what is public
-                self.exposed.setdefault(node, set()).update(public_keys(text)[: 1 if name in BUNDLES else None])
+            if share := self.share(node):
+                self.exposed.setdefault(node, set()).update(_exposed(*share.items()))
 
     # -- etcd
 
