@@ -1,16 +1,19 @@
 """A salt-master and minions of it, on the loopback (pytest-salt-factories)."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
+import salt.config
 import salt.utils.network
 import yaml
 from saltfactories.manager import FactoriesManager
 
-from tests.support import TIMEOUT_S, master_settings
+from tests.support import ROOT, TIMEOUT_S, master_settings
 
 MINION = "controller-1"
+ENVIRONMENT = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPATH": str(ROOT / "tests/support/salt_startup")}
 # A controller is declared with an address that leads to it. Nobody connects to this machine's one here.
 INTERFACE, ADDRESS = next(
     (name, inet["address"])
@@ -81,19 +84,30 @@ def new_salted():
     return Salted
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _environment():
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in ENVIRONMENT.items():
+            patch.setenv(name, value)
+        yield
+
+
 @pytest.fixture(scope="session")
 def salt_factories_config(tmp_path_factory):
-    """Salt runs as on a real machine: its processes keep bytecode, and write no debug log. Both save much time."""
+    """Salt runs as on a real machine: it keeps bytecode, writes no debug log, and polls once a second. That saves much time."""
     tweak = FactoriesManager.final_common_config_tweaks
 
-    def log_less(manager, config, role):
+    def work_less(manager, config, role):
         tweak(manager, config, role)
         config["log_level_logfile"] = config[f"pytest-{role}"]["log"]["level"] = "warning"
         config |= {"enable_fqdns_grains": False, "enable_gpu_grains": False}
         if role == "master":
-            config["worker_threads"] = 3  # each loads all of Salt at its start
+            config |= {"worker_threads": 1, "peer": {}}  # each loads all of Salt at its start, and peers would need three
+            config["auto_accept"] = True  # instead of a salt-key for each request of a minion
+            config["file_buffer_size"] = salt.config.DEFAULT_MASTER_OPTS["file_buffer_size"]
+        else:
+            config["loop_interval"] = salt.config.DEFAULT_MINION_OPTS["loop_interval"]
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PYTHONDONTWRITEBYTECODE", "")
-        patch.setattr(FactoriesManager, "final_common_config_tweaks", log_less)
-        yield {"root_dir": tmp_path_factory.mktemp("salt")}
+        patch.setattr(FactoriesManager, "final_common_config_tweaks", work_less)
+        yield {"root_dir": tmp_path_factory.mktemp("salt"), "environ": {**os.environ, **ENVIRONMENT}}
