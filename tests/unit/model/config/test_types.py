@@ -1,5 +1,6 @@
 """The types of the configuration have the keys of the defaults and of what ``resolve`` returns, and make typos fail mypy."""
 
+import os
 import subprocess
 import sys
 import types
@@ -68,7 +69,8 @@ def test_typos_fail_mypy(tmp_path):
     ]
     source = tmp_path / "typos.py"
     source.write_text("\n".join([*header, *(f"    print({typo})" for typo in TYPOS)]))
-    command = [sys.executable, "-m", "mypy", f"--cache-dir={tmp_path}/cache", str(source)]
+    cache = os.environ.get("MYPY_CACHE_DIR", tmp_path / "cache")  # in tests/run, the lint has filled it
+    command = [sys.executable, "-m", "mypy", f"--cache-dir={cache}", str(source)]
     output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
     errors = [line for line in output.splitlines() if ": error: " in line]
     codes = {int(line.split(":")[1]): line.rpartition("[")[2].rstrip("]") for line in errors}
