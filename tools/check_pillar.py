@@ -29,7 +29,7 @@ from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency, predictions
 from k8s_core.model.objects import documents
-from k8s_core.system import mirror, rendering, schedules
+from k8s_core.system import mirror, pillar_files, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 
 DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
@@ -54,7 +54,7 @@ class _Warnings(logging.Handler):
         self.findings = findings
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.name == rendering.log.name:
+        if record.name == pillar_files.log.name:
             self.findings.notes.append(record.getMessage())
 
 

@@ -11,6 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
+from k8s_core.errors import FormulaError
 from k8s_core.machine.generation import build
 from k8s_core.master.nodes.manual import PrepareWorker
 from k8s_core.master.pki import eviction, rotation
@@ -196,27 +197,21 @@ def test_policy_arrives_or_its_encoding_is_named(master, saved):
     ret = master.apply(OWN)
     if data == POLICY.encode("latin-1"):
         assert ret.comment.startswith(f"{master.root}/brought/own: line 3 is not UTF-8")
+    elif data == POLICY.replace("\n", "\r").encode():
+        assert ret.comment.startswith(f"{master.root}/brought/own: ") and "CR" in ret.comment
     else:
-        assert yaml.safe_load(master.share("own")) == yaml.safe_load(POLICY)
+        assert master.share("own").replace("\r\n", "\n") == POLICY
 
 
 @pytest.mark.parametrize(
-    ("text", "clean"),
-    [
-        (BOM + TOKENS, TOKENS),
-        (TOKENS.replace("\n", "\r"), TOKENS),
-        (BOM + BLOCK + BOM + BLOCK, 2 * BLOCK),
-        (BLOCK.strip() + BLOCK, 2 * BLOCK),
-        (BLOCK.replace("\n", "\r"), BLOCK),
-    ],
+    "text", [TOKENS.replace("\n", "\r"), BLOCK + BOM + BLOCK, BLOCK.strip() + BLOCK, BLOCK.replace("\n", "\r")]
 )
-def test_file_of_unknown_use_is_repaired(text, clean):
-    assert contents.select(text, ()) == clean
+def test_file_of_unknown_use_that_go_would_misread_is_refused(text):
+    with pytest.raises(FormulaError):
+        contents.select(text, ())
 
 
-@pytest.mark.parametrize(
-    "text", [BOM + POLICY, POLICY.replace("\n", "\r"), TOKENS.replace("\n", "\r\n"), "token\r", f"{BOM}Bag Attributes\n{BLOCK}"]
-)
+@pytest.mark.parametrize("text", [POLICY, TOKENS.replace("\n", "\r\n"), "token\r", f"Bag Attributes\n{BLOCK}"])
 def test_file_of_unknown_use_that_go_reads_stays(text):
     assert contents.select(text, ()) == text
 
@@ -335,8 +330,12 @@ def test_generation_drops_key_of_an_old_share(node, components, authorities, row
     assert node.run(build.digest, manager) == clean
 
 
-def test_file_of_the_pillar_is_read_however_it_was_saved(node, components, authorities, saved):
+def test_file_of_the_pillar_is_read_or_refused_with_its_key(node, components, authorities, saved):
     component = components({"apiserver": {"files": {"own": {"pillar": "own"}}}})["kube-apiserver"]
-    node.opts["pillar"]["own"] = saved(authorities["etcd"].crt + "# für alle\n")
-    text = node.run(build.contents, component)["own"].text
-    assert text.replace("\r\n", "\n").startswith(authorities["etcd"].crt)
+    text = authorities["etcd"].crt + "# für alle\n"
+    node.opts["pillar"]["own"] = data = saved(text)
+    if data not in (text.encode("utf-8-sig"), text.replace("\n", "\r\n").encode()):
+        with pytest.raises(FormulaError, match="pillar own: .*(UTF-8|CR)"):
+            node.run(build.contents, component)
+        return
+    assert node.run(build.contents, component)["own"].text.replace("\r\n", "\n").startswith(authorities["etcd"].crt)

@@ -65,7 +65,7 @@ def _readable(identity: str) -> Iterator[tuple[str, list[int]]]:
     """Yield the path of an identity in a form that age reads, and the descriptors that it needs. No copy reaches a disk."""
     with open(identity, "rb") as file:
         data = file.read(MAX_IDENTITY_BYTES)
-    clean = "\n".join(map(str.strip, encoding.plain(data).split("\n"))).encode()
+    clean = "\n".join(map(str.strip, encoding.plain(encoding.migrated(data)).split("\n"))).encode()
     if clean == data or data.startswith(MAGIC):
         yield identity, []
         return

@@ -102,7 +102,7 @@ def edited(job: Job, copy: PillarCopy, pillar: Mapping[str, Any]) -> PillarCopy:
 
     def present() -> PillarCopy:
         if ERRORS in pillar:
-            raise ConfigError(rendering.faults(pillar, []))
+            raise ConfigError(rendering.faults(pillar))
         return pillar_copy.of(pillar, {})
 
     return views.edited(copy, view(job), present)

@@ -154,6 +154,13 @@ def text(path: str) -> str:
     return ""
 
 
+def stored_text(path: str) -> str:
+    """Return an identity, a file of ``pki:directory`` or one to adopt, as ``text`` does. See ``encoding.migrated``."""
+    with suppress(OSError), open(path, "rb") as file:
+        return encoding.plain(encoding.migrated(file.read()))
+    return ""
+
+
 def has(path: str, content: str, mode: int) -> bool:
     """Tell whether a file has this content and these permissions."""
     with suppress(OSError), open(path, "rb") as file:

@@ -17,7 +17,7 @@ import salt.utils.http
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Download
-from k8s_core.model.util import digests, messages
+from k8s_core.model.util import digests, encoding, messages
 from k8s_core.model.util.units import MIB
 from k8s_core.system import checksums, salt_minion
 from k8s_core.system.waiting import Deadline
@@ -126,7 +126,10 @@ def unreachable(download: Download) -> str | None:
 
 def published(download: Download) -> tuple[str, str]:
     """Return algorithm and digest that the mirror publishes for the file. Raises FormulaError unless there is exactly one."""
-    entries = digests.of_file(digests.parse(b"".join(_parts(download, download["sums"], SUMS_MIB))), download["source"])
+    data = b"".join(_parts(download, download["sums"], SUMS_MIB))
+    if b"\0" in data:
+        raise FormulaError(f"{download['sums']}: {encoding.HAS_NUL}.")
+    entries = digests.of_file(digests.parse(data), download["source"])
     candidates = {entry.digest for entry in entries if entry.algorithm == entries[0].algorithm}
     if len(candidates) != 1:
         amount = f"{len(candidates)} different checksums" if candidates else "no checksum"

@@ -332,7 +332,7 @@ def _assumed(job: Job, pillar: Mapping[str, Any], name: str, facts: dict[str, An
     mark = bootstrap.parsed(value_at(pillar, pillar_copy.share(pillar.get(PILLAR)), bootstrap.FILE))
     try:
         if ERRORS in pillar:
-            raise ConfigError(rendering.faults(pillar, []))
+            raise ConfigError(rendering.faults(pillar))
         copy = assumed.with_controllers(pillar_copy.of(pillar, defaults), bootstrap.controllers(mark) if job.has_master else {})
         if isinstance(copy.declared, dict):
             for key, section in ((RELEASE, "apiserver" if name == "etcd" else _section(name)), (ETCD_RELEASE, "etcd")):

@@ -23,7 +23,7 @@ def compile_files(tmp_path):
         for name, text in {"base/top": "base: {'*': [cluster]}\n", **files}.items():
             path = tmp_path / f"{name}.sls"
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(text)
+            path.write_text(text, errors="surrogateescape")
         opts = {
             **salt.config.master_config(None),
             "cachedir": str(tmp_path / "cache"),
@@ -59,6 +59,14 @@ def test_broken_top_file(compile_files, tmp_path):
         compile_files({"base/top": "base:\n  '*':\n\t- cluster\n"})
 
 
+@pytest.mark.parametrize("name", ["top", "cluster"])
+def test_file_that_salt_cannot_decode_is_named(compile_files, tmp_path, name):
+    compile_files({"base/cluster": "a: 1\n"})
+    with pytest.raises(rendering.Unrendered, match=f"^{tmp_path}/base/{name}.sls: line 2 is not UTF-8") as raised:
+        compile_files({f"base/{name}": "\n# s3cret \udcfc\n"})
+    assert len(raised.value.errors) == 1
+
+
 def test_missing_sls(compile_files):
     with pytest.raises(rendering.Unrendered, match="'cluster'"):
         compile_files({})
@@ -75,7 +83,7 @@ def test_pillarenv(compile_files):
 
 
 def test_minion_reports_no_text():
-    (error,) = rendering.faults({ERRORS: ["Rendering SLS 'own' failed, render error:\ntoken: s3cret"]}, [])
+    (error,) = rendering.faults({ERRORS: ["Rendering SLS 'own' failed, render error:\ntoken: s3cret"]})
     assert "'own'" in error and "s3cret" not in error
 
 
@@ -87,13 +95,30 @@ def named(*names):
 def test_broken_file_blocks_only_the_clusters_that_include_it(compile_files, kind):
     own, shared = "kubernetes_controller: {interface: lo}\n", "include: [common]\n"
     files = {"base/a": own + shared, "base/b": own, "base/c": own + shared, "base/common": BROKEN[kind][0]}
-    pillar = compile_files({"base/cluster": named("a", "b", "c", "missing"), **files})
+    pillar = compile_files({"base/cluster": named("a", "b", "c"), **files})
     assert clusters.declared(pillar, "b")["interface"] == "lo"
-    for name, error in {"a": "common.sls, line", "c": "common.sls, line", "missing": "'missing'"}.items():
+    for name, error in {"a": "common.sls, line", "c": "common.sls, line"}.items():
         with pytest.raises(ConfigError, match=error):
             clusters.declared(pillar, name)
     with pytest.raises(rendering.Unrendered):
         compile_files({"base/cluster": named("a", "b") + "  - common\n"})
+    with pytest.raises(rendering.Unrendered, match="common.sls, line"):
+        compile_files({"base/top": "base: {'*': [common, cluster]}\n", "base/cluster": named("a", "b")})
+    with pytest.raises(rendering.Unrendered, match="'missing'"):
+        compile_files({"base/top": "base: {'*': [cluster]}\n", "base/cluster": named("b", "missing")})
+
+
+def test_pillar_is_the_one_that_salt_alone_compiles(compile_files):
+    files = {
+        "base/cluster": "include: [py, json, plain: {defaults: {x: 1}}]\n{% from 'map.sls' import a with context %}a: {{ a }}\n",
+        "base/map": "{% set a = [opts.id, sls, tpldir, pillar.first, salt['grains.get']('os', 'none')] | join('-') %}",
+        "base/py": "#!py\ndef run():\n    return {'py': __salt__['test.echo'](__opts__['id'])}\n",
+        "base/json": '#!jinja|json\n{"json": {{ 1 + 1 }} }',
+        "base/plain": "plain: {{ x }}\n",
+    }
+    settings = {"ext_pillar": [{"cmd_json": "echo '{\"first\": 7}'"}], "ext_pillar_first": True}
+    expected = {"first": 7, "py": "controller-1", "json": 2, "plain": 1, "a": "controller-1-cluster-.-7-none"}
+    assert compile_files(files, **settings) == expected
 
 
 def test_debug_log_does_not_quote_the_pillar(compile_files, caplog):

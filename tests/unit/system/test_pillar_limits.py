@@ -33,8 +33,10 @@ def compiled(tmp_path):
         ({"cluster": BOMB + CLUSTER}, "cluster.sls"),
         ({"site": BOMB}, "site.sls"),
         ({"site": '{% import_yaml "data.yaml" as data %}other: {{ data | json }}', "imported": BOMB}, "data.yaml"),
+        ({"site": '{% import_yaml "da" ~ "ta.yaml" as data %}', "imported": BOMB}, "data.yaml"),
+        ({"site": "#!yaml\n" + BOMB}, "site.sls"),
     ],
-    ids=["after the cluster", "before the cluster", "in another file", "imported by another file"],
+    ids=["after the cluster", "before the cluster", "in another file", "imported by another file", "computed", "no Jinja"],
 )
 def test_nested_aliases_are_refused_with_file_and_key(compiled, files, name):
     with pytest.raises(rendering.Unrendered, match=rf"{name}, line \d+: site has more than 250,000 values"):

@@ -124,7 +124,7 @@ def test_mistake_is_one_sentence(check, text, words):
 def test_each_missing_or_broken_file_is_named(check):
     assert check({}, "a.sls", ".")[1].startswith("error: a.sls: no such file.\nerror: .: is not a file.\n")
     output = check({"a.example": b"\xfc", "b.example": "a: 1\na: 2\n"}, "a.example", "b.example")[1]
-    assert "error: a.example, line 1: is not UTF-8" in output and "error: b.example, line 2: the key" in output
+    assert "error: a.example: line 1 is not UTF-8" in output and "error: b.example, line 2: the key" in output
 
 
 def test_mistake_in_an_import_names_that_file(check):
@@ -224,9 +224,9 @@ def test_yaml_may_reach_a_limit(value):
 SAVED = {
     "CRLF": (lambda text: text.replace("\n", "\r\n").encode(), None),
     "BOM": (lambda text: text.encode("utf-8-sig"), None),
-    "UTF-16": (lambda text: text.encode("utf-16"), "is UTF-16"),
-    "UTF-16 without BOM": (lambda text: text.encode("utf-16-be"), "is UTF-16"),
-    "Latin-1": (lambda text: text.encode("latin-1"), "is not UTF-8, but perhaps Latin-1"),
+    "UTF-16": (lambda text: text.encode("utf-16"), "UTF-16"),
+    "UTF-16 without BOM": (lambda text: text.encode("utf-16-be"), "UTF-16"),
+    "Latin-1": (lambda text: text.encode("latin-1"), "is not UTF-8"),
 }
 
 

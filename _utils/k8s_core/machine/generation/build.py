@@ -25,7 +25,7 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.keys import configuration
 from k8s_core.model.pki import pem
-from k8s_core.model.pki.contents import public_part, repaired
+from k8s_core.model.pki.contents import checked, public_part
 from k8s_core.model.util import encoding, messages
 from k8s_core.system import checksums, deployed, files, run, salt_minion
 from k8s_core.system.pki import kubeconfig
@@ -219,7 +219,7 @@ def _pillar(component: Component, reference: str) -> str | None:
         value = deployed.referenced(component["job"], reference, component["name"])
     if isinstance(value, (bytes, str)):
         try:
-            return repaired(encoding.decode(value))
+            return checked(encoding.decode(encoding.migrated(value) if share == component["pki"]["pillar"] else value))
         except FormulaError as exc:
             raise FormulaError(f"pillar {reference}: {exc}.") from None
     if value is None:

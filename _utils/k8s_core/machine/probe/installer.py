@@ -342,7 +342,7 @@ def read(predecessor: Predecessor) -> dict[str, str]:
 
     def visit(path: str) -> None:
         if path not in texts and os.path.isfile(path) and os.path.getsize(path) <= MAX_FILE_BYTES:
-            texts[path] = files.text(path)
+            texts[path] = files.stored_text(path)
             inspection.with_files(inspection.document(texts[path]), path, predecessor["mounts"], visit)
 
     for flag, value in predecessor["flags"].items():

@@ -71,7 +71,7 @@ def survey(
     elif pinned := deployed.pinned(job):
         status["pillar"] = pinned["facts"]
     elif ERRORS in present:  # only the master knows file and line
-        return {**status, "errors": rendering.faults(present, []), "unrendered": True}
+        return {**status, "errors": rendering.faults(present), "unrendered": True}
     else:
         status["pillar"] = pillar.used(job, present)
     try:

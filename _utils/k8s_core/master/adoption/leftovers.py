@@ -42,9 +42,11 @@ def authorities(pki: Pki, brought: Collection[str] = ()) -> Authorities:
     known = {}
     for name in (name for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]):
         paths = rotation.paths_of(pki["directory"], name)
-        if current := keys.certificates(files.text(paths["public"]))[:1]:
+        if current := keys.certificates(files.stored_text(paths["public"]))[:1]:
             in_use = {*brought, *keys_in(paths["public"]), *keys_in(paths["next_public"])}
-            known[name] = current + [files.text(path) for path in rotation.halves(pki, name) if in_use.isdisjoint(keys_in(path))]
+            known[name] = current + [
+                files.stored_text(path) for path in rotation.halves(pki, name) if in_use.isdisjoint(keys_in(path))
+            ]
     return known
 
 

@@ -83,7 +83,7 @@ def imports(pki: Pki, material: Mapping[str, Material]) -> tuple[dict[str, str],
 
 
 def _has(path: str, text: str) -> bool:
-    return keys.identity(files.text(path)) == keys.identity(text)
+    return keys.identity(files.stored_text(path)) == keys.identity(text)
 
 
 def _managed(pki: Pki, shared: Material) -> Iterator[tuple[str, str]]:
@@ -117,5 +117,5 @@ def _brought(pki: Pki, material: Mapping[str, Material]) -> Iterator[tuple[str, 
 def authority_keys(pki: Pki) -> list[str]:
     """Return the fingerprints of the CAs whose keys the master has."""
     paths = [paths_of(pki["directory"], name) for name in keys.AUTHORITIES if pki["authorities"][name]["managed"]]
-    pairs = [(files.text(own["public"]), files.text(own["key"])) for own in paths]
+    pairs = [(files.stored_text(own["public"]), files.stored_text(own["key"])) for own in paths]
     return [pem.public_keys(key)[0] for certificate, key in pairs if pem.is_pair(certificate, key)]

@@ -81,7 +81,7 @@ def read(opts: Mapping[str, Any]) -> Identity:
             f"The master's user cannot read {file}, the identity to which backups are encrypted.",
             shlex.join(["chown", files.account(), file]),
         )
-    if not (secrets := identities.secrets(files.text(file))):
+    if not (secrets := identities.secrets(files.stored_text(file))):
         raise CannotEncrypt(
             f"{file} has no intact key of age-keygen, so backups cannot be encrypted to it. Put your copy of it back. For a key "
             "of SSH or of a plugin, name its public key in kubernetes_controller:backups:recipients.",

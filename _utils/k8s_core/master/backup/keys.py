@@ -82,7 +82,7 @@ def notes(contents: Contents | None, pki: Pki) -> list[str]:
         return lines
     paths = {name: paths_of("", name)["public"].lstrip("/") for name in managed(pki)}
     backup_texts = {name: contents.texts[path] for name, path in paths.items() if path in contents.pki}
-    master_texts = {name: files.text(os.path.join(root, paths[name])) for name in backup_texts}
+    master_texts = {name: files.stored_text(os.path.join(root, paths[name])) for name in backup_texts}
     others = [name for name in backup_texts if pem.public_keys(backup_texts[name])[:1] != pem.public_keys(master_texts[name])[:1]]
     note = f"This master keeps its own CAs and keys. The backup has others, which are not used: {', '.join(others)}."
     return [note] if others else []
@@ -136,7 +136,7 @@ def refuse_newer(contents: Contents, pki: Pki) -> None:
 
 def lost(contents: Contents, pki: Pki) -> list[str]:
     """Return the names of the encryption keys in a backup that the master does not have."""
-    known = {files.text(path) for path in glob.glob(f"{glob.escape(pki['directory'])}/shared/*")}
+    known = {files.stored_text(path) for path in glob.glob(f"{glob.escape(pki['directory'])}/shared/*")}
     shared = {path.removeprefix("shared/"): text for path, text in contents.texts.items() if path.startswith("shared/")}
     return sorted(name for name, text in shared.items() if not name.startswith("service-account") and text not in known)
 

@@ -32,7 +32,7 @@ from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.pillar_copy import PillarCopy
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR, VERSION
 from k8s_core.model.config.types import Config
-from k8s_core.model.util import clock, encoding
+from k8s_core.model.util import clock
 from k8s_core.system import age, archives
 from k8s_core.system.pki import fingerprints
 
@@ -125,7 +125,7 @@ def seal(config: Config, encryption: Encryption, part: Part, signed_facts: Mappi
         "recipients": schedule.recipients_digest(recipients),
         "encrypted_to": recipients,  # for a controller whose pillar names none
         "note": encryption.note,
-        "keys": fingerprints.held(config["pki"], {path: encoding.plain(file.data) for path, file in part.pki.items()}),
+        "keys": fingerprints.held(config["pki"], backup.texts_of(part.pki)),
     }
     return {backup.KEYS: ArchivedFile(0o600, data), backup.SIGNATURE: archives.text(json.dumps(signature, indent=1) + "\n")}
 

@@ -70,7 +70,7 @@ def signers(data: bytes, document: bytes, label: str) -> list[str]:
 
 def trusted(directory: str, identity: str, named: str) -> Collection[str]:
     """Return the trusted signers: this master, those that the identity file names or derives, and the one that is ``named``."""
-    text = files.text(identity) if identity else ""
+    text = files.stored_text(identity) if identity else ""
     derived = [identities.signing_key(secret).public_key().public_bytes_raw() for secret in identities.secrets(text)]
     lines = re.findall(r"^\s*#\s*signer:\s*(\S+)", text, re.M)
     return {*map(_fingerprint, derived), *lines, named, own_signer(directory) if directory else ""} - {""}

@@ -65,7 +65,9 @@ class WriteArchive(Step):
             "configuration.yaml": masking.mask(run.config, defaults),
             "missing.txt": "".join(f"{line}\n" for line in missing),
         }
-        keys = {files.text(row["target"]) for row in run.config["pki"]["deliveries"] if uses.SECRET in row.get("kinds", ())}
+        keys = {
+            files.stored_text(row["target"]) for row in run.config["pki"]["deliveries"] if uses.SECRET in row.get("kinds", ())
+        }
         keys |= {value for value in references.values(run).values() if isinstance(value, str)}
         with suppress(ConfigError):  # a plan or a failed deploy may have logged what is still pending
             present = declaration.present.copy(cluster)

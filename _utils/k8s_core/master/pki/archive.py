@@ -156,7 +156,7 @@ def _witness(directory: str, name: str) -> str | None:
 
 def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | None] | None = None) -> str | None:
     """Return why ``text`` cannot be the content of the file ``name``, or None. The reason never quotes the text."""
-    text, witness = encoding.plain(text), _witness(directory, name)
+    text, witness = encoding.plain(encoding.migrated(text)), _witness(directory, name)
     if not name.endswith((".key", ".crt", ".pub")):
         try:
             if not base64.b64decode(text.strip(), validate=True):
@@ -166,12 +166,12 @@ def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | N
             return "not an encryption key (base64)"
         if live and (in_use := live(text)) is not None:
             return None if in_use else "another key than the controllers use under this name"
-        return f"another key than {witness}" if witness and encoding.plain(read(witness)).strip() != text.strip() else None
+        return f"another key than {witness}" if witness and files.stored_text(witness).strip() != text.strip() else None
     if name.endswith(".key") and (problem := pem.key_problem(text)):
         return problem
     keys = list(dict.fromkeys(pem.public_keys(text)))
     if len(keys) != 1:
         return f"expected one key or certificate, found {len(keys)}"
-    if witness and keys != pem.public_keys(encoding.plain(read(witness)))[:1]:
+    if witness and keys != pem.public_keys(files.stored_text(witness))[:1]:
         return f"it does not belong to {witness}"
     return None

@@ -100,7 +100,7 @@ def path(pki: Pki, node: str) -> str:
 
 def tokens(pki: Pki, authorities: Iterable[str] = AUTHORITIES) -> list[str]:
     """Return short digests of the current CAs. A Node's annotation lists them to confirm that its kubelet has these CAs."""
-    texts = [files.text(paths_of(pki["directory"], name)["public"]) for name in authorities if name in AUTHORITIES]
+    texts = [files.stored_text(paths_of(pki["directory"], name)["public"]) for name in authorities if name in AUTHORITIES]
     return [hashlib.sha256(key.encode()).hexdigest()[:16] for text in texts for key in pem.public_keys(text)[:1]]
 
 

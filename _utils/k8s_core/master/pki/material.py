@@ -396,7 +396,7 @@ def misplaced_keys(pki: Pki) -> list[str]:
     """Return warnings about private keys in source files and delivered files that should have only public content."""
     rows = [row for row in pki["deliveries"] if {*row.get("kinds", ())} - {uses.SECRET}]
     rows = [row for row in rows if uses.PRIVATE_KEY not in row["kinds"]]
-    sources = {path for row in rows for path in row["sources"] if contents.has_private_key(files.text(path))}
+    sources = {path for row in rows for path in row["sources"] if contents.has_private_key(files.stored_text(path))}
     targets = [row["target"] for row in rows]
     targets += [f"{workers.share(pki, worker)}/{name}" for worker in workers.names(pki) for name in ("ca.crt", "client-ca.crt")]
     exposed = [path for path in targets if contents.has_private_key(files.text(path))]
@@ -488,7 +488,7 @@ def _is_brought(pki: Pki, path: str) -> bool:
     name, brought = glob.escape(os.path.basename(path)), glob.escape(f"{pki['directory']}/brought")
     places = [*glob.iglob(f"{brought}/{name}"), *glob.iglob(f"{brought}/*/{name}")]
     copy = files.text(path)
-    texts = [files.text(place) for place in places if os.path.isfile(place)]
+    texts = [files.stored_text(place) for place in places if os.path.isfile(place)]
     return any({*contents.blocks(copy)} <= {*contents.blocks(text)} if contents.blocks(copy) else text == copy for text in texts)
 
 

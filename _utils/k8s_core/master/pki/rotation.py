@@ -496,5 +496,5 @@ def _keys(path: str) -> list[str] | None:
 
 def _text(path: str) -> str | None:
     with suppress(FileNotFoundError), open(path, "rb") as handle:
-        return encoding.plain(handle.read())
+        return encoding.plain(encoding.migrated(handle.read()))
     return None

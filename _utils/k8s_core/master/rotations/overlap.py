@@ -171,9 +171,9 @@ def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) ->
     """Return the step that rewinds the master's files to an earlier stage which the controllers have not completed, or None."""
     title = f"Rewind the rotation of {name}"
     new_path, *former_paths = rotation.halves(pki, name)
-    new = _fingerprints(files.text(new_path))
+    new = _fingerprints(files.stored_text(new_path))
     for path in former_paths:
-        former = _fingerprints(files.text(path))
+        former = _fingerprints(files.stored_text(path))
         trusted = {
             (former.get(kind) in accepted, new.get(kind) in accepted)
             for report in reports

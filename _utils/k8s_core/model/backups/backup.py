@@ -52,7 +52,12 @@ class Contents:
 
     @property
     def texts(self) -> dict[str, str]:
-        return {path: encoding.plain(file.data) for path, file in self.pki.items()}
+        return texts_of(self.pki)
+
+
+def texts_of(files: Mapping[str, ArchivedFile]) -> dict[str, str]:
+    """Return the archived files of a ``pki:directory`` as texts."""
+    return {path: encoding.plain(encoding.migrated(file.data)) for path, file in files.items()}
 
 
 class SnapshotSource(NamedTuple):

@@ -10,7 +10,6 @@ import re
 from collections.abc import Collection
 from typing import NamedTuple
 
-import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
@@ -25,7 +24,7 @@ BEGIN = r"(?:^|(?<=-----))[ \t]*-----BEGIN "
 BLOCK = re.compile(BEGIN + r"([A-Z0-9 ]+)-----((?:(?!-----).)*)-----END \1-----", re.M | re.S)
 WELL_FORMED = re.compile(r"^-----BEGIN ([A-Z0-9 ]+)-----[ \t]*\r?\n(?:(?!-----).)*\n-----END \1-----[ \t]*\r?$", re.M | re.S)
 KEY_MATERIAL = re.compile(r"PRIVATE KEY|Private-Key")  # `openssl pkey -text` prints the second form
-JOINT = re.compile(r"^(-----END [A-Z0-9 ]+-----)(?=-----BEGIN )", re.M)
+HIDDEN = re.compile(rf"(?:{BOM}|^-----END [A-Z0-9 ]+-----)-----BEGIN ", re.M)  # from Go, which skips such a block
 SECRET_BYTES = (16, 24, 32)  # the key sizes of AES; secretbox takes only 32
 
 
@@ -73,12 +72,12 @@ def select(text: str, kinds: tuple[str, ...]) -> str:
     """
     Return the blocks that belong in a file used as ``kinds`` (see ``config.certificates.kinds``).
 
-    If ``kinds`` is empty, the text is only ``repaired``.
+    If ``kinds`` is empty, the text is only ``checked``.
 
     Raises FormulaError, which never quotes the text, if something is missing or damaged.
     """
     if not kinds or SECRET in kinds:
-        return _secret(text) if kinds else repaired(text)
+        return _secret(text) if kinds else checked(text)
     parsed, selected = blocks(text), []
     if re.search(BEGIN + "(CERTIFICATE|PUBLIC KEY)", BLOCK.sub("", plain(text)), re.M):
         raise FormulaError("a PEM block has no matching END line; the file is incomplete")
@@ -93,22 +92,13 @@ def select(text: str, kinds: tuple[str, ...]) -> str:
     return _render(text, parsed, selected)
 
 
-def repaired(text: str) -> str:
-    """
-    Fix what Go would misread in a file of unknown use: a byte order mark, CR as the line break, and PEM blocks on one line.
-
-    A YAML mapping stays unchanged, because Go's YAML parser accepts the first two. CRLF stays too, because all of Go's parsers
-    accept it.
-    """
-    result = text.replace(f"{BOM}-----BEGIN ", "-----BEGIN ") if "-----BEGIN " in text else text.removeprefix(BOM)
-    if "\r" in result.rstrip() and "\n" not in result.rstrip():
-        result = plain(result)
-    result = JOINT.sub(r"\1\n", result)
-    if result != text:
-        with suppress(yaml.YAMLError, RecursionError):
-            if isinstance(next(yaml.compose_all(text, yaml.SafeLoader), None), yaml.MappingNode):
-                return text
-    return result
+def checked(text: str) -> str:
+    """Return a file of unknown use unchanged. Raises FormulaError if Go would silently miss a part of it."""
+    if "\r" in text.rstrip() and "\n" not in text.rstrip():
+        raise FormulaError("its lines end with CR alone, where Kubernetes needs LF or CRLF")
+    if HIDDEN.search(text):
+        raise FormulaError("a PEM block follows a byte order mark or another block, and must begin a line of its own")
+    return text
 
 
 def private_key(text: str) -> PrivateKeyTypes:
@@ -130,7 +120,7 @@ def is_authority(certificate: x509.Certificate) -> bool:
 def _secret(text: str) -> str:
     with suppress(ValueError):
         if len(base64.b64decode(plain(text).strip().replace("\n", ""), validate=True)) in SECRET_BYTES:
-            return text.removeprefix(BOM)
+            return text
     raise FormulaError("expected an encryption key of 32 bytes in base64 (AES also takes 16 or 24)")
 
 

@@ -1,52 +1,45 @@
-"""This module decodes the operator's files, whichever encoding an editor has saved them in."""
+"""This module turns bytes into text, which is UTF-8."""
 
-import re
+import json
 
 from k8s_core.errors import FormulaError
 
 BOM = "\ufeff"
-# These encodings are recognized by their byte order mark, or by the zeros between the first characters. UTF-32 comes first,
-# because its byte order mark begins with that of UTF-16.
-WIDE = {
-    "utf-32-le": re.compile(rb"\xff\xfe\0\0"),
-    "utf-32-be": re.compile(rb"\0\0\xfe\xff"),
-    "utf-16-le": re.compile(rb"\xff\xfe|(?:[\t-~]\0){8}"),
-    "utf-16-be": re.compile(rb"\xfe\xff|(?:\0[\t-~]){8}"),
-}
-PEM = re.compile(r"^-----BEGIN ", re.M)
+HAS_NUL = "it has NUL characters, as UTF-16 or a binary file does. Save it as UTF-8"
 
 
 def decode(content: bytes | str) -> str:
-    """
-    Return the text of a file. Raises FormulaError with the reason if it cannot be decoded.
-
-    UTF-8 is returned unchanged, because any change would restart the components that use the file. Single-byte encodings such as
-    Latin-1 cannot be told apart, so they are accepted only in the text around PEM blocks.
-    """
+    """Return the text of a user's file. Raises FormulaError with the cause, which quotes nothing."""
     data = _bytes(content)
-    encoding = _encoding(data)
+    if b"\0" in data:  # without a byte order mark, UTF-16 can be valid UTF-8
+        raise FormulaError(HAS_NUL)
     try:
-        text = data.decode(encoding)
+        return data.decode("utf-8-sig")
     except UnicodeDecodeError as exc:
-        if encoding != "utf-8":
-            raise FormulaError(f"it begins as {encoding[:6].upper()}, but is cut off or damaged. Save it as UTF-8") from None
-        if PEM.search(text := plain(data)):
-            return text
-        line = plain(data[: exc.start]).count("\n") + 1
+        line = exc.object.count(b"\n", 0, exc.start) + 1
         raise FormulaError(f"line {line} is not UTF-8 text (Latin-1, or a binary file?). Save it as UTF-8") from None
-    return text if encoding == "utf-8" else plain(text)
 
 
 def plain(content: bytes | str) -> str:
-    """Return a text to search in: line breaks are LF, byte order marks are gone, and what cannot be decoded is replaced."""
+    """Return a text to search in: line breaks are LF, byte order marks are gone, and stray bytes are replaced."""
+    return _bytes(content).decode(errors="replace").replace(BOM, "").replace("\r\n", "\n").replace("\r", "\n")
+
+
+def migrated(content: bytes | str) -> bytes:
+    """
+    Return a stored key or brought file as UTF-8, or unchanged if it is no text.
+
+    Up to 1.3.0, these could be UTF-16 or UTF-32, or have Latin-1 around PEM blocks, and backups still have such files.
+    """
     data = _bytes(content)
-    return data.decode(_encoding(data), "replace").replace(BOM, "").replace("\r\n", "\n").replace("\r", "\n")
+    codec = json.detect_encoding(data)
+    text = data.decode(codec, "replace")
+    is_intact = "\ufffd" not in text
+    if codec.startswith("utf-8"):
+        return data if is_intact or "-----BEGIN " not in text else plain(text).encode()
+    return plain(text).encode() if is_intact and "".join(text.split()).isprintable() else data
 
 
 def _bytes(content: bytes | str) -> bytes:
-    """Return the content as bytes. Salt passes anything that is valid UTF-8 as a str, even UTF-16 without a byte order mark."""
+    """Return the content as bytes. Salt passes anything that is valid UTF-8 as a str."""
     return content.encode(errors="surrogateescape") if isinstance(content, str) else content
-
-
-def _encoding(data: bytes) -> str:
-    return next((encoding for encoding, start in WIDE.items() if start.match(data)), "utf-8")

@@ -37,7 +37,7 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
     by_file: dict[str, Expiry] = {}
     now = datetime.datetime.now(datetime.timezone.utc)
     for path in sorted(glob.glob(os.path.join(directory, "*"))):
-        text = files.text(path)
+        text = files.stored_text(path)
         if "client-certificate-data" in text:
             text = kubeconfig.certificate(text)
         if not pem.is_file(text):

@@ -34,7 +34,9 @@ def of_public_keys(text: str) -> set[str]:
 
 def read(directory: str) -> dict[str, str]:
     """Return the ``Texts`` of a directory of certificates."""
-    return {path: files.text(os.path.join(directory, path)) for path in tree.own_files(directory) if "/." not in f"/{path}"}
+    return {
+        path: files.stored_text(os.path.join(directory, path)) for path in tree.own_files(directory) if "/." not in f"/{path}"
+    }
 
 
 def held(pki: Pki, texts: Texts) -> list[str]:
@@ -102,7 +104,7 @@ def _pair_errors(pki: Pki, texts: Texts, reports: Reports) -> Iterator[str]:
 
 def keys_in(path: str) -> list[str]:
     """Return the fingerprints of the public keys in a file; [] if it is missing."""
-    return pem.public_keys(files.text(path))
+    return pem.public_keys(files.stored_text(path))
 
 
 def _keys(texts: Texts, *patterns: str) -> set[str]:

@@ -135,16 +135,14 @@ def new_key(pki: KeyType) -> str:
 
 
 def read_text(path: str, expected: str = "PEM") -> str:
-    """Read a text file. ``expected`` says what belongs there in place of a binary file; "" for any text."""
+    """Read a text file. ``expected`` says what belongs there if it is no text; "" for any text."""
     with open(path, "rb") as handle:
         data = handle.read()
     try:
-        return encoding.decode(data)
+        return encoding.decode(encoding.migrated(data))
     except FormulaError as exc:
-        if not expected or encoding.PEM.search(encoding.plain(data)):
-            raise FormulaError(f"{path}: {exc}.") from None
-        hint = " (DER?)" if expected == "PEM" else ""
-        raise FormulaError(f"{path}: not a text{hint}. Put {expected} there.") from None
+        hint = f" Expected {expected}{', not DER' if expected == 'PEM' else ''}." if expected else ""
+        raise FormulaError(f"{path}: {exc}.{hint}") from None
 
 
 def read_key(path: str) -> Private:

@@ -59,7 +59,7 @@ def marked(directory: str, mark: Mark) -> Mark:
 
 def fingerprints_of(pki: Pki, names: Iterable[str]) -> list[str]:
     """Return the fingerprints of those of some keys that the master has."""
-    return sorted({fingerprints.of_secret(files.text(path)) for name in names for path in paths(pki, name)})
+    return sorted({fingerprints.of_secret(files.stored_text(path)) for name in names for path in paths(pki, name)})
 
 
 def is_former(pki: Pki, name: str, writing: Collection[str]) -> bool:

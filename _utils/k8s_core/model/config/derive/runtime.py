@@ -243,6 +243,8 @@ def reference_errors(settings: NodeSettings, secrets: Secrets) -> Iterator[tuple
             yield path, "refers to a key that the master's pillar lacks. Give its file to the master's own ID in top.sls."
         elif not text:
             yield path, "refers to a value that is empty, or not a text. Write it in quotes."
+        elif "\0" in text or ("\ufffd" in text and path[-1] != "ca"):
+            yield path, "refers to a value that is not text in UTF-8. Save its file as UTF-8."
         elif path[-1] == "ca":
             yield from _authority_errors(path, text)
         elif "\n" in text and not text.startswith("{"):  # Google's registries take a key in JSON
