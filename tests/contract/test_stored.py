@@ -197,6 +197,12 @@ def test_generation_that_has_failed_on_a_node_is_still_known(cluster, home):
     assert store.failures(home) == {node_reports.generation(node_reports.fingerprints(texts, True)): script.ERROR}
 
 
+def test_loss_of_connections_is_recognised_in_a_failure_that_was_stored_as_text(tmp_path):
+    (tmp_path / store.FAILED).write_text(json.dumps({"a": "it no longer reaches kubelet w1: refused", "b": "it crashed"}))
+    store.record_failure(str(tmp_path), "c", "in other words", has_lost_connections=True)
+    assert [digest for digest, entry in store.failed(str(tmp_path)).items() if entry["has_lost_connections"]] == ["a", "c"]
+
+
 def test_files_of_the_runtime_keep_their_places_programs_and_secrets(home):
     live, good = layout.read("live"), layout.read("good")
     assert sorted(layout.place(name) for name in live if node_schema.is_runtime_file(name)) == [

@@ -273,7 +273,7 @@ class Nodes:
             "handlers": dict.fromkeys(defined_handlers(configuration), handlers.PATH),
             "default_handler": handlers.default(configuration),
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
-            **{"foreign_server": "", "foreign_options": {}, "other_network": []},
+            **{"foreign_server": "", "foreign_options": {}, "other_network": [], "rival_list": ""},
             "transport": own.transport,
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),

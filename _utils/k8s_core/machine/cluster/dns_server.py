@@ -32,20 +32,20 @@ def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSur
         documents = [*dns_objects.access(), dns_objects.service(server), dns_objects.budget(places["count"])]
         documents.append(dns_objects.deployment(dns_objects.template(server), replicas))
         present = {title(document): found for document in documents if (found := client.find(_path(document)))}
-        foreign = {name: found for name, found in present.items() if _manager(found) != FORMULA}
-        foreign |= {title(rival): rival for rival in _rivals(client)}
+        foreign = {("", name): found for name, found in present.items() if _manager(found) != FORMULA}
+        foreign |= {("", title(rival)): rival for rival in _rivals(client)}
         occupant = ""
         for service in client.items("/api/v1/services", f"spec.clusterIP={server['address']}"):
             namespace, name = service["metadata"]["namespace"], service["metadata"]["name"]
             if all(port["port"] != 53 for port in service["spec"].get("ports", ())) and name != SERVICE:
                 occupant = f"{namespace}/{name}"
             elif (namespace, name) != (NAMESPACE, SERVICE):
-                foreign[f"{namespace} service/{name}"] = service
+                foreign[namespace, f"service/{name}"] = service | {"kind": "Service"}
         state = _progress(client, live)
     compared = [document for document in documents if title(document) in present and not foreign]
     template, spec = live["spec"]["template"] if live else {}, present.get(f"service/{SERVICE}", {}).get("spec", {})
     return {
-        "foreign": [*foreign],
+        "foreign": [{"kind": found["kind"], "title": name, "namespace": place} for (place, name), found in foreign.items()],
         "occupant": occupant,
         "release": next(filter(None, map(_release, foreign.values())), ""),
         "selector": spec.get("selector", {}),

@@ -7,6 +7,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable
+from typing import TypedDict
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.generation import build, disk, owners
@@ -93,19 +94,36 @@ def promote(home: str, name: str, link: str = "live") -> None:
     files.sync(home)
 
 
+class FailedGeneration(TypedDict):
+    """Says why a generation has failed its gate."""
+
+    reason: str
+    has_lost_connections: bool
+
+
+def failed(home: str) -> dict[str, FailedGeneration]:
+    """Return by digest the generations that failed their gate by their own fault."""
+    known = files.load(os.path.join(home, FAILED))
+    for digest, entry in known.items():
+        if not isinstance(entry, dict):  # release 1.3 stored only the reason
+            known[digest] = {"reason": entry, "has_lost_connections": str(entry).startswith("it no longer reaches")}
+    return known
+
+
 def failures(home: str) -> dict[str, str]:
-    """Return the generations that failed their gate by their own fault: {digest: reason}."""
-    return files.load(os.path.join(home, FAILED))
+    """Return by digest why those generations have failed."""
+    return {digest: entry["reason"] for digest, entry in failed(home).items()}
 
 
-def record_failure(home: str, name: str, reason: str) -> None:
+def record_failure(home: str, name: str, reason: str, has_lost_connections: bool = False) -> None:
     """Remember that generation ``name`` failed its gate, so that a scheduled run does not try it again."""
-    files.write(os.path.join(home, FAILED), json.dumps({**failures(home), disk.digest_in(name): reason}, indent=1))
+    entry = FailedGeneration(reason=reason, has_lost_connections=has_lost_connections)
+    files.write(os.path.join(home, FAILED), json.dumps({**failed(home), disk.digest_in(name): entry}, indent=1))
 
 
 def forget_failure(home: str, name: str) -> None:
     """Forget that generation ``name`` failed; it may be tried again."""
-    known = failures(home)
+    known = failed(home)
     if known.pop(disk.digest_in(name), None):
         files.write(os.path.join(home, FAILED), json.dumps(known, indent=1))
 

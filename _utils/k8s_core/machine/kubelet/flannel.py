@@ -33,13 +33,19 @@ def other_network() -> list[str]:
     return [*sorted(lists), *([BRIDGE] if is_left else [])]
 
 
+def rival_list() -> str:
+    """Return the CNI list that the runtime takes in the place of flanneld's, or ""."""
+    # The runtime takes the first list. That of Multus or of a service mesh hands over to Flannel's.
+    first = min([CNI_LIST, *other_network()])
+    return first if first != CNI_LIST and files.text(CNI_LIST) and "flannel" not in files.text(first) else ""
+
+
 def error() -> str:
     """Return what a running flanneld has lost since its start, or "". It looks after neither its CNI list nor nftables."""
     if not files.text(CNI_LIST):
         return NO_CNI_LIST
-    # The runtime takes the first list. That of Multus or of a service mesh hands over to Flannel's.
-    if (first := min([CNI_LIST, *other_network()])) != CNI_LIST and "flannel" not in files.text(first):
-        return f"{OTHER_CNI_LIST}: {first}"
+    if rival := rival_list():
+        return f"{OTHER_CNI_LIST}: {rival}"
     variables = _variables()
     if variables.get("IPMASQ") == "true" and re.search(
         r'(?i)"EnableNFTables": true', files.text(layout.place(node_schema.NET_CONF))

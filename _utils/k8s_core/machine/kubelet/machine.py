@@ -84,6 +84,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "unprepared": unprepared,
         "transport": flannel.of(good).get("transport", ""),
         "other_network": flannel.other_network(),
+        "rival_list": rival if (rival := flannel.rival_list()) and processes.of_unit(FLANNEL).pid else "",
         "has_plugin_update": plugins.has_update(),
         "downloads": [download["name"] for download in wanted if _needs_fetch(download)],
         "checksums": {download["program"]: binaries.fetched(download) for download in wanted},

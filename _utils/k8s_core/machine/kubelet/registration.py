@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
@@ -30,7 +30,7 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
     for _ in deadline.later(2 * WINDOW_S).attempts(0.5):  # a node that is ready at the deadline may complete its window
         running = {unit: processes.of_unit(unit) for unit in units}
         previous, pids = pids, [process.pid for process in running.values()]
-        problem, has_pod_range = _observe(name, running, release, expected)
+        problem, suspect, has_pod_range = _observe(name, running, release, expected)
         if problem and FLANNEL in running and not has_pod_range:  # flanneld exits until then, whatever else is missing
             excused[FLANNEL] = running[FLANNEL].restarts
         if crashing := [unit for unit, process in running.items() if process.restarts - excused[unit] >= MAX_RESTARTS]:
@@ -41,8 +41,7 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
             return ""
         if problem and deadline.is_over():
             break
-    unit = FLANNEL if problem.startswith(FLANNEL) else node_schema.KUBELET
-    return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", unit)
+    return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", suspect)
 
 
 def with_log(text: str, unit: str) -> str:
@@ -50,34 +49,41 @@ def with_log(text: str, unit: str) -> str:
     return f"{text.rstrip('.')}. Its log: {layout.redact(line)}" if line else text
 
 
-def _observe(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> tuple[str, bool]:
-    """Return the node's first problem, and whether its Node is known to have a pod range."""
+class _Sighting(NamedTuple):
+    """Holds a node's first problem, the unit whose log may explain it, and whether its Node is known to have a pod range."""
+
+    problem: str
+    unit: str = node_schema.KUBELET
+    has_pod_range: bool = False
+
+
+def _observe(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> _Sighting:
     for unit, process in running.items():
         if process.state != "active" and unit != FLANNEL:  # flanneld waits for the Node, whose faults come first
-            return f"{unit} is {process.state}", False
+            return _Sighting(f"{unit} is {process.state}")
     has_pod_range = False
     try:
         node = node_reports.summarize(get(f"/api/v1/nodes/{name}"))
         has_pod_range = bool(node["pod_ranges"])
         lease = get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
     except (FormulaError, OSError, ValueError) as exc:
-        return f"cannot read its Node and lease: {exc}", has_pod_range
-    return _problem(node, lease, running, release, expected), has_pod_range
+        return _Sighting(f"cannot read its Node and lease: {exc}", has_pod_range=has_pod_range)
+    return _problem(node, lease, running, release, expected)._replace(has_pod_range=has_pod_range)
 
 
 def _problem(
     node: NodeObject, lease: Mapping[str, Any], running: Mapping[str, processes.Process], release: str, expected: Expectation
-) -> str:
+) -> _Sighting:
     # The Node stays Ready for a while without any kubelet. The lease has the time of this machine's clock.
     started = time.time() - running[node_schema.KUBELET].age_s
     if clock.epoch(lease["spec"].get("renewTime") or clock.timestamp(0)) < started:
-        return "the kubelet has not renewed its lease since it started"
+        return _Sighting("the kubelet has not renewed its lease since it started")
     if release and node["release"] != release:
-        return f"its Node has the release {node['release'] or '(none reported)'}"
+        return _Sighting(f"its Node has the release {node['release'] or '(none reported)'}")
     if FLANNEL in running and running[FLANNEL].state != "active":
-        return f"{FLANNEL} is {running[FLANNEL].state}" if node["pod_ranges"] else NO_RANGE
+        return _Sighting(f"{FLANNEL} is {running[FLANNEL].state}", FLANNEL) if node["pod_ranges"] else _Sighting(NO_RANGE)
     is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
-    return "" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}"
+    return _Sighting("" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}")
 
 
 def get(path: str) -> dict[str, Any]:

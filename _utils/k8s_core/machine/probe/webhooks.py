@@ -8,6 +8,7 @@ import collections
 import re
 import urllib.parse
 from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
 
 from k8s_core.machine.clients.apiserver import HEADS, ApiError, Client, Object
 from k8s_core.machine.probe.extensions import ADMISSION, PROBE, WEBHOOK_S
@@ -19,6 +20,7 @@ TYPES = {"admit": "mutating", "validating": "validating"}  # by the label of the
 SAMPLE = re.compile(r"^apiserver_admission_webhook_(request_total|fail_open_count|rejection_count){(.*)} (\S+)$", re.M)
 PLUGIN = re.compile(r'^apiserver_admission_controller_admission_duration_seconds_count{name="(\w+)"', re.M)
 OPERATORS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
+FAILING = "its calls fail; `journalctl -u kube-apiserver -g 'calling webhook'` says why"
 UNASKED = "the API server cannot be made to call it"
 RESOURCES, CANDIDATES = 3, 50  # tried for each webhook, and objects that are looked at for each resource
 
@@ -43,11 +45,11 @@ def ask(client: Client, resources: Sequence[Resource], names: Collection[str] | 
         if calls[name, "answered"]:
             errors[name] = ""
         elif calls[name, "failed"]:
-            errors[name] = responses[index] or "its calls fail; `journalctl -u kube-apiserver -g 'calling webhook'` says why"
+            errors[name] = responses[index].error or FAILING
         elif plugins and plugin not in plugins:
             errors[name] = f"the admission plugin {plugin} is disabled"
-        elif responses[index].startswith(UNASKED):
-            errors[name] = responses[index]
+        elif not responses[index].was_sent:
+            errors[name] = responses[index].error
     return errors
 
 
@@ -63,22 +65,29 @@ def _calls(metrics: str) -> collections.Counter[tuple[str, str]]:
     return counts
 
 
-def _trigger(api: Instance, webhook: Object, resources: Sequence[Resource]) -> str:
+class _DryRuns(NamedTuple):
+    """Holds what came of the dry runs for a webhook."""
+
+    error: str = ""
+    was_sent: bool = True
+
+
+def _trigger(api: Instance, webhook: Object, resources: Sequence[Resource]) -> _DryRuns:
     """Send the dry runs for a webhook. Returns the error of a failed call; other errors may quote the object."""
     with Client(api) as client:
         try:
             writes = [*_writes(client, webhook, resources)]
         except ApiError as exc:  # as while the caches of a new process fill
-            return f"{UNASKED}: a read returned {exc.status or 'nothing'}"
+            return _DryRuns(f"{UNASKED}: a read returned {exc.status or 'nothing'}", was_sent=False)
         for method, path, document in writes:
             try:
                 client.call(f"{path}?dryRun=All&timeout={WEBHOOK_S}s", method, document)
             except ApiError as exc:
                 if match := re.search("failed calling webhook.*", exc.reason):
-                    return match[0]
+                    return _DryRuns(match[0])
                 if exc.status >= 500:
                     break
-    return ""
+    return _DryRuns()
 
 
 def _writes(client: Client, webhook: Object, resources: Sequence[Resource]) -> Iterator[tuple[str, str, Object]]:

@@ -73,13 +73,15 @@ class Canaries:
         expectation = Expectation(Question(subject, "scheduling", "/volumes"), "a new PersistentVolumeClaim is not bound")
         self._expect(expectation, CLAIMS, "claim", {**common, "resources": {"requests": size}})
 
-    def expect_scheduler(self, workload: Workload, spec: Object, aspect: str) -> None:
+    def expect_scheduler(self, workload: Workload, spec: Object, without_defaults: bool) -> None:
         """Expect a scheduler to take the pod with this admitted ``spec``, and to find it a node if the workload has one now."""
         error = f'no scheduler takes pods with schedulerName "{spec.get("schedulerName")}"'
         is_spread = workloads.gets_default_spread(workload, spec)
         for node, placement in workloads.placements(workload, spec).items():
             name = self._pods.setdefault((placement, is_spread), f"pod{len(self._pods)}")
-            expectation = Expectation(Question(workload.subject, "scheduling", aspect + node), error, bool(workload.nodes))
+            expectation = Expectation(
+                Question(workload.subject, "scheduling", node, without_defaults), error, bool(workload.nodes)
+            )
             pod = {**POD, **json.loads(placement), "priorityClassName": NAME}
             self._expect(expectation, f"{NAMESPACE}/pods", name, pod, is_spread)
 

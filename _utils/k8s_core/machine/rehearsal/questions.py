@@ -12,7 +12,7 @@ from k8s_core.machine.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiEr
 from k8s_core.machine.cluster.admission import GROUP
 from k8s_core.machine.rehearsal.canaries import Canaries
 from k8s_core.model.checks import pod_security, workloads
-from k8s_core.model.checks.impact import TIMEOUT, WITHOUT_DEFAULTS, Answers, Check, Question, Subject
+from k8s_core.model.checks.impact import TIMEOUT, Answers, Check, Question, Subject
 from k8s_core.model.checks.workloads import KINDS, Workload
 from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
 from k8s_core.model.config.types import Components, Instance
@@ -70,7 +70,7 @@ class Inquiry:
         self._suspects = suspects or ()  # the questions that this inquiry repeats
         self._subjects = None if suspects is None else {question.subject for question in suspects}
         self._workloads: dict[Subject, Workload] = {}
-        self._placements: list[tuple[Workload, Object, str]] = []  # the arguments of ``Canaries.expect_scheduler``
+        self._placements: list[tuple[Workload, Object, bool]] = []  # the arguments of ``Canaries.expect_scheduler``
         self._nodes: list[str] = []
         self._levels: dict[str, str] = {}  # of Pod Security, by namespace
         self._services: list[Subject] = []
@@ -107,12 +107,14 @@ class Inquiry:
                 if self._is_asked(Subject("Node", "", node)):
                     self._ask_as_kubelet(client, node, client.find(pods[node]) if node in pods else None, deadline)
             for workload in self._workloads.values():
-                specs = {"": self._ask_admission(client, workload, deadline)}
-                if specs[""]:
-                    specs[WITHOUT_DEFAULTS] = self._ask_without_defaults(client, workload)
-                for aspect, spec in specs.items():
+                specs = {False: self._ask_admission(client, workload, deadline)}
+                if specs[False]:
+                    specs[True] = self._ask_without_defaults(client, workload)
+                for without_defaults, spec in specs.items():
                     if spec.get("schedulerName") in self._schedulers:
-                        self._placements.append((workload, {key: spec.get(key) for key in workloads.SCHEDULING}, aspect))
+                        self._placements.append(
+                            (workload, {key: spec.get(key) for key in workloads.SCHEDULING}, without_defaults)
+                        )
         self._began = time.monotonic()
 
     def ask_clients(self, staged: Components, timeout_s: float) -> None:
@@ -185,7 +187,7 @@ class Inquiry:
 
     def _ask_without_defaults(self, client: Client, workload: Workload) -> Object:
         """Repeat ``_ask_admission`` for a pod that has yet to get its default tolerations and resources, if it has any."""
-        question, pod = Question(workload.subject, "admission", WITHOUT_DEFAULTS), workloads.without_defaults(workload)
+        question, pod = Question(workload.subject, "admission", without_defaults=True), workloads.without_defaults(workload)
         if not pod:
             return {}
         try:

@@ -22,7 +22,6 @@ from k8s_core.system import files, observations
 from k8s_core.system.waiting import Deadline
 
 FILE, OVERRIDE = "connections.json", "connections"
-LOST = "it no longer reaches"
 KUBELETS = 16
 RECONNECT_S = 30  # for a new process to fill its caches, and for the agents of an egress proxy to connect
 CUT_OFF = {"client-ca", "foreign-nodes"}  # with these overrides, the operator gives up kubelets
@@ -62,12 +61,7 @@ def lost(component: Component, generation: str) -> dict[str, str]:
 
 def describe(errors: Mapping[str, str]) -> str:
     """Return the first lost targets, and the error of one."""
-    return f"{LOST} {messages.some(errors, NAMED)}: {next(iter(errors.values()))[:400]}"
-
-
-def is_loss(message: str) -> bool:
-    """Tell whether a generation's recorded failure is a loss of connections. failed.json stores only the message."""
-    return message.startswith(LOST)
+    return f"it no longer reaches {messages.some(errors, NAMED)}: {next(iter(errors.values()))[:400]}"
 
 
 def _ask(api: Instance, names: Collection[str] | None = None) -> dict[str, str]:

@@ -91,11 +91,11 @@ def _replaced_expiring(component: Component, changes: change.Changes) -> set[str
 
 def failed_before(component: Component, generation: str) -> str:
     """Return the refusal of a generation that has failed its gate by its own fault; "" if it may be tried."""
-    reason = store.failures(component["home"]).get(disk.digest_in(generation))
-    if not reason or connections.is_loss(reason) and connections.OVERRIDE in component["ignore"]:
+    failure = store.failed(component["home"]).get(disk.digest_in(generation))
+    if not failure or (failure["has_lost_connections"] and connections.OVERRIDE in component["ignore"]):
         return ""
     return (
-        f"generation {generation} failed before and is not tried again: {reason}. Change the pillar, or run "
+        f"generation {generation} failed before and is not tried again: {failure['reason']}. Change the pillar, or run "
         f"`salt {shell.target(component['minion'])} k8s_component.retry {shlex.quote(component['name'])}`."
     )
 

@@ -546,7 +546,7 @@ def _rollback(
         )
     else:
         try:
-            store.record_failure(home, generation, check.message)
+            store.record_failure(home, generation, check.message, check.has_lost_connections)
             message += ". Correct the pillar, and run this again"
         except OSError as exc:
             message += f". The next run tries the failed generation again, as its failure could not be recorded: {describe(exc)}"

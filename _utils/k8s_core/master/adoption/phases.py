@@ -59,7 +59,8 @@ def generate(declaration: Declaration, controllers: Sequence[str]) -> dict[str, 
         raise FormulaError("\n".join([*proposed.errors, "No pillar was written."]))
     findings = report.findings(inspections, proposed, formula.defaults, proposed.pillar)
     texts = {"file": report.pillar_file(proposed.pillar), "report": report.text(inspections, findings)}
-    return {"pillar": {PILLAR: proposed.pillar}, **findings, **texts}
+    changes = [f"{name}: {line}" for name, lines in findings["changes"].items() for line in lines]
+    return {"pillar": {PILLAR: proposed.pillar}, **findings, "changes": changes, **texts}
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from k8s_core.master.pki import foreign
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import coredns
-from k8s_core.model.config.node_schema import Dns
+from k8s_core.model.config.node_schema import FLANNEL, Dns
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.nodes import node_health, node_reports
@@ -127,8 +127,8 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
         setting, path = next(iter(machine["overridden"].items()))
         pattern = rf"\s*-?{setting}".replace("ipv4.ip_forward", "ipv4.(ip_forward|conf.all.forwarding)")
         return finding._replace(command=f"salt {{node}} file.comment {{subject}} {shlex.quote(pattern)}", subject=path)
-    if node.failures[name].startswith(node_health.OTHER_CNI_LIST) and machine["other_network"]:
-        finding = finding._replace(command="salt {node} file.remove {subject}", subject=machine["other_network"][0])
+    if name == FLANNEL and machine["rival_list"]:
+        finding = finding._replace(command="salt {node} file.remove {subject}", subject=machine["rival_list"])
         return finding.with_advice("Uninstall what has written that file.")
     if name == node_health.POD_RULES and not node.target:
         pods = "kubectl get pods -A --field-selector {subject}"

@@ -43,7 +43,7 @@ def findings(
             lines.setdefault(name, {})[controller] = [*own]
     reasons, additions = _open_offers(proposed, declared)
     return {
-        "changes": [f"{name}: {line}" for name, own in lines.items() for line in messages.grouped(own, everywhere=False)],
+        "changes": {name: messages.grouped(own, everywhere=False) for name, own in lines.items()},
         "differences": [*proposed.differences.values()],
         "notes": [*reasons, *proposed.notes],
         "carried": proposed.carried,
@@ -78,8 +78,8 @@ def text(inspections: Mapping[str, Inspection], lines: Mapping[str, Any]) -> str
     if lines["additions"]:
         sections.append(f"Merge what you need into the pillar, or save it as a second pillar file:\n{_yaml(lines['additions'])}")
     listings = {"Differences between the controllers:": lines["differences"], "Kept in the generated units:": lines["carried"]}
-    for name, _, line in (line.partition(": ") for line in lines["changes"]):
-        listings.setdefault(f"Flags of {name} that change (+ added, - removed, no sign: another value):", []).append(line)
+    for name, own in lines["changes"].items():
+        listings[f"Flags of {name} that change (+ added, - removed, no sign: another value):"] = own
     sections += [_section(title, own) for title, own in listings.items()]
     return "\n\n".join(section.rstrip() for section in (*sections, " ".join(ALWAYS)) if section)
 

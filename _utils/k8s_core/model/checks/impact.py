@@ -22,9 +22,6 @@ CONSEQUENCES: Mapping[Check, str] = {
     "endpoints": "endpoints would no longer follow the pods",
     "access": "the kubelet would lose access",
 }
-# The prefix of ``Question.aspect`` for a pod without the defaults that admission has added. A failure with the live generations
-# too is not reported, because a webhook may add those defaults in the real cluster.
-WITHOUT_DEFAULTS = "without defaults "
 NO_WORKLOADS = ("Node", "Service")
 TIMEOUT = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
 
@@ -46,6 +43,9 @@ class Question(NamedTuple):
     subject: Subject
     check: Check
     aspect: str = ""  # tells apart the questions of one check, such as the requests of a kubelet
+    # The pod lacks the defaults that admission has added. A failure with the live generations too is not reported, because a
+    # webhook may add those defaults in the real cluster.
+    without_defaults: bool = False
 
 
 @dataclass
@@ -91,7 +91,7 @@ def compare(declared: Answers, live: Answers) -> ImpactReport:
         if question not in live.errors:
             unknown[question] = live.unknown.get(question, "the live configuration gave no answer to compare with")
         elif live.errors[question]:
-            if not question.aspect.startswith(WITHOUT_DEFAULTS):
+            if not question.without_defaults:
                 known[question] = live.errors[question]
         elif not is_catching_up:
             losses[question] = error

@@ -74,10 +74,18 @@ class DnsPlaces(TypedDict):
     obstacle: str  # why no node can take one now
 
 
+class DnsRival(TypedDict):
+    """Names an object of another DNS server."""
+
+    kind: str
+    title: str  # as kubectl names it
+    namespace: str  # "" for that of CoreDNS, and for an object without one
+
+
 class DnsSurvey(TypedDict):
     """Compares the cluster's DNS with the declared one."""
 
-    foreign: list[str]  # the objects in the way, as kubectl names them. One of another namespace has that before a space
+    foreign: list[DnsRival]  # the objects in the way
     occupant: str  # NAMESPACE/NAME of a Service that has the declared address, and is no DNS server
     release: str  # NAME -n NAMESPACE, if Helm has installed one of them
     selector: dict[str, str]  # of the Service kube-dns
@@ -181,8 +189,8 @@ def _why_not_replaceable(cfg: Shared, server: DnsServer, survey: DnsSurvey) -> s
 
 def _beside_another(server: DnsServer, survey: DnsSurvey, obstacle: str, deploy: str) -> str:
     foreign = survey["foreign"]
-    local = [title for title in foreign if " " not in title]
-    names = ", ".join(title if title in local else " in ".join(reversed(title.split())) for title in foreign)
+    local, remote = [own for own in foreign if not own["namespace"]], [own for own in foreign if own["namespace"]]
+    names = ", ".join([*(own["title"] for own in local), *(f"{own['title']} in {own['namespace']}" for own in remote)])
     text = f"{KEY}:managed: the cluster has another DNS server ({names}). To keep that server, remove this key."
     if obstacle:
         return f"{text} CoreDNS cannot replace it now, as {obstacle}. Deploy without this key first.\n  Next: {deploy}"
@@ -190,19 +198,17 @@ def _beside_another(server: DnsServer, survey: DnsSurvey, obstacle: str, deploy:
     is_same_service = (survey["address"], survey["selector"]) == (server["address"], dns_objects.SELECTOR)
     if survey["release"]:
         advice, commands = f"{outage} uninstall the Helm release", [f"helm uninstall {survey['release']}"]
-    elif is_same_service and foreign == local and not any(title.startswith("daemonset/") for title in local):
+    elif is_same_service and not remote and all(own["kind"] != "DaemonSet" for own in local):
         # The formula's Deployment adopts the orphaned ReplicaSets, and replaces their pods like its own.
         advice = "hand its objects over. Its pods serve until the new ones are ready"
-        owners = [title for title in local if title.startswith("deployment/")]
-        kept = [title for title in local if title not in owners]
+        owners = [own["title"] for own in local if own["kind"] == "Deployment"]
+        kept = [own["title"] for own in local if own["kind"] != "Deployment"]
         commands = [f"{KUBECTL} label --overwrite {shlex.join(kept)} {MANAGED_BY}={FORMULA}"] if kept else []
         commands += [f"{KUBECTL} delete --cascade=orphan {shlex.join(owners)}"] if owners else []
     else:
         advice = f"{outage} delete these objects"
-        commands = [
-            shlex.join(["kubectl", "-n", *title.replace(" ", " delete ").split()]) for title in foreign if title not in local
-        ]
-        commands += [f"{KUBECTL} delete {shlex.join(local)}"] if local else []
+        commands = [shlex.join(["kubectl", "-n", own["namespace"], "delete", own["title"]]) for own in remote]
+        commands += [f"{KUBECTL} delete {shlex.join(own['title'] for own in local)}"] if local else []
     return (
         f"{text} To replace it, copy its forwarders and zones into the pillar (docs/dns.md), and {advice}.\n"
         f"  Next: {' && '.join([*commands, deploy])}"

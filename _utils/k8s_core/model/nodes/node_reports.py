@@ -114,6 +114,7 @@ class Machine(Host):
     unprepared: list[str]  # what ``runtime.sls`` would change
     transport: str  # what the flanneld of the good generation must share with the other nodes; "" without flanneld
     other_network: list[str]  # the CNI lists and the bridge of pod networks that are not the formula's
+    rival_list: str  # the CNI list that the runtime prefers to that of a running flanneld, or ""
     has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate
     downloads: list[str]  # programs that are to be fetched
     checksums: dict[str, str]  # by ``Download.program``: the SHA-256 of what it has fetched, or ""

@@ -87,7 +87,7 @@ def test_every_flag_is_kept_or_named(cluster):
     for node in NODES:
         for name, component in components(proposed, node).items():
             old, new = cluster[node.name]["components"][name]["flags"], component["settings"]
-            named = " ".join(line.partition(f"{name}: ")[2] for line in lines).replace("+", " ").replace(" -", " ").lstrip("-")
+            named = " ".join(["", *lines[name]]).replace("+", " ").replace(" -", " ").lstrip("-")
             for flag in (flag for flag in {*old, *new} if (old.get(flag) or None) != new.get(flag)):
                 assert flag in named.replace("=", " ").replace(",", " ").replace(".", " ").split(), (name, flag)
     assert "It is the formula's default" not in "".join(lines), "each change has a reason of its own"

@@ -146,7 +146,7 @@ def test_stored_pod_is_also_asked_about_without_its_defaults():
 
 
 def test_pod_that_needs_a_webhooks_defaults_is_not_failing():
-    answers = Answers({ADMISSION: "", ADMISSION._replace(aspect=impact.WITHOUT_DEFAULTS): "must specify limits.cpu"})
+    answers = Answers({ADMISSION: "", ADMISSION._replace(without_defaults=True): "must specify limits.cpu"})
     assert impact.compare(answers, answers) == {"checked": 1, "affected": [], "already_failing": [], "not_checked": []}
 
 
