@@ -278,6 +278,7 @@ class Nodes:
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
+            "stuck": node_health.stuck(health["checks"]) if own.server else [],
             "container_settings": node_reports.container_settings(own.live | own.edits, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "checksums": {},

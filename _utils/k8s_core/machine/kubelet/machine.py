@@ -57,6 +57,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
     other = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(node_schema.CREDENTIALS)
     server, texts = node_schema.server_of(files.text(layout.KUBECONFIG)) or layout.server(), layout.in_place(live)
+    problems = node_health.failures(vitals.checks(facts)) if installed else {}
     return {
         **facts,
         "boot_id": vitals.boot_id(),
@@ -68,7 +69,8 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "server_error": question["server"] and _server_error(question["server"]),
         "server": server,
         "is_server_gone": bool(server and question["server"] not in ("", server) and _server_error(server)),
-        "problems": node_health.failures(vitals.checks(facts)) if installed else {},
+        "problems": {name: str(error) for name, error in problems.items()},
+        "stuck": node_health.stuck(problems),
         "container_settings": node_reports.container_settings(live | texts | running, True),
         "good_container_settings": node_reports.container_settings(good or live, True),
         "handlers": containerd.handlers(),

@@ -26,7 +26,7 @@ def report(job: Job) -> Vitals:
     exits = {name: processes.of_unit(name).restarts for name in node_health.UNITS}
     return {
         "boot_id": boot_id(),
-        "checks": checks(facts),
+        "checks": {name: str(error) for name, error in checks(facts).items()},
         "sandbox_image": _sandbox_image(),
         "pod_ranges": ranges,
         "exits": exits,

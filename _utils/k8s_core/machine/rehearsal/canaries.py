@@ -15,7 +15,7 @@ from k8s_core.machine.clients.apiserver import FORMULA_USER, PAGE_MIB, REQUEST_S
 from k8s_core.machine.generation import live
 from k8s_core.machine.rehearsal import exercises, sandbox
 from k8s_core.model.checks import workloads
-from k8s_core.model.checks.impact import TIMEOUT, Answers, Question, Subject
+from k8s_core.model.checks.impact import Answers, Question, Subject
 from k8s_core.model.checks.workloads import BATCH, KINDS, Workload
 from k8s_core.model.config.schema import MANAGER
 from k8s_core.model.config.types import Components
@@ -99,7 +99,8 @@ class Canaries:
             elif silence.is_over():
                 self._fail_pending()
         for name in [*self._pending]:
-            self._give_up(name, TIMEOUT)
+            for expectation in self._pending.pop(name):
+                self._answers.time_out(expectation.question)
 
     def _expect(self, expectation: Expectation, path: str, name: str, spec: Object, is_spread: bool = False) -> None:
         if name not in self._pending:

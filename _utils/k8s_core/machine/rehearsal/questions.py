@@ -12,7 +12,7 @@ from k8s_core.machine.clients.apiserver import HEADS, NO_ANSWER, TOO_MANY, ApiEr
 from k8s_core.machine.cluster.admission import GROUP
 from k8s_core.machine.rehearsal.canaries import Canaries
 from k8s_core.model.checks import pod_security, workloads
-from k8s_core.model.checks.impact import TIMEOUT, Answers, Check, Question, Subject
+from k8s_core.model.checks.impact import Answers, Check, Question, Subject
 from k8s_core.model.checks.workloads import KINDS, Workload
 from k8s_core.model.config.schema import API, FORMULA, MANAGER, SCHEDULER
 from k8s_core.model.config.types import Components, Instance
@@ -165,7 +165,7 @@ class Inquiry:
         if not pod:
             return {}
         if deadline.is_over():
-            self.answers.unknown[question] = TIMEOUT
+            self.answers.time_out(question)
             return {}
         try:
             admitted, error = _admit(client, workload, pod)
@@ -204,7 +204,7 @@ class Inquiry:
             question = Question(Subject("Node", "", node), "access", aspect)
             options = {"content_type": MERGE} if method == "PATCH" else {}
             if deadline.is_over():
-                self.answers.unknown[question] = TIMEOUT
+                self.answers.time_out(question)
                 continue
             try:
                 client.send(path, method, body, user=(f"system:node:{node}", "system:nodes"), **options)

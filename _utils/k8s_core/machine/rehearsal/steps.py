@@ -91,10 +91,10 @@ def perform(components: Components, names: list[str], preview: bool = False) -> 
                 raise FormulaError(f"{exc.component}: the cluster is the cause, not the pillar. {reason}") from exc
             raise
         if inquiry and data:
-            report = impact.compare(inquiry.answers, _live_answers(components, generations, names, inquiry, spare))
+            control = _live_answers(components, generations, names, inquiry, spare)
             if enforcement.only_warns(components[API], unless_chosen=not preview):
                 result["warnings"] += inquiry.unenforced()
-            result = verdict.judge(components[API], names, result, report)
+            result = verdict.judge(components[API], names, result, inquiry.answers, control)
         elif is_due and components[API]["rehearsal"]["data"] != "empty":
             result["warnings"].append(UNCHECKED)
     if not preview:

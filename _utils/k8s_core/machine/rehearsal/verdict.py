@@ -43,11 +43,11 @@ def can_harm(components: Components, names: list[str]) -> bool:
     return any(name != "etcd" and not difference.only_reconnects(components[name]) for name in names)
 
 
-def judge(api: Component, names: list[str], result: Passed, report: impact.ImpactReport) -> Passed:
+def judge(api: Component, names: list[str], result: Passed, declared: impact.Answers, live: impact.Answers) -> Passed:
     """Add the report on the workloads to a result. Raises Harmful for a loss that the operator has not accepted."""
     tell = functools.partial(progress.tell, api["job"], ", ".join(names), "rehearsal")
+    report, late = impact.compare(declared, live), impact.late(declared, live)
     warnings = [*result["warnings"], *impact.describe_unchecked(report)]
-    late = [entry for entry in report["not_checked"] if entry["reason"] == impact.TIMEOUT]
     if (report["affected"] or late) and impact.OVERRIDE not in api["ignore"]:
         tell(f"failed: {impact.summary(report)}", result="failed")
         if report["affected"]:

@@ -80,7 +80,7 @@ def rollback_drains(machine: Machine) -> bool:
 def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
     """Return the reasons to restart a kubelet whose files are already as declared."""
     problems = node_health.failures(machine["problems"])
-    stuck = [name for name, error in problems.items() if name == node_schema.KUBELET or node_health.unit_to_restart(name, error)]
+    stuck = [name for name in problems if name == node_schema.KUBELET or name in machine["stuck"]]
     if units := machine["stopped"] or [name for name in stuck if name != node_health.RUNTIME]:
         return [f"{unit} does not run as installed" for unit in units]
     if machine["unfinished"]:

@@ -100,8 +100,8 @@ def of_checks(node: Node) -> dict[str, Finding]:
 def _finding(node: Node, name: str, error: str) -> Finding:
     check = CHECKS[name]
     finding = Finding(check.cause, sentence(error), check.subject)
-    if unit := node_health.unit_to_restart(name, error):
-        return finding._replace(command=f"salt {{node}} service.restart {shlex.quote(unit)}")
+    if node.is_stuck(name):
+        return finding._replace(command=f"salt {{node}} service.restart {shlex.quote(check.subject)}")
     if name in (node_health.PRESSURE, node_health.IN_SERVICE):
         return finding._replace(subject=node.name)
     if name == node_health.READY:

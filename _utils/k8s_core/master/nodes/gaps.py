@@ -50,7 +50,7 @@ def _problems(run: Run, members: list[Node], changing: Collection[str]) -> Itera
         (node, name, finding)
         for node in members
         for name, finding in findings.of_checks(node).items()
-        if not (run.test and node_health.is_mended_by_deploy(name, node.failures[name], node.name in changing))
+        if not (run.test and node_health.is_mended_by_deploy(name, node.is_stuck(name), node.name in changing))
     ]
     problems = causes.problems(((node.id, finding) for node, _, finding in entries), run.request.cluster)
     # Installing a pod network is the operator's next step after a first rollout.

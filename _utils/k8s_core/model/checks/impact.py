@@ -54,6 +54,11 @@ class Answers:
 
     errors: dict[Question, str] = field(default_factory=dict)  # "" for a question that passed
     unknown: dict[Question, str] = field(default_factory=dict)  # why there is no answer
+    late: set[Question] = field(default_factory=set)  # those of them for which the time has run out
+
+    def time_out(self, question: Question) -> None:
+        self.unknown[question] = TIMEOUT
+        self.late.add(question)
 
     @property
     def failures(self) -> dict[Question, str]:
@@ -98,6 +103,12 @@ def compare(declared: Answers, live: Answers) -> ImpactReport:
     subjects = {question.subject for question in declared.errors} - {question.subject for question in unknown}
     subjects |= {question.subject for question in losses}
     return _report(sum(subject.kind not in NO_WORKLOADS for subject in subjects), losses, known, unknown)
+
+
+def late(declared: Answers, live: Answers) -> list[AffectedObject]:
+    """Return what ``compare`` could not check, because the time has run out."""
+    uncompared = declared.failures.keys() - live.errors.keys()
+    return _entries(dict.fromkeys(declared.late | (live.late & uncompared), TIMEOUT))
 
 
 def merge(first: ImpactReport, second: ImpactReport) -> ImpactReport:

@@ -167,6 +167,10 @@ class Node:
             results = self.machine["problems"] | declared | node_health.failures(results)
         return node_health.failures(results)
 
+    def is_stuck(self, check: str) -> bool:
+        """Tell whether a restart of its unit cures a failed check."""
+        return bool(self.machine and check in self.machine["stuck"])
+
     @property
     def is_broken(self) -> bool:
         """Tell whether the kubelet or the container runtime is known to be down. The Node may still be Ready."""

@@ -28,12 +28,20 @@ OF_OBJECT = (READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED)
 UNITS = (KUBELET, PROXY, FLANNEL, "containerd")  # whose exits count against a change
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
-NO_TABLE = "the nftables table of kube-proxy is gone, as after `nft flush ruleset`"
-NO_MASQUERADING = "the nftables table of flanneld is gone, as after `nft flush ruleset`, so pods reach nothing outside"
 OTHER_CNI_LIST = "its new pods get another network than that of flanneld"
-NO_CNI_LIST = "the CNI list of flanneld is gone, so no pod can start"
 SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
 Results = Mapping[str, str]  # an error, or "" for a pass, by the name of a check
+
+
+class Stuck(str):
+    """Is an error of a check that a restart of its unit cures. A machine reports these checks as ``stuck``."""
+
+    __slots__ = ()
+
+
+NO_TABLE = Stuck("the nftables table of kube-proxy is gone, as after `nft flush ruleset`")
+NO_MASQUERADING = Stuck("the nftables table of flanneld is gone, as after `nft flush ruleset`, so pods reach nothing outside")
+NO_CNI_LIST = Stuck("the CNI list of flanneld is gone, so no pod can start")
 
 
 class Impact(enum.IntEnum):
@@ -121,21 +129,20 @@ def start_errors(results: Results) -> list[str]:
     return [f"{error}." for name, error in failures(results).items() if CHECKS[name].bars_start]
 
 
-def stopped(unit: str) -> str:
+def stopped(unit: str) -> Stuck:
     """Return the error of a unit that somebody has stopped."""
-    return f"{unit} is stopped"
+    return Stuck(f"{unit} is stopped")
 
 
-def unit_to_restart(name: str, error: str) -> str:
-    """Return the unit whose restart cures an error of a check; "" if a restart is not known to help."""
-    unit = CHECKS[name].subject
-    return unit if error in (stopped(unit), NO_TABLE, NO_MASQUERADING, NO_CNI_LIST) else ""
+def stuck(results: Results) -> list[str]:
+    """Return the checks that a restart of their unit cures. Only the machine that has made them can tell."""
+    return [name for name, error in results.items() if isinstance(error, Stuck)]
 
 
-def is_mended_by_deploy(name: str, error: str, is_updated: bool) -> bool:
+def is_mended_by_deploy(name: str, is_stuck: bool, is_updated: bool) -> bool:
     """Tell whether a deploy cures an error of a check. ``is_updated`` says whether that deploy updates the node."""
     cure = CHECKS[name].cure
-    return cure is Cure.DEPLOY or is_updated and (cure is Cure.UPDATE or bool(unit_to_restart(name, error)))
+    return cure is Cure.DEPLOY or is_updated and (cure is Cure.UPDATE or is_stuck)
 
 
 def impact_after_deploy(results: Results) -> Impact:

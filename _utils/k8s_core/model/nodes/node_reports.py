@@ -96,6 +96,7 @@ class Machine(Host):
     advertised: list[str]  # interfaces that would lose their IPv6 default route when forwarding is enabled
     runtime: Runtime
     problems: dict[str, str]  # the failed checks of ``Vitals``
+    stuck: list[str]  # those of them that a restart of their unit cures
     server_error: str  # why it cannot reach the server of the question
     server: str  # the API's URL that its kubelet uses now
     is_server_gone: bool  # ``server`` is not the declared server, and does not respond

@@ -150,6 +150,13 @@ def test_pod_that_needs_a_webhooks_defaults_is_not_failing():
     assert impact.compare(answers, answers) == {"checked": 1, "affected": [], "already_failing": [], "not_checked": []}
 
 
+def test_timeout_counts_on_the_live_side_only_where_its_answer_is_needed():
+    late, failing, passing = Answers(), Answers({ADMISSION: "denied"}), Answers({ADMISSION: ""})
+    late.time_out(ADMISSION)
+    pairs = [(late, Answers()), (failing, late), (passing, late), (Answers(unknown={ADMISSION: "no answer"}), Answers())]
+    assert [len(impact.late(*pair)) for pair in pairs] == [1, 1, 0, 0]
+
+
 def test_cancelled_call_is_no_answer_of_a_webhook():
     samples = [
         ("request_total", "agrees", 'code="200"'),
