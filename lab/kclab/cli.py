@@ -1,7 +1,10 @@
 """The lab's command line."""
 
+import contextlib
+import itertools
 import json
 import os
+import signal
 import sys
 from pathlib import Path
 
@@ -19,6 +22,8 @@ usage: lab [--name NAME] VERB …
   down                remove the lab without a trace
   reset [NODE …]      controllers bare again, fast, and the master forgets them; or these nodes only
   cut [NODE …]        cut the power of all machines, or of these; needs --disk. boot starts them again
+  delay NODE … [--ms N] [--loss PERCENT]
+                      delay and lose the packets of these machines, each way, until Ctrl-C
   save, load          keep a copy of all machines, and boot from that copy
   status [--json]     what there is and what runs
   pillar FILE         lay a YAML file over the lab's pillar (- takes it away)
@@ -29,6 +34,7 @@ usage: lab [--name NAME] VERB …
   kubectl …           kubectl as the operator, on this machine's files
   logs NODE [UNIT]    a node's journal, of a dead node too
 """
+MAX_DELAY_MS = 10_000
 
 
 def main(argv):
@@ -119,6 +125,26 @@ def _cut(lab, words):
     lab.cut_power(words)
 
 
+def _delay(lab: Lab, words: list[str]) -> None:
+    names = [*itertools.takewhile(lambda word: not word.startswith("-"), words)]
+    options = _options("delay", words[len(names) :], ms=float, loss=float)
+    milliseconds, loss = options.get("ms", 0), options.get("loss", 0)
+    if not (names and options and 0 <= milliseconds <= MAX_DELAY_MS and 0 <= loss <= 100):
+        raise LabError(
+            f"`lab delay` takes machines, and --ms from 0 to {MAX_DELAY_MS} or --loss from 0 to 100,"
+            " for instance: lab delay controller-3 --ms 40 --loss 2"
+        )
+    nodes, endings = [*map(lab.node, dict.fromkeys(names))], {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
+    if off := [node.name for node in nodes if not node.pid]:
+        raise LabError(f"{', '.join(off)} does not run; `lab --name {lab.name} boot` starts it.")
+    signal.pthread_sigmask(signal.SIG_BLOCK, endings)  # or one of them could leave a cable unplugged
+    with contextlib.ExitStack() as delays:
+        for node in nodes:
+            delays.enter_context(node.delayed(milliseconds, loss))
+        say(f"{', '.join(names)}: {milliseconds:g} ms and {loss:g}% loss each way, until Ctrl-C")
+        signal.sigwait(endings)
+
+
 def _save(lab, words):
     _options("save", words)
     lab.save()
@@ -190,5 +216,5 @@ def _logs(lab, words):
 VERBS = {
     "up": _up, "boot": _boot, "down": _down, "reset": _reset, "status": _status, "pillar": _pillar, "packages": _packages,
     "salt": _salt, "salt-run": _salt_run, "exec": _exec, "kubectl": _kubectl, "logs": _logs,
-    "cut": _cut, "save": _save, "load": _load,
+    "cut": _cut, "delay": _delay, "save": _save, "load": _load,
 }  # fmt: skip

@@ -4,11 +4,15 @@ The lab's network: a bridge in a namespace of the lab's own, and one namespace w
 All labs have the same addresses, as nothing leads out of a lab, and nothing in.
 """
 
+import contextlib
 import json
+import subprocess
+import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
-from .shell import run
+from .shell import LabError, run
 
 NETNS = Path("/run/netns")
 BRIDGE = "bridge"
@@ -79,6 +83,35 @@ def attached(lab_netns, netns, port):
 def set_cable(lab_netns, port, plugged):
     """Plug the node's cable into the bridge, or pull it: the node keeps its address and loses its carrier."""
     _ip(lab_netns, "link", "set", port, "up" if plugged else "down")
+
+
+@contextlib.contextmanager
+def delayed(lab_netns: str, port: str, milliseconds: float, loss_percent: float = 0) -> Iterator[None]:
+    """
+    Delay each way of a node's cable during the block, and lose some of its packets. The node can keep running.
+
+    The cable is plugged into a bridge of its own, from which relay.py leads to the lab's.
+    """
+    near, far, bridge = (f"{name}{port}" for name in ("n-", "f-", "b-"))  # at most 15 letters
+    if near in _links(lab_netns):
+        raise LabError(f"{port} has a delay already; end that `lab delay` first.")
+    relay = [sys.executable, "-I", str(Path(__file__).with_name("relay.py")), near, far, str(milliseconds), str(loss_percent)]
+    # In a session of its own, so that Ctrl-C does not end it before the cable is back.
+    with subprocess.Popen(
+        ["ip", "netns", "exec", lab_netns, *relay], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+    ) as process:
+        if not process.stdout.readline():
+            raise LabError("A delay needs /dev/net/tun.")
+        try:
+            if bridge not in _links(lab_netns):  # a killed command leaves it
+                _ip(lab_netns, "link", "add", bridge, "up", "type", "bridge")
+            _ip(lab_netns, "link", "set", near, "master", BRIDGE, "txqueuelen", "10000", "up")
+            _ip(lab_netns, "link", "set", far, "master", bridge, "txqueuelen", "10000", "up")
+            _ip(lab_netns, "link", "set", port, "master", bridge)
+            yield
+        finally:  # the lab may be gone by now
+            _ip(lab_netns, "link", "set", port, "master", BRIDGE, check=False)
+            _ip(lab_netns, "link", "delete", bridge, check=False)
 
 
 def names(pattern):

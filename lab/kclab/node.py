@@ -183,6 +183,10 @@ class Node:
         """Plug the node's network cable in again."""
         network.set_cable(self.lab.netns, self.name, plugged=True)
 
+    def delayed(self, milliseconds: float, loss_percent: float = 0) -> contextlib.AbstractContextManager[None]:
+        """Put the node far away during a ``with`` block. Delay and loss apply to each way."""
+        return network.delayed(self.lab.netns, self.name, milliseconds, loss_percent)
+
     # Commands in it
 
     def command(self, argv):

@@ -28,7 +28,6 @@ from kclab.shell import LabError, last_lines, say
 from tests.bench import backup_data, size, speed
 from tests.bench.size import data_mb
 from tests.support import ROOT
-from tests.support.nodes.delay import delayed
 
 SECRET_BYTES, SECRETS_AT_ONCE = 900_000, 10
 IDENTITY, TOOLS = tasks.IDENTITY, "/root/floor"
@@ -171,7 +170,7 @@ def sample_backup(lab):
 
 
 def measure_case(lab, delay_ms, runs):
-    with delayed(lab.netns, master.NAME, delay_ms) if delay_ms else contextlib.nullcontext():
+    with lab.master.delayed(delay_ms) if delay_ms else contextlib.nullcontext():
         master_mb, controller_mb = peaks_mb(lab, "backup")
         row = medians([sample_backup(lab) for _ in range(runs)])
     row |= {"mb": data_mb(lab), "master_mb": master_mb, "controller_mb": controller_mb, "load": os.getloadavg()[0]}

@@ -9,11 +9,10 @@ import pytest
 
 from tests.support.nodes import new_master
 from tests.support.nodes.advice import ETCDCTL, etcdctl
-from tests.support.nodes.stored import last_set, runner, unpacked
+from tests.support.nodes.stored import last_set, metric, runner, unpacked
 
 VALUES = 230  # of 1 MB, so that two windows travel at once in each direction
 SOUND, DAMAGED = b"a-value-as-it-was-written", b"a-value-as-a-disk-left-it"
-LIVE = "/var/lib/kubernetes-etcd/live"
 
 
 @pytest.fixture(scope="module")
@@ -42,12 +41,6 @@ def compact(cluster):
 def has_compacted(cluster, before):
     now = metric(cluster, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count")
     return all(now[name] > before[name] for name in now)
-
-
-def metric(cluster, name):
-    curl = ["curl", "-s", "--cacert", f"{LIVE}/etcd-ca.crt", "--cert", f"{LIVE}/peer.crt", "--key", f"{LIVE}/peer.key"]
-    texts = {node.name: node.exec([*curl, f"https://{node.address}:2379/metrics"]).stdout for node in cluster.nodes}
-    return {member: int(re.search(rf"^{name} (\d+)", text, re.M)[1]) for member, text in texts.items()}
 
 
 def back_up(cluster):

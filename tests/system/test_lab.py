@@ -43,6 +43,27 @@ def assert_all_answer(lab):
     assert json.loads(said[said.index("{") :]) == {"controller-1": True}
 
 
+def connect_ms(lab):
+    """Return the shortest of some handshakes with the master; None if it cannot be reached."""
+    curl = ["curl", "-so", "/dev/null", "-m", "1", "-w", "%{time_connect}", f"http://{lab.master.address}:8080/"]
+    return min(filter(None, (1000 * float(lab.nodes[0].exec(curl, check=False).stdout) for _ in range(3))), default=None)
+
+
+@pytest.mark.parametrize(("options", "ending"), [(["--ms", "100"], signal.SIGINT), (["--loss=100"], signal.SIGTERM)])
+def test_delay_and_loss_last_as_long_as_their_command(alone, options, ending):
+    words = [CHECKOUT / "lab/lab", "--name", NAME, "delay", "controller-1", *options]
+    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as delay:
+        try:
+            assert "each way" in delay.stderr.readline()
+            assert connect_ms(alone) >= 200 if "--ms" in options else connect_ms(alone) is None
+            assert "has a delay already" in command("delay", "controller-1", "--ms", "1").stderr
+        finally:
+            delay.send_signal(ending)
+    assert (delay.returncode, connect_ms(alone) < 200) == (0, True)
+    for wrong in (["controller-1"], ["--ms", "1"], ["controller-1", "--loss", "101"], ["controller-1", "--ms", "nan"]):
+        assert "for instance: lab delay" in command("delay", *wrong).stderr
+
+
 def pids(lab):
     return [node.pid for node in [*lab.nodes, lab.master]]
 

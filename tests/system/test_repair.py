@@ -9,9 +9,8 @@ import pytest
 
 from tests.support.nodes import new_master, stored
 from tests.support.nodes.advice import ETCDCTL, await_health, documented, etcdctl, follow, problem, repair, run, status
+from tests.support.nodes.firewall import NO_PEERS
 from tests.support.nodes.variants import UNREHEARSED
-
-NO_PEERS = "table inet no_peers { chain input { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }"
 
 
 @pytest.fixture

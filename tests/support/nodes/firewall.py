@@ -1,8 +1,9 @@
-"""Shell commands for a node's firewall that drops forwarded packets, as those of ufw and Docker do by default."""
+"""Firewalls for a node: one drops forwarded packets, as those of ufw and Docker do by default, and one cuts etcd off."""
 
 import shlex
 
 TABLE, UNIT = "site-firewall", "/etc/systemd/system/site-firewall.service"
+NO_PEERS = "table inet no_peers { chain input { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }"
 
 
 def table(rules):

@@ -40,6 +40,13 @@ def differing(before, after):
     return sorted(key for key in {*before, *after} if before.get(key) != after.get(key))
 
 
+def metric(cluster, name):
+    """Return a metric of each member of etcd."""
+    curl = f"{ACCESS}curl -s --cacert $ETCDCTL_CACERT --cert $ETCDCTL_CERT --key $ETCDCTL_KEY $ETCDCTL_ENDPOINTS/metrics"
+    texts = {node.name: node.exec(["bash", "-euc", curl]).stdout for node in cluster.nodes}
+    return {member: float(re.search(rf"^{name} (\S+)", text, re.M)[1]) for member, text in texts.items()}
+
+
 def runner(cluster, *words):
     """Run a command of the master that has to succeed; return what it said."""
     done = cluster.lab.salt_run(*words, check=False, timeout=COMMAND_TIMEOUT_S)
