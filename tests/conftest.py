@@ -29,7 +29,7 @@ import salt.state
 import yaml
 
 import k8s_core
-from tests.support import ROOT, needs
+from tests.support import ROOT, calls, needs
 
 # Before anything is imported from the core. Salt's loader calls this, too, and would replace modules that tests already hold.
 k8s_core.renew(ROOT / "_modules/k8s_config.py")
@@ -207,7 +207,8 @@ class Minions:
         status |= {"files": {}, "runs": ["kube-apiserver", "etcd"], "live": {}, "good": [], "data": True, "member": {}, "due": []}
         return status | {"keys": {"encryption": {}, "trusted": {}}} | fields
 
-    def respond(self, nodes, function, *arguments, activity="", timeout_s=0, **keywords):
+    @calls.serving
+    def respond(self, nodes, function, *arguments, activity="", timeout_s=0, give_up=None, meanwhile=None, **keywords):
         if nodes := list(nodes):
             self.jobs.append((function, nodes))
         responses = {node: self.functions[function](node, *arguments, **keywords) for node in nodes}

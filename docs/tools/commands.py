@@ -64,9 +64,13 @@ IN_SIGNATURE = re.compile(r" \(default (?:True|False|`\w+`)\)")
 
 
 def functions(path: Path) -> Iterator[tuple[str, ast.FunctionDef]]:
-    """Yield the Salt name and the definition of each public function in a file."""
+    """Yield the Salt name and the definition of each public function in a file. Salt does not see those with ``@offer``."""
     for node in ast.parse(path.read_text()).body:
-        if isinstance(node, ast.FunctionDef) and not node.name.startswith("_"):
+        if (
+            isinstance(node, ast.FunctionDef)
+            and not node.name.startswith("_")
+            and "offer" not in map(ast.unparse, node.decorator_list)
+        ):
             yield f"{path.stem}.{node.name}", with_shared_arguments(node)
 
 

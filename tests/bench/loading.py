@@ -11,9 +11,9 @@ from tests.support import ROOT, forked_job, interface
 
 # title: (function, whether the minion has the master's code, target)
 JOBS = {
-    "a worker, with the code that a rollout sends": ("k8s_node.survey", False, "0.5"),
-    "a worker, after Salt's own sync": ("k8s_node.survey", True, "0.5"),
-    "a controller, with the code that a rollout sends": ("k8s_controller.survey", False, "none"),
+    "a worker, with the code that a rollout sends": ("k8s_node.run", False, "0.5"),
+    "a worker, after Salt's own sync": ("k8s_node.run", True, "0.5"),
+    "a controller, with the code that a rollout sends": ("k8s_controller.run", False, "none"),
 }
 
 

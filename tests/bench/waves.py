@@ -83,7 +83,7 @@ def order(pools, batch_size):
 
 
 def plan(objects, wanted):
-    """Plan as ``k8s_node.outlook`` does, and return the number of waves."""
+    """Plan as ``k8s_api.outlook`` does, and return the number of waves."""
     waves = outlook.of_census(Census(*objects, time.time()), wanted, [])["forecast"]["waves"]
     assert sum(map(len, waves)) == len(wanted["candidates"])
     return len(waves)

@@ -24,6 +24,7 @@ from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
 from k8s_core.master.workflows import deploy
 from k8s_core.model.runs.request import Request, Workflow
+from tests.support import calls
 from tests.support.simulated import simulated_age, simulated_data, simulated_pillar, simulation
 
 
@@ -55,10 +56,8 @@ def roll_out(cluster, responses, ending="Nothing to do."):
             self._client = SimpleNamespace(opts={"timeout": 5, "gather_job_timeout": 10}, destroy=lambda: None)
 
         def _publish(self, nodes, function, arguments, keywords):
-            if function == "k8s_controller.call":
-                function, arguments, keywords = keywords["function"], keywords["args"], keywords["kwargs"]
             jid, cluster.view = str(len(jobs)), self.view
-            jobs.append(function)
+            jobs.append(calls.opened(function, arguments, keywords)[0])
             if jid not in responses:
                 began = time.process_time()
                 returns = cluster.call(nodes, function, *arguments, **keywords)

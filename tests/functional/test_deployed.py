@@ -30,6 +30,7 @@ from k8s_core.model.runs.view import DEPLOYED, VIEW
 from k8s_core.model.util.job import Job
 from k8s_core.system import deployed, processes, salt_minion
 from k8s_core.system.salt_minion import ERRORS
+from tests.support import calls
 from tests.support.component import STATE, Systemd, issue_for_scheduler
 
 PKI, SCHEDULER = "kubernetes_controller_pki", "kube-scheduler"
@@ -85,10 +86,10 @@ class Controller:
         self.minion.fake("cp.get_file_str", return_value=yaml.safe_dump(self.over(defaults, layer), sort_keys=False))
 
     def call(self, function, *arguments, view=None, **keywords):
-        """Call an execution function as an operator does, or with a ``view`` as the master does."""
+        """Call an execution function as an operator does, or an offered one with a ``view`` as the master does."""
         self._begin_job({})
-        if view:
-            return self.minion.modules["k8s_controller.call"](function, arguments, keywords, view=view)
+        if function not in self.minion.modules:
+            return calls.run(self.minion.modules, function, *arguments, view=view, **keywords)
         return self.minion.modules[function](*arguments, **keywords)
 
     def survey(self, view, **keywords):
@@ -439,7 +440,7 @@ def served(bare, tmp_path):
 def converge(controller, task, text=None):
     """Do a task with the add-on, whose file had this text when the deploy began. Return its fault."""
     digests = {"add-on": hashlib.sha256(text.encode()).hexdigest()} if text else {}
-    return controller.call("k8s_node.manifests", task, [], digests, view=PINNING)["add-on"]["fault"]
+    return controller.call("k8s_api.manifests", task, [], digests, view=PINNING)["add-on"]["fault"]
 
 
 def test_file_that_changes_before_the_deploy_has_fetched_it_is_refused(bare, served, api):

@@ -54,7 +54,8 @@ def cluster(steps, node, minions, resolve, components, declared, tmp_path, monke
         keys = {"keys": this.keys} if this.keys else {}
         return None if fields is None else minions.status(**{"controllers": this.config()["controllers"], **keys, **fields})
 
-    def step(_, nodes, what, order):
+    def step(_, nodes, call):
+        what = call.function
         this.steps.append((what, nodes))
         if (what, *nodes) in this.faults:
             raise FormulaError(this.faults[(what, *nodes)])
@@ -99,7 +100,7 @@ def cluster(steps, node, minions, resolve, components, declared, tmp_path, monke
     node.fake(orders.ask, side_effect=step)
     node.fake(orders.ask_any, side_effect=step_or_error)
     node.fake(transfer.stream, side_effect=lambda *arguments: arguments[-1](SNAPSHOT))
-    node.fake(transfer.deliver, side_effect=lambda *arguments: bool(Path(arguments[3]).read_bytes()))
+    node.fake(transfer.deliver, side_effect=lambda *arguments, **_: bool(Path(arguments[4]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
     this.backup, this.confirm = backup, confirm

@@ -13,6 +13,7 @@ from cryptography.x509.oid import NameOID
 from k8s_core.master.nodes.manual import PrepareWorker, RenewWorkers, WithdrawWorker
 from k8s_core.master.pki import rotation, workers
 from k8s_core.model.runs.request import WorkerArguments
+from tests.support import calls
 
 WORKER = {"name": "worker-1", "address": "10.8.0.201"}
 FILES = [
@@ -212,7 +213,7 @@ def kubelet(steps, master, minions, config, made, https_server, authorities):
         (share / "kubelet.yaml").write_text(f"port: {https_server(handler, pair, authorities['kubernetes'], required=False)}")
 
     minions.functions["state.sls"] = lambda *_, **__: serve()
-    minions.functions["k8s_controller.kubelets"] = lambda _, places: master.modules["k8s_controller.kubelets"](places)
+    minions.functions["k8s_controller.kubelets"] = lambda _, places: calls.run(master.modules, "k8s_controller.kubelets", places)
     serve()
     assert master.state("k8s_pki.managed", name="pki", pki=config()["pki"], force=True).result
     return serve

@@ -395,9 +395,9 @@ def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, c
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
     node.fake(readiness.serves, return_value=serves)
     node.fake(leader.leads, return_value=False)
-    told, resolved, order = node.fake(processes.systemctl), components(), {"name": NAME}
+    told, resolved = node.fake(processes.systemctl), components()
     hold.note(resolved["etcd"], NAME, step="ready")
-    node.run(restoration.stop, resolved, order)
+    node.run(restoration.stop, resolved, NAME)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
 
@@ -413,7 +413,7 @@ def test_leader_stops_after_the_other_members(node, components, monkeypatch):
         node.fake(waiting.pause, lambda seconds: follower.close())
         node.fake(restoration._stop_units, lambda _, names: stops.update({names[-1]: follower.fileno() < 0}))
         hold.note(resolved["etcd"], NAME, step="ready")
-        node.run(restoration.stop, resolved, {"name": NAME})
+        node.run(restoration.stop, resolved, NAME)
     assert stops == {"kube-apiserver": False, "etcd": True}
 
 
@@ -443,7 +443,7 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
     ):
         node.fake(quiet)
     hold.note(resolved["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.run(restoration.start, resolved, {"name": NAME})["ready"]
+    assert node.run(restoration.start, resolved, NAME)["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
@@ -458,9 +458,9 @@ def test_data_without_a_key_are_no_snapshot(node, components, tmp_path):
     facts = node.fake(snapshot.facts, return_value={"revision": 0, "totalKey": 0})
     resolved = components({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="the data to restore is empty"):
-        restoration.check(resolved, {"name": NAME})
+        restoration.check(resolved, NAME)
     facts.return_value = {"revision": 9, "totalKey": 1}
-    assert restoration.check(resolved, {"name": NAME})["revision"] == 9
+    assert restoration.check(resolved, NAME)["revision"] == 9
 
 
 def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, components, monkeypatch):
@@ -469,10 +469,10 @@ def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, co
     resolved = components()
     for component in resolved.values():
         store.promote(component["home"], node.run(store.prepare, component))
-    assert restoration.known(resolved, {"name": NAME})["whole"] is True
+    assert restoration.known(resolved, NAME)["whole"] is True
     etcd = resolved["etcd"]
     moved = {**etcd["settings"], "listen-peer-urls": "https://10.9.0.1:2380"}
-    found = restoration.known({**resolved, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
+    found = restoration.known({**resolved, "etcd": {**etcd, "settings": moved}}, NAME)
     assert (found["whole"], "etcd" in found["live"]) == (False, True)
 
 
@@ -508,7 +508,7 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
         steps._rehearse: hold,
         preview.listed: lambda component, access: {"/registry/secrets/a/b": 1},
         run.program: lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
-        transfer.received: lambda resolved, order: "/snapshot.db",
+        transfer.received: lambda resolved, name: "/snapshot.db",
         restoration._revision: lambda component: 7,
     }.items():
         node.fake(function, side_effect=told)
@@ -518,15 +518,15 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     live = {name: node.run(store.prepare, component) for name, component in before.items()}
     for name, component in before.items():
         store.promote(component["home"], live[name])
-    said = restoration.known(resolved, {"name": NAME})
+    said = restoration.known(resolved, NAME)
     assert (said["whole"], said["joins"]) == (True, joins)
     if lacking:
         with pytest.raises(
             CommandExecutionError, match=f"^the data are encrypted with {lacking}, which the API servers would not"
         ):
-            node.run(restoration.rehearse, resolved, {"name": NAME})
+            node.run(restoration.rehearse, resolved, NAME)
     else:
-        assert node.run(restoration.rehearse, resolved, {"name": NAME})["seconds"] == 1
+        assert node.run(restoration.rehearse, resolved, NAME)["seconds"] == 1
     assert [name for name in live if tried[0][name] != live[name]] == ["kube-apiserver"] * joins
 
 

@@ -20,14 +20,15 @@ import pytest
 from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import packing
 from k8s_core.machine.backup import transfer as node_transfer
-from k8s_core.machine.operations import orders as node_steps
 from k8s_core.master.backup import identity, making, transfer
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.transport import Transport
 from k8s_core.model.backups import backup, sealed
 from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.controllers.status import ClusterStatus
 from k8s_core.model.runs.request import Request, Workflow
+from k8s_core.model.runs.view import DEPLOYED
 from k8s_core.model.util.job import Job
 from k8s_core.system import age, files
 from tests.support import TIMEOUT_S
@@ -58,29 +59,40 @@ class Network:
         functions = {"cp.push": self._push, "cp.get_file": self._get_file, "event.fire_master": self._fire}
         self.job = Job({"file_buffer_size": 1}, {}, {}, {}, functions)
 
-    def call(self, nodes, function, step, order, activity="", give_up=None, meanwhile=lambda: None):
-        responses = {node: self.step(node, step, json.loads(json.dumps(order))) for node in nodes}
+    ask, environment, view = Transport.ask, {}, DEPLOYED
+
+    def call(self, nodes, function, step, options, meanwhile, **_):
+        responses = {node: self._respond(node, step, json.loads(json.dumps(options["args"]))) for node in nodes}
         meanwhile()
         return responses
 
-    def step(self, node, step, order):
-        self.jobs += [(step, window.get("offset")) for window in order.get("windows", [order])]
+    def _respond(self, node, step, arguments):
+        try:
+            return {"value": self.step(node, step, *arguments)}
+        except (FormulaError, ValueError) as exc:
+            if step not in ("give", "take"):
+                raise
+            return f"ERROR: {exc}"
+
+    def step(self, node, step, *arguments):
+        windows = arguments[1] if step == "give" else arguments[:1] if step == "take" else [{}]
+        self.jobs += [(step, window.get("offset")) for window in windows]
         self.job.opts["id"] = node
         self._monkeypatch.setattr(node_transfer, "PRIVATE_KEY", str(self.root / f"{node}.key"))
         path = self.root / node / "snapshot"
-        if "data" in order:
-            order["data"] = sealed.as_text(self._carry("jobs", base64.b64decode(order["data"])))
+        if step == "take" and (parcel := arguments[0])["data"]:
+            parcel["data"] = sealed.as_text(self._carry("jobs", base64.b64decode(parcel["data"])))
         if step == "save":
             path.write_bytes(self.snapshot)
             sha256 = packing.pack(str(path))
             return {"revision": 7, "quorum": True, "warnings": self.warnings, **node_transfer.offer(f"{path}.gz", sha256)}
-        if step == "offer":
+        if step == "stored":
             return node_transfer.offer(f"{path}.gz")
         if step == "clear":
-            return node_transfer.clear(str(path)) or {}
+            return node_transfer.clear(str(path))
         if step == "expect":
-            return node_transfer.expect(str(path), str(path.parent), order)
-        return node_steps.step(self.job, step, order)
+            return node_transfer.expect(str(path), str(path.parent), *arguments[2:5])
+        return getattr(node_transfer, step)(self.job, *arguments)
 
     @contextlib.contextmanager
     def listening(self, tag, listener):
@@ -151,7 +163,7 @@ def fetch(request, run, network, tmp_path):
     """Return a function that fetches a file of the first controller, and returns its content."""
     network.opts["file_recv"] = request.param == "push"
     (tmp_path / NODES[0] / "snapshot.gz").write_bytes(DATA)
-    offer, target = network.step(NODES[0], "offer", {}), tmp_path / "master/file"
+    offer, target = network.step(NODES[0], "stored"), tmp_path / "master/file"
 
     def fetch(**changes):
         transfer.fetch(run, NODES[0], {**offer, **changes}, str(target))
@@ -168,7 +180,7 @@ def deliver(request, run, network, tmp_path):
     (tmp_path / "source").write_bytes(DATA)
 
     def deliver():
-        return transfer.deliver(run, NODES, {}, str(tmp_path / "source"))
+        return transfer.deliver(run, NODES, "keys", "", str(tmp_path / "source"))
 
     deliver.channel, deliver.received = request.param, lambda: [(tmp_path / node / "snapshot").read_bytes() for node in NODES]
     return deliver
@@ -371,11 +383,11 @@ def test_node_refuses_garbage(deliver, network, tmp_path):
 
 
 def test_controller_that_gets_the_file_later_gets_nothing_now_but_needs_the_room(deliver, run, network, tmp_path, monkeypatch):
-    assert transfer.deliver(run, NODES[:1], {}, str(tmp_path / "source"), NODES[1:])
+    assert transfer.deliver(run, NODES[:1], "keys", "", str(tmp_path / "source"), NODES[1:])
     assert (network.files(NODES[0]), network.files(NODES[1])) == (["snapshot", "snapshot.sha256"], [])
     fill_disk(monkeypatch)
     with pytest.raises(FormulaError, match=f"{NODES[1]} has 0.7 MiB free"):
-        transfer.deliver(run, NODES[:1], {}, str(tmp_path / "source"), NODES[1:])
+        transfer.deliver(run, NODES[:1], "keys", "", str(tmp_path / "source"), NODES[1:])
 
 
 @pytest.mark.parametrize("deliver", ["served"], indirect=True)
@@ -402,7 +414,7 @@ def test_download_that_overtakes_another_waits_for_its_turn(deliver, run, networ
     overtake(network, monkeypatch, "cp.get_file", lambda url, *_, **__: url.endswith("/second"))
     held = network.job.functions["cp.get_file"]
     network.job.functions["cp.get_file"] = lambda url, *more, **rest: (get_file if "first" in url else held)(url, *more, **rest)
-    assert transfer.deliver(run, NODES[:1], {}, str(tmp_path / "source"))
+    assert transfer.deliver(run, NODES[:1], "keys", "", str(tmp_path / "source"))
     assert (tmp_path / NODES[0] / "snapshot").read_bytes() == DATA
     assert [len(window) // PIECE for window in network.wire] == [2, 0, 2]
 

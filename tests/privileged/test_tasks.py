@@ -92,8 +92,8 @@ def master(node, resolve, tmp_path, monkeypatch):
         task_log.record(request, declaration, record := {"result": results[request.cluster]})
         return record
 
-    def ask_any(_, nodes, step, order, give_up):
-        published.append(order["tasks"])
+    def ask_any(_, nodes, call, give_up):
+        published.append(call.args[0])
         return ({"c2": {}}, []) if nodes == ["c2"] else ({}, ["c1 is silent"])
 
     monkeypatch.setattr(execution, "run", run)

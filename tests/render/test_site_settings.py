@@ -91,7 +91,6 @@ def compile_all(controller, machines):
             minion.fake("file.file_exists", lambda path: path.startswith("/etc/systemd/"))
             states |= {f"plain {sls}": compiled(minion, sls) for sls in ("backups", "endpoint", "switch", "worker")}
         with configured(controller(kubernetes_worker={"node.json": '{"socket": "", "ipv6": true}'}), settings) as minion:
-            minion.fake("k8s_node.manages_runtime", return_value=True)
             states |= {f"declared {sls}": compiled(minion, sls) for sls in ("runtime", "worker")}
         with configured(controller({"release": "none"}), settings) as minion:
             states["invalid"] = compiled(minion, "init")

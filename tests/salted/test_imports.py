@@ -20,11 +20,11 @@ def minion(tmp_path_factory):
 
 
 def test_a_workers_job_imports_no_code_of_the_master_or_the_control_plane(minion):
-    modules = minion.load("k8s_node.survey").modules
+    modules = minion.load("k8s_node.run").modules
     assert "k8s_core.machine.kubelet.lifecycle" in modules
     assert [name for name in modules if name.startswith(NOT_FOR_WORKERS)] == []
 
 
 def test_a_controllers_survey_imports_neither_the_masters_code_nor_requests(minion):
-    modules = minion.load("k8s_controller.survey").modules
+    modules = minion.load("k8s_controller.run").modules
     assert [name for name in modules if name.startswith(("k8s_core.master", "requests"))] == []

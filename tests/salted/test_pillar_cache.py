@@ -85,7 +85,11 @@ def test_orchestration_refuses_the_masters_outdated_pillar_once(salted):
 def test_no_secret_reaches_output_debug_logs_records_or_the_job_cache(salted):
     """Only some releases of Salt mask the values of a pillar."""
     process = salted.run("-l", "debug", "k8s_rollout.deploy")
-    calls = [("k8s_config.load", "fresh=True"), ("k8s_controller.diagnose",), ("state.show_sls", "kubernetes_controller")]
+    calls = [
+        ("k8s_config.load", "fresh=True"),
+        ("k8s_controller.run", "diagnose", "{args: [null]}"),
+        ("state.show_sls", "kubernetes_controller"),
+    ]
     texts = {"deploy": process.stdout + process.stderr, **{call[0]: json.dumps(salted.call(*call)) for call in calls}}
     jobs = [path for path in Path(salted.master.config["cachedir"], "jobs").rglob("*") if path.is_file()]
     texts |= {str(path): path.read_text(errors="replace") for path in [*jobs, *(salted.directory / "records").glob("*.json")]}

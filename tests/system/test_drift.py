@@ -54,7 +54,7 @@ def site(disposable_shared):
 
 
 def is_converged(cluster):
-    status = cluster.salt("k8s_controller.survey", "compare={}", target=NODE)[NODE]
+    status = cluster.salt("k8s_controller.run", "survey", "{kwargs: {compare: {}}}", target=NODE)[NODE]["value"]
     assert status["due"] == []
     return status["converged"]
 
@@ -115,8 +115,8 @@ def test_what_is_no_longer_declared_is_found(site, section, unit):
     others = {key: value for key, value in DECLARED.items() if key != section}
     site.pillar(others | ({"backups": {"schedule": False}} if section == "backups" else {}))
     try:
-        survey = ["k8s_controller.survey", "[]", "{pending: true}", "view={source: pillar}"]
-        status = site.salt("k8s_controller.call", *survey, target=NODE)[NODE]
+        survey = ["survey", "{kwargs: {pending: true}}", "view={source: pillar}"]
+        status = site.salt("k8s_controller.run", *survey, target=NODE)[NODE]["value"]
         states = site.apply("test=True", sls=f"kubernetes_controller.{section}", target=NODE)[NODE]
     finally:
         site.pillar(DECLARED)

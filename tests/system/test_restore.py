@@ -76,10 +76,10 @@ def test_expired_restore_is_rolled_back(cluster, backup):
     cluster.kubectl("create", "configmap", "to-be-kept")
     preview = runner(cluster, "k8s_rollout.restore", backup.path)
     words = ["k8s_rollout.restore", backup.path, re.search(r"confirm=\w+", preview)[0]]
-    stored, order = objects(node), json.dumps({"name": words[-1].partition("=")[2]})
+    stored, order = objects(node), json.dumps({"args": [words[-1].partition("=")[2]]})
     interrupt(cluster, words, node, held=True)
     master.exec(["systemctl", "kill", "--signal=KILL", UNIT])
-    assert cluster.salt("k8s_backup.step", "replace", order, target=node.name)[node.name]["step"] == "in"
+    assert cluster.salt("k8s_backup.run", "replace", order, target=node.name)[node.name]["value"]["step"] == "in"
     path = master.root / SETS[1:] / "restore.json"
     plan = json.loads(path.read_text())
     path.write_text(json.dumps({**plan, "at": plan["at"] - 30 * 86400}))

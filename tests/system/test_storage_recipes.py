@@ -16,6 +16,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import conditions as on_controller
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions.remote import Replies
 from k8s_core.master.nodes import conditions
 from k8s_core.model.formats import shell
 from k8s_core.model.runs.request import Request, Workflow
@@ -108,14 +109,14 @@ def wait(api, code_blocks, resolve, monkeypatch):
         (condition,) = pillar["worker"]["between_waves"].values()
         condition.update(keys)
 
-        def call(minions, function, asked, activity):
+        def ask(minions, call, activity):
             (events or {}).pop(clock.slept_s, lambda: None)()
             try:
-                return dict.fromkeys(minions, {"reasons": on_controller.unmet(api, asked)})
+                return Replies(minions, dict.fromkeys(minions, on_controller.unmet(api, *call.args)), {})
             except FormulaError as exc:
-                return dict.fromkeys(minions, f"ERROR: {exc}")
+                return Replies(minions, {}, dict.fromkeys(minions, str(exc)))
 
-        run = Run(Request(Workflow.DEPLOY), resolve(pillar, node=None), None, SimpleNamespace(call=call))
+        run = Run(Request(Workflow.DEPLOY), resolve(pillar, node=None), None, SimpleNamespace(ask=ask))
         with monkeypatch.context() as patch:
             clock = Clock().install(patch)
             (step,) = conditions.steps(run)

@@ -20,7 +20,7 @@ from k8s_core.model.config.schema import file_fingerprint
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.runs.result import Result
 from k8s_core.system import age, synced
-from tests.support import master_settings
+from tests.support import calls, master_settings
 
 CODE = {"modules/k8s_controller.py": b"node", "utils/k8s_core/master/engine/loop.py": b"master"}
 
@@ -40,6 +40,7 @@ class Minions:
     def targets(self, function):
         return [job.nodes for job in self.jobs if job.function == function]
 
+    @calls.serving
     def _call(self, nodes, function, *arguments, activity="", timeout_s=0, give_up=None, meanwhile=lambda: None, **keywords):
         meanwhile()
         nodes = [node for node in nodes if node not in self.transport.silent]

@@ -43,11 +43,11 @@ def view(job: Job) -> View:
 @contextlib.contextmanager
 def viewing(job: Job, named: View | None) -> Iterator[None]:
     """Let a function that is no state run use this view."""
-    job.context[VIEW] = named
+    outer, job.context[VIEW] = job.context.get(VIEW), named
     try:
         yield
     finally:
-        del job.context[VIEW]
+        job.context[VIEW] = outer
 
 
 def directory(job: Job) -> str:

@@ -14,7 +14,7 @@ MORE_PODS = {"files": {"kubelet.yaml": {"maxPods": 200}}}
 def founded(directory, names=WORKERS, **pillar):
     cluster = Cluster(directory, ["c1", "c2"], {"release": OLD, "workers": {name: address(name) for name in names}, **pillar})
     cluster.machines |= {name: Machine() for name in names}
-    cluster.responses["k8s_upgrade.usage"] = {"release": OLD, "apis": {}, "kubelets": {}}
+    cluster.responses["k8s_api.api_usage"] = {"release": OLD, "apis": {}, "kubelets": {}}
     assert cluster.run("deploy").errors == []
     return cluster
 

@@ -544,7 +544,7 @@ class NodeOperator(Operator):
         cluster, before = self.cluster, self._restarts()
         cluster.declare(worker={"between_waves": {"storage": CONDITION | {"timeout_s": 300, "stable_s": 10}}})
         cluster.rebuild_s = rebuild_s or 0
-        cluster.responses |= {} if rebuild_s else {"k8s_node.unmet": {"reasons": ["volume data is faulted"]}}
+        cluster.responses |= {} if rebuild_s else {"k8s_api.unmet": ["volume data is faulted"]}
         arguments = {"reboot": WORKERS, "confirm": True} if reboots else {}
         if not reboots:
             self._declare_patch(drains=True)
@@ -557,7 +557,7 @@ class NodeOperator(Operator):
         else:
             assert trace.errors and reached <= bool(rebuild_s), "a condition that is not met has not stopped the roll"
         cluster.rebuild_s = cluster.rebuilt_at = 0
-        cluster.responses.pop("k8s_node.unmet", None)
+        cluster.responses.pop("k8s_api.unmet", None)
         cluster.declare(worker={"between_waves": {"storage": None}})
         self._recover()
 

@@ -1,4 +1,4 @@
-"""What the simulated etcd stores, and the steps of ``k8s_backup.step`` on a simulated node. A snapshot is a list of writes."""
+"""What the simulated etcd stores, and the steps of ``k8s_backup`` on a simulated node. A snapshot is a list of writes."""
 
 import gzip
 import hashlib
@@ -46,12 +46,12 @@ def stream(run, node, offer, write):
     write(content(offer))
 
 
-def deliver(run, nodes, order, source, later=()):
+def deliver(run, nodes, what, name, source, later=(), **_):
     if silent := {*nodes, *later} - run.transport.call([*nodes, *later], "test.ping").keys():
         raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not respond.")
-    for node in nodes if order["what"] == "snapshot" else ():
-        run.transport.machines[node].snapshots[order["name"]] = writes_in(source)
-    for node in nodes if order["what"] == "keys" else ():
+    for node in nodes if what == "snapshot" else ():
+        run.transport.machines[node].snapshots[name] = writes_in(source)
+    for node in nodes if what == "keys" else ():
         with tarfile.open(source) as archive:
             run.transport.machines[node].backup_keys = json.load(archive.extractfile(backup.SIGNATURE))["content"]
     return True
@@ -64,19 +64,18 @@ def writes_in(path):
     return json.loads(gzip.decompress(Path(path).read_bytes())[PAGE : 2 * PAGE])
 
 
-def step(cluster, node, what, order, dies):
+def step(cluster, what, victim, node, name=None, *arguments, **keywords):
     try:
-        return getattr(Node(cluster, node, order, dies), what)() or {}
+        return getattr(Node(cluster, node, name, node == victim), what)(*arguments, **keywords) or {}
     except Fault as exc:
-        return {"fault": str(exc)}
+        return f"ERROR: {exc}"
 
 
 class Node:
-    """As ``machine.operations.orders``. One that ``dies`` gets half way."""
+    """Has the steps of the backup or restore ``name``. One that ``dies`` gets half way."""
 
-    def __init__(self, cluster, node, order, dies):
-        self.cluster, self.node, self.machine, self.order, self.dies = cluster, node, cluster.machines[node], order, dies
-        self.name = order.get("name")
+    def __init__(self, cluster, node, name, dies):
+        self.cluster, self.node, self.machine, self.name, self.dies = cluster, node, cluster.machines[node], name, dies
 
     @property
     def noted(self):
@@ -86,12 +85,12 @@ class Node:
         self.machine.note = {**self.noted, **facts}
         return self.noted
 
-    def list(self):
+    def listed(self):
         return {"sizes": {}, "notes": {}}
 
-    def save(self):
-        index = self.machine.aside.get(self.order["former"]) if "former" in self.order else self.machine.data
-        if index is None or self.machine.damaged or self.order.get("quorum") and not self.cluster.has_quorum():
+    def save(self, own=False, former="", quorum=False, scan=""):
+        index = self.machine.aside.get(former) if former else self.machine.data
+        if index is None or self.machine.damaged or quorum and not self.cluster.has_quorum():
             raise Fault("there are no data")
         writes, quorum = [*self.cluster.etcds[index].writes], self.cluster.has_quorum()
         facts = {
@@ -108,20 +107,20 @@ class Node:
 
     drill = check
 
-    def extract(self):
+    def extract(self, *_):
         objects = [{"kind": "ConfigMap", "metadata": {"name": str(write)}} for write in self.machine.snapshots[self.name]]
         return {"offer": {"objects": objects}, "count": len(objects), "omitted": {}, "notes": [], "unreadable": ""}
 
-    def known(self):
+    def known(self, is_preview=False):
         live, is_touched = self.machine.live, self.name in self.machine.aside
         whole = live.keys() == self.cluster.declared(self.node).keys()
         facts = {"revision": 0, "keys": self.cluster.keys(self.node), "touched": is_touched}
         return {**self.noted, **facts, "live": [*live], "whole": whole, "joins": False}
 
-    def rehearse(self):
+    def rehearse(self, member_down):
         return {"seconds": 1}
 
-    def prepare(self):
+    def prepare(self, bump, token):
         etcds = self.cluster.etcds
         if not self.noted.get("step"):
             if self.name not in [etcd.restore for etcd in etcds]:
@@ -151,15 +150,15 @@ class Node:
             self.note(step=restore.IN, alarms=True)
         return self.noted
 
-    def start(self):
-        if self.order.get("back"):
+    def start(self, back=False):
+        if back:
             if self.name in self.machine.aside:
                 raise Fault("its previous data are moved aside")
             self.note(held=False)
         elif self.noted.get("step") in (restore.READY, restore.ASIDE):
             self.replace()
         self.cluster.boot(self.node)
-        for machine in self.cluster.machines.values() if self.cluster.has_quorum() and not self.order.get("back") else ():
+        for machine in self.cluster.machines.values() if self.cluster.has_quorum() and not back else ():
             if machine.note.get("name") == self.name and machine.note["step"] == restore.IN and API in machine.running:
                 machine.note["alarms"] = False
         return self.noted
@@ -179,12 +178,10 @@ class Node:
         self.machine.prepared.pop(self.name, None)
         self.clear()
 
-    def clear(self):
+    def clear(self, sha256s=()):
         self.machine.snapshots.pop(self.name, None)
 
-    discard = clear
-
-    def proven(self):
+    def proven(self, *_):
         pass
 
     publish = proven

@@ -136,6 +136,6 @@ def handlers(cluster):
 
     functions = {"survey": "survey", "apply": "apply", "progress": "progress", "test_pod": "replace_test_pod"}
     return {
-        **{f"k8s_node.dns_{name}": on_controller(getattr(dns_server, function)) for name, function in functions.items()},
+        **{f"k8s_api.dns_{name}": on_controller(getattr(dns_server, function)) for name, function in functions.items()},
         "k8s_node.resolve": resolve,
     }

@@ -123,7 +123,7 @@ class Kubelet:
 
 
 class Nodes:
-    """The functions of ``k8s_node``, each with the minion first, and what tests do to kubelets."""
+    """The functions of ``k8s_node`` and ``k8s_api``, each with the minion first, and what tests do to kubelets."""
 
     def __init__(self, cluster, address):
         self.cluster, self.address = cluster, address
@@ -416,10 +416,10 @@ class Nodes:
         return objects
 
     def test_pod_error(self, _, name, image):
-        return {"error": self.cluster.test_pod_error and f"{node_gate.REFUSED}: {self.cluster.test_pod_error}"}
+        return self.cluster.test_pod_error and f"{node_gate.REFUSED}: {self.cluster.test_pod_error}"
 
     def network_installers(self, _):
-        return {"names": self.cluster.network_installers}
+        return self.cluster.network_installers
 
     def unscheduled(self, _, owners):
         return {WORKLOAD: "shop/web-9 is Pending: 0/4 nodes are available: 3 Insufficient cpu"}
@@ -464,14 +464,14 @@ class Nodes:
         return self.cluster.dns
 
     def restricted(self, _):
-        return {"namespaces": [*self.cluster.policies]}
+        return [*self.cluster.policies]
 
     def _observe(self, name, node, has_test_pod, is_witness):
         own, skipped, harms = self.kubelet(name), {}, self.kubelet(name).harms
         checks = {node_health.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"]}
         if has_test_pod and (own.is_full or not node["ready"]):
             skipped = dict.fromkeys(node_gate.OF_TEST_POD, "the node has no room")
-        elif has_test_pod and (refusal := self.test_pod_error(None, name, "")["error"]):
+        elif has_test_pod and (refusal := self.test_pod_error(None, name, "")):
             skipped = dict.fromkeys(node_gate.OF_TEST_POD, refusal)
         elif has_test_pod:
             own.test_pods += not is_witness
@@ -520,7 +520,7 @@ class Nodes:
         return {WORKLOAD: {"ready": ready, "desired": REPLICAS, "generation": 1}}
 
     def unmet(self, _, condition):
-        return {"reasons": ["volume data is degraded"] if self.cluster.now() < self.cluster.rebuilt_at else []}
+        return ["volume data is degraded"] if self.cluster.now() < self.cluster.rebuilt_at else []
 
     def displaced(self, _, limits):
         reasons = {}
@@ -578,13 +578,13 @@ class Nodes:
         ours = [name for name in names if self.kubelet(name).cordon == "formula"]
         for own in map(self.kubelet, ours):
             own.cordon, own.has_pods = "", True
-        return {"uncordoned": ours}
+        return ours
 
     def delete_stale_pods(self, _, names, ranges):
         by_node = {name: [f"shop/web-{name}"] for name in names if self.kubelet(name).has_single_stack_pod}
         for name in by_node:
             self.kubelet(name).has_single_stack_pod = False
-        return {"by_node": by_node}
+        return by_node
 
     def delete(self, _, name):
         self.kubelet(name).marks = None

@@ -27,6 +27,7 @@ from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine import basis, loop
 from k8s_core.master.engine.step import Run, refusal
 from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import handout, material
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.backups import restore
@@ -41,7 +42,7 @@ from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignored
 from k8s_core.model.util import messages
 from k8s_core.system.pki import expiry, fingerprints, issue
-from tests.support import master_settings
+from tests.support import calls, master_settings
 from tests.support.simulated import (
     simulated_age,
     simulated_data,
@@ -60,17 +61,17 @@ NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "re
 RESPONSES = {  # that do not depend on the node, by function
     "test.ping": True,
     "k8s_controller.trust": {"accepts": {}, "signs": []},
-    "k8s_controller.pods": {"now": "2026-01-01T00:00:00Z", "dependents": NO_PODS},
+    "k8s_api.key_users": [NO_PODS, "2026-01-01T00:00:00Z"],
     "k8s_controller.kubelets": {},
-    "k8s_review.listed": {},
-    "k8s_support.collect": {"versions": {}, "journals": {}, "missing": []},
-    "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
-    "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
+    "k8s_api.privileged": {},
+    "k8s_controller.journals": {"versions": {}, "journals": {}, "missing": []},
+    "k8s_api.api_usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
+    "k8s_api.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
     "k8s_adoption.purge": True,
-    "k8s_adoption.proxy_server": {"server": ""},
-    "k8s_adoption.connect": {"error": ""},
-    "k8s_reboot.problems": [],
-    "k8s_reboot.settle": True,
+    "k8s_adoption.proxy_server": "",
+    "k8s_node.connect": "",
+    "k8s_controller.reboot_problems": [],
+    "k8s_controller.settle": True,
 }
 HARMFUL = "disable-admission-plugins"  # a flag of the API server with which the rehearsal finds a loss
 PILLAR_VIEW = {"source": "pillar"}
@@ -541,6 +542,9 @@ class Cluster:
     def _responding(self, nodes):
         return [node for node in nodes if node in self.machines and node not in self.rejected and self.machines[node].responds]
 
+    ask, environment = Transport.ask, {}
+
+    @calls.serving
     def call(self, nodes, function, *arguments, meanwhile=lambda: None, **keywords):
         meanwhile()
         takers, victim = self._begin_job([*nodes])
@@ -551,28 +555,33 @@ class Cluster:
             "k8s_adoption.finish": lambda node, *_: setattr(self.machines[node], "is_adopted", False) or [],
             "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
             "service.status": lambda node, name, **_: name in self.machines[node].running,
-            "k8s_component.start": lambda node, **_: self.boot(node) or [],
+            "k8s_controller.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
             "k8s_controller.keep": lambda node, **_: simulated_pillar.keep(self, node, ORDER) or True,
-            "k8s_node.manifests": functools.partial(simulated_manifests.converge, self),
+            "k8s_api.manifests": functools.partial(simulated_manifests.converge, self),
             "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(node),
             "k8s_adoption.inspect": self._inspect,
-            "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
-            "k8s_reboot.start": lambda node, **_: self.boot(node) or True,
-            "k8s_reboot.begin": self._reboot,
-            "k8s_reboot.required": lambda node, **_: self.machines[node].requires_reboot is not False,
-            "k8s_backup.step": lambda node, what, order, **_: simulated_data.step(self, node, what, order, node == victim),
+            "k8s_node.boot_status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
+            "k8s_controller.resume": lambda node, **_: self.boot(node) or True,
+            "k8s_controller.reboot": self._reboot,
+            "k8s_node.needs_reboot": lambda node, **_: self.machines[node].requires_reboot is not False,
             "k8s_controller.diagnose": self._diagnose,
             "k8s_controller.issuers": lambda node, *_, **__: self._live_settings(node)[0].get("service-account-issuer"),
-            "k8s_encryption.live": self._live_encryption,
-            "k8s_repair.move_data_aside": self._move_data_aside,
-            "k8s_repair.restart_apiserver": lambda node, **_: setattr(self, "lacks_rbac", False) or ["restarted"],
+            "k8s_controller.encryption": self._live_encryption,
+            "k8s_controller.move_data_aside": self._move_data_aside,
+            "k8s_controller.restart_apiserver": lambda node, **_: setattr(self, "lacks_rbac", False) or "restarted",
             "file.is_link": lambda node, path, **_: bool(self.machines[node].live),
             "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
         self.silent |= {node for node in nodes if node not in takers and node.startswith("w")}
-        handler = handlers.get(function) or functools.partial(self.kubelets.call, function.removeprefix("k8s_node."))
-        keywords = {key: value for key, value in keywords.items() if key not in ("give_up", "activity")}
+        module, _, name = function.partition(".")
+        if function in handlers:
+            handler = handlers[function]
+        elif module == "k8s_backup":
+            handler = functools.partial(simulated_data.step, self, name, victim)
+        else:
+            handler = functools.partial(self.kubelets.call, name)
+        keywords = {key: value for key, value in keywords.items() if key not in ("give_up", "activity", "timeout_s")}
         responses = {node: handler(node, *arguments, **keywords) for node in takers}
         return {node: response for node, response in responses.items() if node != victim}
 

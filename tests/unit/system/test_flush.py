@@ -82,9 +82,7 @@ def test_snapshot_stays_removed_after_a_step_of_a_restore(tmp_path, syncfs, monk
     snapshot.write_text("secrets")
     monkeypatch.setattr(orders, "LOCK", str(tmp_path / "lock"))
     monkeypatch.setattr(mounts, "disks", lambda: [str(tmp_path)])
-    monkeypatch.setattr(
-        orders.pillar, "valid", lambda job, fresh: {"components": {"etcd": {"snapshots": {"directory": str(tmp_path)}}}}
-    )
     syncfs.side_effect = lambda _: exists.append(snapshot.exists())
-    assert orders.step(None, "clear", {"name": "20261228T100000Z"}) == {}
+    with orders.exclusive(name := "20261228T100000Z"):
+        orders.clear({"etcd": {"snapshots": {"directory": str(tmp_path)}}}, name)
     assert exists == [False]

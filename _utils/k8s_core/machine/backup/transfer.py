@@ -18,8 +18,13 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import packing
 from k8s_core.machine.etcd import snapshot
 from k8s_core.model.backups import backup, sealed
+from k8s_core.model.backups.results import (
+    Offer,
+    Parcel,
+    Receiver,
+    WindowRequest,
+)
 from k8s_core.model.config.types import Components
-from k8s_core.model.runs.order import Order
 from k8s_core.model.util.job import Job
 from k8s_core.system import backups, checksums, files, observations
 
@@ -39,39 +44,37 @@ def public_key() -> str:
     return sealed.public(bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
-def offer(path: str, sha256: str = "") -> dict[str, Any]:
+def offer(path: str, sha256: str = "") -> Offer:
     """Return what the master needs to fetch a file."""
     return {"path": path, "size": os.path.getsize(path), "sha256": sha256 or _sha256(path), "public": public_key()}
 
 
-def give(job: Job, order: Order) -> dict[str, Any]:
-    """Send ``windows``, each from its ``offset`` to its ``end``: by ``cp.push`` to the name ``upload``, or else by events."""
-    path, windows = order["path"], order["windows"]
-    if not windows[0]["upload"]:
+def give(job: Job, path: str, windows: list[WindowRequest]) -> None:
+    """Send windows of a file: by ``cp.push`` if they have a name, or else by events. The master sees which ones arrive."""
+    if not windows[0]["name"]:
         for window in windows:
-            for number, piece in enumerate(_pieces(job, path, window)):
+            for number, piece in enumerate(_pieces(path, window)):
                 _fire(job, {"offset": window["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)})
-        return {"sent": True}
+        return
     room = shutil.disk_usage(path).free // (2 * (windows[0]["end"] - windows[0]["offset"]))
     at_once = max(1, min(UPLOADS_AT_ONCE, room))
     with _large_requests(job):
-        sent = observations.parallel(lambda at: _push(job, path, windows[at]), range(len(windows)), at_once)
-    return {"sent": all(sent.values())}
+        observations.parallel(lambda at: _push(job, path, windows[at]), range(len(windows)), at_once)
 
 
-def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
+def expect(target: str, partial: str, size: int, sha256: str, room: int) -> Receiver:
     """
     Prepare to receive the file ``target``, and return how many of its bytes this controller has (``offset``).
 
     The partial file is named by its checksum in the directory ``partial``. So a later command continues with it.
     """
-    path, unpacked = partial_path(partial, order["sha256"]), target.removesuffix(".gz")
-    was_received = files.text(f"{target}.sha256") == order["sha256"]
-    if was_received and (_sha256(target) == order["sha256"] if os.path.exists(target) else os.path.exists(unpacked)):
-        return {"offset": order["size"]}
-    present = min(os.path.getsize(path), order["size"] - 1) if os.path.exists(path) else 0
+    path, unpacked = partial_path(partial, sha256), target.removesuffix(".gz")
+    was_received = files.text(f"{target}.sha256") == sha256
+    if was_received and (_sha256(target) == sha256 if os.path.exists(target) else os.path.exists(unpacked)):
+        return {"offset": size, "path": path, "target": target, "public": ""}
+    present = min(os.path.getsize(path), size - 1) if os.path.exists(path) else 0
     offset = present - present % sealed.PIECE
-    backups.require_room(partial, order["room"] - offset, "the transfer")
+    backups.require_room(partial, room - offset, "the transfer")
     return {"offset": offset, "path": path, "target": target, "public": public_key()}
 
 
@@ -79,35 +82,35 @@ def partial_path(directory: str, sha256: str) -> str:
     return os.path.join(directory, f"{PREFIX}{sha256[:16]}.db.part")
 
 
-def take(job: Job, order: Order) -> dict[str, Any]:
-    """Receive what follows ``offset``: the files ``urls`` of the file server, or else ``data``. The last job completes it."""
-    path, offset, key = order["paths"][job.minion], order["offset"], _window_key(job, order)
+def take(job: Job, parcel: Parcel, receivers: dict[str, Receiver], keys: dict[str, str], size: int, sha256: str) -> bool:
+    """Receive a part of a file, and return whether it has arrived. ``receivers`` and ``keys`` are by controller."""
+    path, offset, key = receivers[job.minion]["path"], parcel["offset"], _unwrapped(keys[job.minion])
     if (os.path.getsize(path) if os.path.exists(path) else 0) < offset:
         raise FormulaError(f"{path} was removed during the transfer. Run this again.")
-    with open(path, "ab", opener=files.private) as file, contextlib.closing(_windows(job, order, path)) as windows:
+    with open(path, "ab", opener=files.private) as file, contextlib.closing(_windows(job, parcel, path)) as windows:
         file.truncate(offset)
         for window in windows:
             if not window:
-                return {"received": False}
+                return False
             for piece in sealed.unseal(window, key, offset):
                 offset += file.write(piece)
-    if offset >= order["size"]:
-        _complete(path, order["targets"][job.minion], order["sha256"])
-    return {"received": True}
+    if offset >= size:
+        _complete(path, receivers[job.minion]["target"], sha256)
+    return True
 
 
-def _windows(job: Job, order: Order, beside: str) -> Generator[IO[bytes] | None, None, None]:
-    """Yield the windows of an order, while the next ones are downloaded. None stands for one that the file server refuses."""
-    if "data" in order:
-        yield io.BytesIO(base64.b64decode(order["data"]))
+def _windows(job: Job, parcel: Parcel, beside: str) -> Generator[IO[bytes] | None, None, None]:
+    """Yield the windows of a parcel, while the next ones are downloaded. None stands for one that the file server refuses."""
+    if parcel["data"]:
+        yield io.BytesIO(base64.b64decode(parcel["data"]))
         return
     with contextlib.ExitStack() as stack:
-        scratches = [stack.enter_context(_scratch(beside)) for _ in order["urls"]]
+        scratches = [stack.enter_context(_scratch(beside)) for _ in parcel["urls"]]
         pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(DOWNLOADS_AT_ONCE))
-        download = functools.partial(job.functions["cp.get_file"], saltenv=order["saltenv"])
+        download = functools.partial(job.functions["cp.get_file"], saltenv=parcel["saltenv"])
         downloads = [
             pool.submit(contextvars.copy_context().run, download, url, scratch.name)
-            for url, scratch in zip(order["urls"], scratches, strict=True)
+            for url, scratch in zip(parcel["urls"], scratches, strict=True)
         ]
         for scratch, result in zip(scratches, downloads, strict=True):
             is_there = result.result()
@@ -115,9 +118,9 @@ def _windows(job: Job, order: Order, beside: str) -> Generator[IO[bytes] | None,
                 yield window if is_there else None
 
 
-def received(components: Components, order: Order) -> str:
+def received(components: Components, name: str) -> str:
     """Return the path of a snapshot that was received, unpacked."""
-    path = snapshot_path(components, order)
+    path = snapshot_path(components, name)
     if os.path.exists(f"{path}.gz"):  # which goes when it is unpacked
         packing.unpack(path)
     if not os.path.exists(path):
@@ -143,20 +146,18 @@ def _fire(job: Job, event: dict[str, Any]) -> None:
     job.functions["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
 
 
-def _pieces(job: Job, path: str, window: Order) -> Iterator[bytes]:
+def _pieces(path: str, window: WindowRequest) -> Iterator[bytes]:
     with open(path, "rb") as file:
-        yield from sealed.seal(file, _window_key(job, window), window["offset"], window["end"])
+        yield from sealed.seal(file, _unwrapped(window["key"]), window["offset"], window["end"])
 
 
-def _push(job: Job, path: str, window: Order) -> bool:
+def _push(job: Job, path: str, window: WindowRequest) -> None:
     """Upload a window, and tell the master that it is there."""
     with _scratch(path) as scratch:
-        scratch.writelines(_pieces(job, path, window))
+        scratch.writelines(_pieces(path, window))
         scratch.flush()
-        if not job.functions["cp.push"](scratch.name, upload_path=window["upload"]):
-            return False
-    _fire(job, {"upload": window["upload"]})
-    return True
+        if job.functions["cp.push"](scratch.name, upload_path=window["name"]):
+            _fire(job, {"upload": window["name"]})
 
 
 @contextlib.contextmanager
@@ -189,10 +190,10 @@ def _scratch(beside: str) -> IO[bytes]:
     return tempfile.NamedTemporaryFile(prefix=f".window-{os.getpid()}-", dir=directory)
 
 
-def _window_key(job: Job, order: Order) -> bytes:
+def _unwrapped(key: str) -> bytes:
     if not files.text(PRIVATE_KEY):
         raise FormulaError("this controller was rebooted during the transfer. Run this again.")
-    return sealed.unwrap(order["keys"][job.minion], bytes.fromhex(files.text(PRIVATE_KEY)))
+    return sealed.unwrap(key, bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
 def _sha256(path: str) -> str:
@@ -205,6 +206,6 @@ def directory(components: Components) -> str:
     return directory
 
 
-def snapshot_path(components: Components, order: Order) -> str:
+def snapshot_path(components: Components, name: str) -> str:
     """Return the path of the snapshot on this controller, in a directory of root's alone."""
-    return os.path.join(directory(components), f"{PREFIX}{order['name']}.db")
+    return os.path.join(directory(components), f"{PREFIX}{name}.db")

@@ -9,6 +9,7 @@ from k8s_core.machine.clients.apiserver import HEADS, Client, Object
 from k8s_core.machine.cluster.nodes import NODES, TRIES, listed, pods_on
 from k8s_core.model.checks.pods import dependents
 from k8s_core.model.config.types import Instance
+from k8s_core.model.controllers.status import DependentPods
 from k8s_core.model.nodes import displacement, drain, node_gate
 from k8s_core.model.nodes.census import Census
 from k8s_core.model.nodes.node_gate import WorkloadReadiness
@@ -149,11 +150,11 @@ def is_stale(pod: Mapping[str, Any], node: Mapping[str, Any], ranges: Collection
     return is_older and (lacks_family or drain.controller_of(pod) == "DaemonSet")
 
 
-def key_users(api: Instance, signed: Mapping[str, str | None]) -> dict[str, Any]:
+def key_users(api: Instance, signed: Mapping[str, str | None]) -> tuple[DependentPods, str]:
     """
-    Return the pods that may still depend on an old key or CA, as ``dependents``. Raises FormulaError.
+    Return the pods that may still depend on an old key or CA. Raises FormulaError.
 
-    The result also has the ``now`` of this controller, whose clock is in the timestamps of pods.
+    The result also has the present time of this controller, whose clock is in the timestamps of pods.
     ``signed`` has for each rotation since when all controllers sign with the new CA or key; None for "since now".
     """
     now = clock.timestamp(time.time())
@@ -164,4 +165,4 @@ def key_users(api: Instance, signed: Mapping[str, str | None]) -> dict[str, Any]
         down = {name for name, node in listed(api).items() if not node["reports"]}
         running = (pod for pod in running if pod["spec"]["nodeName"] not in down)
         signed_since = {name: since or now for name, since in signed.items()}
-        return {"now": now, "dependents": dependents(running, secrets, signed_since, now)}
+        return dependents(running, secrets, signed_since, now), now

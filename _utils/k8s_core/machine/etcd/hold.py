@@ -27,15 +27,15 @@ def refuse_if_held(components: Components) -> None:
         raise FormulaError(error)
 
 
-def noted(etcd: Component, name: str) -> dict[str, Any]:
+def noted(etcd: Component, name: str) -> restore.RestoreNote:
     """Return the progress of a restore here: ``step`` (ready, aside, in; missing before), and other recorded facts."""
     progress = files.load(os.path.join(etcd["home"], NOTE))
-    return progress if progress.get("name") == name else {"name": name}
+    return cast(restore.RestoreNote, progress) if progress.get("name") == name else {"name": name}
 
 
-def note(etcd: Component, name: str, **facts: Any) -> dict[str, Any]:
+def note(etcd: Component, name: str, **facts: Any) -> restore.RestoreNote:
     """Record the progress of a restore (see ``noted``), and return all that is recorded."""
-    progress = {**noted(etcd, name), **facts}
+    progress = cast(restore.RestoreNote, {**noted(etcd, name), **facts})
     owners.make(etcd["home"], f"{owners.PASSABLE:04o}")
     files.write(os.path.join(etcd["home"], NOTE), json.dumps(progress, sort_keys=True) + "\n")
     return progress

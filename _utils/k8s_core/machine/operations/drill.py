@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import transfer
@@ -11,24 +11,26 @@ from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.etcd import snapshot
 from k8s_core.machine.rehearsal import sandbox, steps
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
+from k8s_core.model.backups.results import (
+    SnapshotFacts,
+)
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components
 from k8s_core.model.keys import configuration
-from k8s_core.model.runs.order import Order
 from k8s_core.system import files
 
 ENCRYPTION = ".encryption"  # after the path of the snapshot
 
 
-def run(components: Components, order: Order) -> dict[str, Any]:
+def run(components: Components, name: str) -> SnapshotFacts:
     """Read all that is encrypted, and return the facts of the snapshot."""
-    path = transfer.received(components, order)
+    path = transfer.received(components, name)
     facts = snapshot.facts(components[API], path)
     if not encrypted.file_name(components[API]):
         raise FormulaError(f"its API server has no --{encrypted.FLAG}, so it cannot try the keys of a backup")
     with with_keys(components, path, "the backup lacks") as (staged, require_keys):
         steps.on_snapshot(staged, path, require_keys, [])
-    return facts
+    return cast(SnapshotFacts, facts)
 
 
 @contextlib.contextmanager

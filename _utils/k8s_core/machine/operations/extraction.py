@@ -3,8 +3,7 @@
 import gzip
 import json
 import os
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Sequence
 
 from salt.exceptions import CommandExecutionError
 
@@ -17,9 +16,11 @@ from k8s_core.machine.operations import drill
 from k8s_core.machine.rehearsal import sandbox, steps
 from k8s_core.model.backups.extraction import Extraction
 from k8s_core.model.backups.resources import Object, Resource, Selection
+from k8s_core.model.backups.results import (
+    Extracted,
+)
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
-from k8s_core.model.runs.order import Order
 from k8s_core.model.util import messages
 from k8s_core.system import backups, files
 
@@ -30,14 +31,10 @@ TRIES = 5
 FLAGS: dict[str, str | None] = {"watch-cache": "false", "etcd-compaction-interval": "0", "audit-policy-file": None}
 
 
-def offer(components: Components, order: Order) -> dict[str, Any]:
-    """
-    Write the objects that the order's ``selection`` names beside the snapshot, a line of JSON each, and offer that file.
-
-    The result goes to the job cache, so it has only names and numbers.
-    """
-    snapshot, live = transfer.received(components, order), components[API]
-    selection = Selection(**{field: tuple(values) for field, values in order["selection"].items()})
+def offer(components: Components, name: str, namespaces: Sequence[str], kinds: Sequence[str], names: Sequence[str]) -> Extracted:
+    """Write the selected objects beside the snapshot, a line of JSON each, and offer that file."""
+    snapshot, live = transfer.received(components, name), components[API]
+    selection = Selection(tuple(namespaces), tuple(kinds), tuple(names))
     extended: Components = {**components, API: {**live, "rehearsal": {**live["rehearsal"], "window_s": READ_S}}}
     with (
         drill.with_keys(extended, snapshot, "neither the backup nor the master has") as (staged, require_keys),

@@ -3,7 +3,7 @@
 import os
 import time
 from collections.abc import Sequence
-from typing import Any
+from typing import cast
 
 from salt.exceptions import CommandExecutionError
 
@@ -19,11 +19,14 @@ from k8s_core.machine.probe import gate
 from k8s_core.machine.rehearsal import sandbox, steps
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
 from k8s_core.model.backups import restore
+from k8s_core.model.backups.restore import RestoreNote, RestoreRehearsal, RestoreState
+from k8s_core.model.backups.results import (
+    SnapshotFacts,
+)
 from k8s_core.model.config import schema
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.controllers import tasks
-from k8s_core.model.runs.order import Order
 from k8s_core.system import files, processes, run, salt_minion
 
 RESULT = "restored"
@@ -34,21 +37,19 @@ UNREADABLE = (
 )
 
 
-def check(components: Components, order: Order) -> dict[str, Any]:
+def check(components: Components, name: str) -> SnapshotFacts:
     """Verify the snapshot that was received, and tell its ``revision``, ``totalKey`` and ``hash``."""
-    facts = snapshot.facts(members.managed(components), transfer.received(components, order))
+    facts = snapshot.facts(members.managed(components), transfer.received(components, name))
     if not facts.get("totalKey"):  # as a member leaves it that found no data at its start
         raise FormulaError("the data to restore is empty")
-    return facts
+    return cast(SnapshotFacts, facts)
 
 
-def known(components: Components, order: Order) -> dict[str, Any]:
+def known(components: Components, name: str, is_preview: bool = False) -> RestoreState:
     """
-    Return the progress of this controller, its live generations, the revision of its data (0 for none), ``whole``: whether all is
-    live that can serve restored data, and ``joins``: whether the declared API server has more keys to read them with;
-    and the ``keys`` in use.
+    Return the progress of this controller, and what it has now. A preview does not read the revision.
 
-    Those that are live name the declared addresses of all members, so one that is live at an old address would not be found. A
+    The live generations name the declared addresses of all members, so one that is live at an old address would not be found. A
     rollout then starts what is declared.
     """
     etcd = members.managed(components)
@@ -56,19 +57,20 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     listens, declared = (_peer_urls(flags) for flags in (disk.flags(etcd["home"]), etcd["settings"]))
     whole = len(live) == len(components) and bool(listens & declared)
     joins = whole and API in components and encrypted.joins(components[API])
-    facts: dict[str, Any] = {"revision": 0 if order.get("preview") else _revision(etcd), "keys": keys.in_use(components)}
-    facts["touched"] = exchange.is_touched(etcd, order["name"])
-    return {**hold.noted(etcd, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
+    return {
+        **hold.noted(etcd, name), "live": live, "whole": whole, "joins": joins, "touched": exchange.is_touched(etcd, name),
+        "revision": 0 if is_preview else _revision(etcd), "keys": keys.in_use(components),
+    }  # fmt: skip
 
 
-def rehearse(components: Components, order: Order) -> dict[str, Any]:
+def rehearse(components: Components, name: str, member_down: bool = False) -> RestoreRehearsal:
     """
     Rehearse on the snapshot what would serve it, and return what a restore would change. Those are the live generations, and the
     declared one of the API server if that has more keys to read with.
     """
     api, etcd = components["kube-apiserver"], members.managed(components)
     copied: preview.Stored = {}
-    path, joins = transfer.received(components, order), encrypted.joins(api)
+    path, joins = transfer.received(components, name), encrypted.joins(api)
     if joins:
         salt_minion.refresh(etcd["job"])  # it has the keys
 
@@ -81,12 +83,12 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
             raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
 
     try:
-        result = dict(steps.on_snapshot(components, path, inspect, [API] if joins else []))
+        result = RestoreRehearsal(seconds=steps.on_snapshot(components, path, inspect, [API] if joins else [])["seconds"])
     except steps.NoSandbox as exc:
         result = {"untried": str(exc)}
     except ExerciseFailed as exc:
         raise FormulaError(steps.explain_on("the snapshot", exc)) from exc
-    present = None if order.get("member_down") else _present_keys(etcd)
+    present = None if member_down else _present_keys(etcd)
     prefix = schema.prefix(disk.flags(api["home"]))
     known = bool(copied) and present is not None
     return {**result, "differing": preview.compared(present or {}, copied, prefix) if known else None}
@@ -101,112 +103,111 @@ def _present_keys(etcd: Component) -> preview.Stored | None:
     return None
 
 
-def prepare(components: Components, order: Order) -> dict[str, Any]:
+def prepare(components: Components, name: str, bump: int, token: str) -> RestoreNote:
     """Make the member's new data from the snapshot, beside the present ones. Stops nothing yet."""
     etcd = members.managed(components)
-    if not hold.noted(etcd, order["name"]).get("step"):
+    if not hold.noted(etcd, name).get("step"):
         progress.tell(etcd["job"], "etcd", "prepare", "restoring the snapshot beside the current data")
-        exchange.prepare(etcd, transfer.received(components, order), order["name"], order["bump"], order["token"])
-        hold.note(etcd, order["name"], backup=_last_backup(etcd))
-    return hold.noted(etcd, order["name"])
+        exchange.prepare(etcd, transfer.received(components, name), name, bump, token)
+        hold.note(etcd, name, backup=_last_backup(etcd))
+    return hold.noted(etcd, name)
 
 
-def stop(components: Components, order: Order) -> dict[str, Any]:
+def stop(components: Components, name: str) -> RestoreNote:
     """Stop everything that writes, etcd last."""
     etcd = members.managed(components)
-    if hold.noted(etcd, order["name"]).get("step") in (restore.READY, restore.ASIDE):
+    if hold.noted(etcd, name).get("step") in (restore.READY, restore.ASIDE):
         progress.tell(etcd["job"], "etcd", "stop", "stopping all components")
-        hold.note(etcd, order["name"], held=True)
+        hold.note(etcd, name, held=True)
         api = components.get(API)
         if serving := bool(api and readiness.serves(api)):
-            hold.note(etcd, order["name"], stopped=time.time())
+            hold.note(etcd, name, stopped=time.time())
         _stop(components, kill=not serving)
-    return hold.noted(etcd, order["name"])
+    return hold.noted(etcd, name)
 
 
-def replace(components: Components, order: Order) -> dict[str, Any]:
+def replace(components: Components, name: str) -> RestoreNote:
     """Move the present data aside, and the restored ones into their place."""
     etcd = members.managed(components)
-    if (step := hold.noted(etcd, order["name"]).get("step")) != restore.IN:
+    if (step := hold.noted(etcd, name).get("step")) != restore.IN:
         if step not in (restore.READY, restore.ASIDE):
-            raise FormulaError(f"there are no data of the restore {order['name']} on this controller")
-        hold.note(etcd, order["name"], held=True)
+            raise FormulaError(f"there are no data of the restore {name} on this controller")
+        hold.note(etcd, name, held=True)
         _stop(components, kill=True)  # somebody may have started them again
-        exchange.exchange(etcd, order["name"])
-        message = f"has the data of the snapshot; the previous data are in {exchange.kept(etcd, order['name'])}"
+        exchange.exchange(etcd, name)
+        message = f"has the data of the snapshot; the previous data are in {exchange.kept(etcd, name)}"
         progress.tell(etcd["job"], "etcd", "replace", message, result=RESULT)
     for component in components.values():
         identity.renumber(component)
-    transfer.clear(transfer.snapshot_path(components, order))
-    return hold.noted(etcd, order["name"])
+    transfer.clear(transfer.snapshot_path(components, name))
+    return hold.noted(etcd, name)
 
 
-def start(components: Components, order: Order) -> dict[str, Any]:
-    """Replace the data, if that is not done, and start the live components in order. ``ready`` is when the API server served."""
-    if order.get("back"):
-        return _start_as_before(components, order)
-    if hold.noted(members.managed(components), order["name"]).get("step") in (restore.READY, restore.ASIDE):
-        replace(components, order)
+def start(components: Components, name: str, back: bool = False) -> RestoreNote:
+    """Start the live components in order: with ``back`` on the previous data, and otherwise on the restored ones."""
+    if back:
+        return _start_as_before(components, name)
+    if hold.noted(members.managed(components), name).get("step") in (restore.READY, restore.ASIDE):
+        replace(components, name)
     etcd, ready = members.managed(components), None
-    for name in _live(components):
-        processes.start(name)
-        if name in ORDER[:2]:
-            _await(components[name], "does not serve on the restored data")
-            if name == "etcd":
+    for unit in _live(components):
+        processes.start(unit)
+        if unit in ORDER[:2]:
+            _await(components[unit], "does not serve on the restored data")
+            if unit == "etcd":
                 hold.disarm(etcd)
                 hold.note_served(etcd)
-            identity.remember(components[name])
-            founding.learn(components[name])
-        if name == "kube-apiserver":
-            ready, stopped = time.time(), hold.noted(etcd, order["name"]).get("stopped")
+            identity.remember(components[unit])
+            founding.learn(components[unit])
+        if unit == API:
+            ready, stopped = time.time(), hold.noted(etcd, name).get("stopped")
             downtime_s = ready - stopped if stopped else None
             progress.tell(etcd["job"], "etcd", "done", "the API server serves again", result=RESULT, away_s=downtime_s)
     with suppress(CommandExecutionError):  # a full etcd accepts no writes; then the next run publishes
         published.publish(components, force=True)  # what the snapshot has of this is as old as it
-        for key, value in hold.noted(etcd, order["name"]).get("backup", {}).items():
+        for key, value in hold.noted(etcd, name).get("backup", {}).items():
             etcdctl.put(etcd, key, value)
-    transfer.clear(transfer.snapshot_path(components, order))
-    return hold.note(etcd, order["name"], ready=ready)
+    transfer.clear(transfer.snapshot_path(components, name))
+    return hold.note(etcd, name, ready=ready)
 
 
-def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
+def _start_as_before(components: Components, name: str) -> RestoreNote:
     """Start all units before waiting for any, so that they serve as soon as etcd has a quorum, whenever that is."""
     etcd, live = members.managed(components), _live(components)
-    if exchange.is_touched(etcd, order["name"]):
+    if exchange.is_touched(etcd, name):
         raise FormulaError("its previous data are moved aside, so it stays stopped")
     if live:
         processes.start(*live)
-    note = hold.note(etcd, order["name"], held=False)
-    for name in [name for name in live if name in ORDER[:2]]:
-        _await(components[name], "was started, and does not serve")
+    note = hold.note(etcd, name, held=False)
+    for unit in [unit for unit in live if unit in ORDER[:2]]:
+        _await(components[unit], "was started, and does not serve")
     progress.tell(etcd["job"], "etcd", "done", "the API server serves again, with the previous data", result="as before")
     return note
 
 
-def rollback(components: Components, order: Order) -> dict[str, Any]:
+def rollback(components: Components, name: str) -> RestoreNote:
     """Move the previous data into place again, if they were moved aside. Nothing is started."""
     etcd = members.managed(components)
-    if exchange.is_touched(etcd, order["name"]):
+    if exchange.is_touched(etcd, name):
         _stop(components, kill=True)
-        exchange.roll_back(etcd, order["name"])
+        exchange.roll_back(etcd, name)
         for component in components.values():
             identity.renumber(component)
-    elif hold.noted(etcd, order["name"]).get("step"):
-        hold.note(etcd, order["name"], rollback=True, step=restore.BACK)
-    return hold.noted(etcd, order["name"])
+    elif hold.noted(etcd, name).get("step"):
+        hold.note(etcd, name, rollback=True, step=restore.BACK)
+    return hold.noted(etcd, name)
 
 
-def finish(components: Components, order: Order) -> dict[str, Any]:
+def finish(components: Components, name: str) -> None:
     """End the restore on this controller, which states may touch again, and remove what it needs no more."""
     etcd = members.managed(components)
-    step = hold.noted(etcd, order["name"]).get("step")
+    step = hold.noted(etcd, name).get("step")
     if step not in (None, restore.IN, restore.BACK):
-        raise FormulaError(f"the restore {order['name']} is neither complete nor rolled back on this controller")
+        raise FormulaError(f"the restore {name} is neither complete nor rolled back on this controller")
     if step:
-        hold.note(etcd, order["name"], held=False)
-    exchange.discard(etcd, order["name"])
-    transfer.clear(transfer.snapshot_path(components, order))
-    return {}
+        hold.note(etcd, name, held=False)
+    exchange.discard(etcd, name)
+    transfer.clear(transfer.snapshot_path(components, name))
 
 
 def _await(component: Component, failure: str) -> None:

@@ -53,7 +53,7 @@ def survey(
     pending: bool = False,
     wait: bool = False,
 ) -> ControllerStatus:
-    """Return this controller's status. ``k8s_controller.survey`` documents the arguments."""
+    """Return this controller's status. ``survey`` in ``_modules/k8s_controller.py`` documents the arguments."""
     code = synced.installed(job.opts["extension_modules"])
     digest = synced.digest(json.dumps(code, sort_keys=True).encode())
     status: ControllerStatus = {

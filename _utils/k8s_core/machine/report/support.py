@@ -1,7 +1,6 @@
 """Collect a machine's part of the support archive. It is redacted here: a job's return passes the event bus and job cache."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 import salt.utils.yaml
 
@@ -12,6 +11,7 @@ from k8s_core.model.config import masking, node_schema
 from k8s_core.model.config.parse import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
+from k8s_core.model.nodes.node_reports import Collected
 from k8s_core.model.util.job import Job
 from k8s_core.system import deployed, run, salt_minion, versions
 from k8s_core.system.salt_minion import ERRORS
@@ -22,10 +22,10 @@ JOURNALS_BYTES = 400 * 1024  # together; Salt trims an event at 1 MiB
 JOURNAL_S = 10
 
 
-def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
+def collect(job: Job, homes: Mapping[str, str]) -> Collected:
     """Collect a controller's data for a bug report. The pillar is not resolved, so this also works where it is invalid."""
     releases = {name: disk.release(home) for name, home in homes.items()}
-    report: dict[str, Any] = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
+    report: Collected = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
     try:
         present = salt_minion.opened(job, salt_minion.refresh(job))
     except ConfigError:
@@ -41,7 +41,7 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
     return _with_journals(report, UNITS, sorted({*secrets}, key=len, reverse=True))
 
 
-def of_kubelet() -> dict[str, Any]:
+def of_kubelet() -> Collected:
     """Collect the journals of a node."""
     secrets = layout.secrets()
     releases = {**versions.of_machine(), node_schema.KUBELET: layout.manifest(layout.read("live")).get("release")}
@@ -49,7 +49,7 @@ def of_kubelet() -> dict[str, Any]:
     return _with_journals({"versions": releases, "journals": {}, "missing": []}, units, secrets)
 
 
-def _with_journals(report: dict[str, Any], units: Sequence[str], secrets: Sequence[str]) -> dict[str, Any]:
+def _with_journals(report: Collected, units: Sequence[str], secrets: Sequence[str]) -> Collected:
     journals = {}
     for unit in units:
         command = ["journalctl", "--no-pager", "--quiet", "--utc", "-o", "short-iso", "-n", str(LINES), "-u", f"{unit}.service"]

@@ -15,10 +15,12 @@ from cryptography.hazmat.primitives import serialization
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import steps
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import adopted, rotation
 from k8s_core.model.adoption import keys, leftovers
 from k8s_core.model.adoption.leftovers import Authorities, LeftoverVerdict
+from k8s_core.model.config.sections import KeyType
 from k8s_core.model.config.types import Pki
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.pki import pem
@@ -67,9 +69,9 @@ def judge(pki: Pki, reports: Mapping[str, Any]) -> list[LeftoverVerdict]:
 def survey(run: Run) -> tuple[list[LeftoverVerdict], list[str]]:
     """Ask the controllers for their leftovers. Return the verdicts, and an error for each controller that has sent no list."""
     controllers = [controller for controller in run.config["controllers"] if controller not in run.cluster.unsynced]
-    responses = run.transport.call(controllers, "k8s_adoption.leftovers")
-    errors = [f"{name}: {error_of(responses.get(name))}" for name in controllers if not isinstance(responses.get(name), list)]
-    verdicts = judge(run.config["pki"], responses)
+    replies = run.transport.ask(controllers, remote.adoption.leftovers())
+    errors = [f"{name}: {error}" for name, error in replies.errors.items()]
+    verdicts = judge(run.config["pki"], replies.results)
     if not (run.test or errors or run.cluster.unsynced):
         _withdraw_approvals(run.config["pki"], verdicts)
     return verdicts, errors
@@ -195,14 +197,14 @@ class RenewLeftovers(Step):
 
     def _renew(self, run: Run) -> None:
         pki = run.config["pki"]
-        key_type = {"algorithm": pki["algorithm"], "key_size_bits": pki["key_size_bits"]}
+        key_type: KeyType = {"algorithm": pki["algorithm"], "key_size_bits": pki["key_size_bits"]}
         paths = [verdict.path for verdict in self.verdicts if verdict.certificate]
-        public = run.call(self.controller, "k8s_adoption.new_keys", dict, paths, key_type)
+        public = run.call(self.controller, remote.adoption.new_keys(paths, key_type))
         renewals = {
             verdict.path: {"certificate": _sign(pki, verdict, str(public.get(verdict.path))), "authorities": verdict.bundle}
             for verdict in self.verdicts
         }
-        run.call(self.controller, "k8s_adoption.install", bool, renewals)
+        run.call(self.controller, remote.adoption.install(renewals))
 
 
 def _sign(pki: Pki, verdict: LeftoverVerdict, public_key: str) -> str:

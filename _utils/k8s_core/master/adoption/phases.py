@@ -13,6 +13,7 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.steps import Apply, Survey, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Report, Run, Step, answer, phase, question, refusal, warning
+from k8s_core.master.minions import remote
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import adopted
@@ -239,7 +240,7 @@ def check_way_back(run: Run) -> Iterator[Step]:
     if run.cluster.errors:
         advice = "If a controller is gone for good, remove it from the pillar first."
         yield refusal("Check the way back", "\n".join([*run.cluster.errors, advice]))
-    if errors := messages.grouped(steps.ask(run, [*_stages(run.cluster)], "obstacles")):
+    if errors := messages.grouped(run.transport.ask(_stages(run.cluster), remote.adoption.obstacles()).required()):
         yield refusal("Check the way back", "\n".join([*errors, "Nothing was changed."]))
 
 

@@ -5,12 +5,10 @@ import json
 import os
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import survey
-from k8s_core.master.engine.step import error_of
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.minions.transport import Transport
 from k8s_core.model.adoption import keys
 from k8s_core.model.adoption.inspection import Inspection
@@ -20,6 +18,7 @@ from k8s_core.model.config.types import Pki
 from k8s_core.model.keys.pairs import paths_of
 from k8s_core.model.pki import pem
 from k8s_core.system import files, waiting
+from k8s_core.system.run import last_line
 
 MAX_BYTES = 32 << 20  # of an inspection
 
@@ -30,18 +29,18 @@ def inspect(transport: Transport, minions: Sequence[str]) -> dict[str, Inspectio
 
     The responses are encrypted for a key that exists only during this call.
     """
-    private, responses = sealed.new_key(), dict[str, Any]()
+    private, responses = sealed.new_key(), dict[str, dict[str, str] | str]()
     pending = [minion for minion in minions if minion not in transport.silent]
     for _ in waiting.tries(survey.RETRIES, survey.RETRY_S) if pending else ():  # until a minion uses the code that it was sent
-        responses |= transport.call(pending, "k8s_adoption.inspect", sealed.public(private))
+        responses |= transport.ask(pending, remote.adoption.inspect(sealed.public(private))).responses
         pending = [name for name in minions if not isinstance(responses.get(name), dict) and name not in transport.silent]
         if not pending:
             break
     errors = minion_keys.no_responses([name for name in minions if name not in responses], minion_keys.known(transport.opts))
-    errors += [f"{minion}: {error_of(response)}" for minion, response in responses.items() if not isinstance(response, dict)]
+    errors += [f"{minion}: {last_line(response)}" for minion, response in responses.items() if isinstance(response, str)]
     if errors:
         raise FormulaError("\n".join(errors))
-    return {minion: _unseal(minion, responses[minion], private) for minion in minions}
+    return {minion: _unseal(minion, own, private) for minion in minions if isinstance(own := responses[minion], dict)}
 
 
 def _unseal(minion: str, response: Mapping[str, str], private: bytes) -> Inspection:

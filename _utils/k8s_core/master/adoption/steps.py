@@ -3,12 +3,11 @@
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
-from k8s_core.errors import FormulaError
 from k8s_core.master.adoption import predecessors
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import archive, handout
 from k8s_core.master.pki.adopted import ARCHIVE, MARK, is_archived, was_adopted
 from k8s_core.master.state import cluster
@@ -20,15 +19,6 @@ from k8s_core.model.util import messages
 from k8s_core.system import files, pillar_cache
 
 MAX_NAMES = 12  # of files in a message
-
-
-def ask(run: Run, minions: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
-    """Call a function of ``k8s_adoption`` on controllers, and return the results. Raises FormulaError if any call fails."""
-    responses = run.transport.call(minions, f"k8s_adoption.{function}", *arguments)
-    failures = {name: [error_of(responses.get(name))] for name in minions if not isinstance(responses.get(name), (list, bool))}
-    if failures:
-        raise FormulaError("\n".join(messages.grouped(failures)))
-    return responses
 
 
 def is_finished(run: Run) -> bool:
@@ -93,7 +83,7 @@ class RecordPredecessors(Step):
     part = "adoption"
 
     def execute(self, run: Run) -> Result:
-        ask(run, self.controllers, "record")
+        run.transport.ask(self.controllers, remote.adoption.record()).required()
         return Result(f"Recorded on {', '.join(self.controllers)}.")
 
 
@@ -161,7 +151,7 @@ class RemovePredecessors(Step):
         }
         store(pki["directory"], texts)
         run.flush()
-        deleted = ask(run, [*self.sources], "finish", predecessors.authority_keys(pki))
+        deleted = run.transport.ask(self.sources, remote.adoption.finish(predecessors.authority_keys(pki))).required()
         lines = messages.grouped({minion: [f"deleted {', '.join(paths)}."] if paths else [] for minion, paths in deleted.items()})
         return Result(" ".join([f"The manifests and units are in {directory}.", *lines]), changes={directory: "made"})
 
@@ -175,7 +165,7 @@ class EndAdoption(Step):
     part = "adoption"
 
     def execute(self, run: Run) -> Result:
-        ask(run, self.controllers, "purge")
+        run.transport.ask(self.controllers, remote.adoption.purge()).required()
         if run.operation:
             operations.end(run, run.operation)
         message = "The adoption is finished. docs/adopt.md says who upgrades kubelets, kube-proxy and CoreDNS from now on."

@@ -14,7 +14,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import keys, reading, signing, transfer
 from k8s_core.master.backup.identity import path as identity_path
 from k8s_core.master.engine.step import Run
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.pki import material
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.model.backups import backup
@@ -65,7 +65,7 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
             elif place == DESTINATION and settings["destination"]:
                 listed += destination(run).copies()
             elif place == CONTROLLERS:
-                results, failures = orders.ask_any(run.transport, [*run.config["controllers"]], "list", {})
+                results, failures = orders.ask_any(run.transport, [*run.config["controllers"]], remote.backup.listed())
                 errors += failures
                 for controller, result in results.items():
                     with suppress(AttributeError, KeyError, TypeError, ValueError):
@@ -197,7 +197,8 @@ def _fetched(run: Run, copy: Copy) -> Iterator[str]:
             destination(run).download(copy, path)
         else:
             controller = copy["location"]
-            transfer.fetch(run, controller, orders.ask(run.transport, [controller], "offer", {"file": file})[controller], path)
+            offer = orders.ask(run.transport, [controller], remote.backup.stored(file))[controller]
+            transfer.fetch(run, controller, offer, path)
         yield path
     finally:
         files.remove(path)

@@ -7,12 +7,11 @@ import time
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.engine.step import Run
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import Contents, Copy
 from k8s_core.model.config.schema import API
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.runs.order import Order
 from k8s_core.model.util import clock
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints
@@ -46,17 +45,16 @@ def prove(run: Run, source: str) -> str:
     keys.require(contents)
     keys.verify(contents, pki)
     document = keys.encryption_config(contents, pki, run.config["encryption"], controller)
-    order: Order = {"name": clock.compact(time.time())}
+    name = clock.compact(time.time())
     path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
     run.cleanup.callback(files.remove, path)
     try:
-        snapshot: Order = {**order, "what": "snapshot", "unpacked": contents.size, "spares_etcd": True}
-        transfer.deliver(run, [controller], snapshot, catalog.staged(run))
+        transfer.deliver(run, [controller], "snapshot", name, catalog.staged(run), unpacked=contents.size, spares_etcd=True)
         files.write(path, go_yaml.dump(document))
-        transfer.deliver(run, [controller], {**order, "what": "encryption"}, path)
-        result = orders.ask(run.transport, [controller], "drill", order)[controller]
+        transfer.deliver(run, [controller], "encryption", name, path)
+        result = orders.ask(run.transport, [controller], remote.backup.drill(name))[controller]
     finally:
-        orders.ask_any(run.transport, [controller], "clear", order)
+        orders.ask_any(run.transport, [controller], remote.backup.clear(name))
     if errors := fingerprints.errors(pki, contents.texts, run.cluster.keys):
         run.warnings.append(
             f"The cluster's keys have changed since this backup, so make a new one. In its pki/: {' '.join(errors)}"
@@ -96,6 +94,6 @@ def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None
     made = 0.0
     with suppress(ValueError):
         made = min(time.time(), clock.epoch(re.sub(r" (\S+) UTC$", r"T\1Z", str(contents.facts.get("made")))))
-    results, errors = orders.ask_any(run.transport, [*run.cluster.controllers], "proven", {"file": file, "made": made, "at": now})
+    results, errors = orders.ask_any(run.transport, [*run.cluster.controllers], remote.backup.proven(file, made, now))
     if not results:
         run.warnings.append(f"Health and metrics do not know of this proof. {' '.join(errors)}")

@@ -13,15 +13,18 @@ from typing import Any, NamedTuple
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.engine.step import Run
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.model.backups import manifests
 from k8s_core.model.backups.backup import Contents
 from k8s_core.model.backups.resources import Selection
+from k8s_core.model.backups.results import (
+    Extracted,
+    Payload,
+)
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.types import Config
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.keys import configuration
-from k8s_core.model.runs.order import Order, Payload
 from k8s_core.model.util import clock
 from k8s_core.system import checksums, files
 from k8s_core.system.pki import fingerprints
@@ -37,13 +40,13 @@ class Written(NamedTuple):
     largest: int  # the size of the largest object as JSON, in bytes
 
 
-def fetch(run: Run, controller: str, contents: Contents, selection: Selection) -> tuple[str, dict[str, Any]]:
+def fetch(run: Run, controller: str, contents: Contents, selection: Selection) -> tuple[str, Extracted]:
     """
     Have a controller read the selected objects from the staged backup, and fetch them.
 
     Return the path of the fetched file, which exists until the run ends, and the controller's report.
     """
-    directory, order = run.config["backups"]["sets"], Order(name=clock.compact(time.time()))
+    directory, name = run.config["backups"]["sets"], clock.compact(time.time())
     encryption, path = os.path.join(directory, catalog.ENCRYPTION), os.path.join(directory, FETCHED)
     for file in (encryption, path, f"{path}.part"):
         files.remove(file)  # left by a run that was killed
@@ -55,15 +58,15 @@ def fetch(run: Run, controller: str, contents: Contents, selection: Selection) -
         for what, file in sent.items():
             run.stop_if_requested()
             unpacked = contents.size if what == "snapshot" else 0
-            transfer.deliver(run, [controller], {**order, "what": what, "unpacked": unpacked}, file)
+            transfer.deliver(run, [controller], what, name, file, unpacked=unpacked)
         run.stop_if_requested()
         run.say(f"{controller} reads the backup in its sandbox")
-        wanted = {"namespaces": [*selection.namespaces], "kinds": [*selection.kinds], "names": [*selection.names]}
-        report = orders.ask(run.transport, [controller], "extract", {**order, "selection": wanted})[controller]
+        call = remote.backup.extract(name, selection.namespaces, selection.kinds, selection.names)
+        report = orders.ask(run.transport, [controller], call)[controller]
         run.stop_if_requested()
         transfer.fetch(run, controller, report["offer"], path)
     finally:
-        if errors := orders.ask_any(run.transport, [controller], "discard", {**order, "sha256s": sha256s})[1]:
+        if errors := orders.ask_any(run.transport, [controller], remote.backup.clear(name, sha256s))[1]:
             run.warnings.append(f"The snapshot may be left in rollout:snapshots:directory until the next backup. {errors[0]}")
     return path, report
 

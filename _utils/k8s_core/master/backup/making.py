@@ -7,21 +7,24 @@ import math
 import os
 import time
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, identity, part, signing, transfer
 from k8s_core.master.backup.identity import Encryption
 from k8s_core.master.controllers import plan
 from k8s_core.master.engine.step import Run, Stopped
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.state.task_log import TaskLog
 from k8s_core.model.backups import backup
+from k8s_core.model.backups.results import (
+    SavedSnapshot,
+    Scan,
+)
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers import tasks
 from k8s_core.model.controllers.status import ClusterStatus
-from k8s_core.model.runs.order import Scan
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.util import net
 from k8s_core.system import archives, backups, files
@@ -33,8 +36,15 @@ UNFINISHED = (
     f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.gz*", ".pending.json", catalog.STAGED, catalog.ENCRYPTION,
 )  # fmt: skip
 URGENT_S = 60  # for the upload before a repair or an eviction
-# A snapshot: its ``name``, the ``node`` that has it, ``at`` what time, and its ``offer``.
-Pending = dict[str, Any]
+
+
+class Pending(TypedDict):
+    """Describes a snapshot that waits on a controller."""
+
+    name: str
+    node: str
+    at: float
+    offer: SavedSnapshot
 
 
 class Unfetched(FormulaError):
@@ -154,14 +164,14 @@ def _snapshots(run: Run, minions: list[str], scan: Scan, errors: list[str]) -> I
     for quorum, minion in itertools.product((True, False), minions):
         _remove_unfinished(directory)
         name, began = backups.new_stamp(directory), time.time()
-        offers, failures = orders.ask_any(run.transport, [minion], "save", {"name": name, "quorum": quorum, "scan": scan})
+        offers, failures = orders.ask_any(run.transport, [minion], remote.backup.save(name, quorum=quorum, scan=scan))
         errors += failures
         if offers:
             yield {"name": name, "node": minion, "at": began, "offer": offers[minion]}
 
 
 def _clear(run: Run, pending: Pending) -> None:
-    orders.ask_any(run.transport, [pending["node"]], "clear", {"name": pending["name"]})
+    orders.ask_any(run.transport, [pending["node"]], remote.backup.clear(pending["name"]))
 
 
 def _write(run: Run, pending: Pending, encryption: Encryption, warnings: list[str]) -> str:

@@ -5,13 +5,15 @@ import os
 import shlex
 import time
 from dataclasses import dataclass
-from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.model.backups.manifests import Omission
 from k8s_core.model.backups.resources import Selection
+from k8s_core.model.backups.results import (
+    Extracted,
+)
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import clock
 from k8s_core.system import files
@@ -62,7 +64,7 @@ class ExtractObjects(Step):
         return Result(f"{path} was written.", changes={path: "written"}, summary="\n".join(lines), fields=fields)
 
 
-def _command(run: Run, path: str, largest: int, report: dict[str, Any]) -> str:
+def _command(run: Run, path: str, largest: int, report: Extracted) -> str:
     """Return the command that applies the file. ``largest`` is the size of its largest object."""
     # With several clusters, the operator's current context may be that of another one.
     kubeconfig = run.config["admin"]["kubeconfig"] if run.request.cluster else ""
@@ -94,7 +96,7 @@ def _output(run: Run) -> str:
     return path
 
 
-def _remarks(report: dict[str, Any]) -> list[str]:
+def _remarks(report: Extracted) -> list[str]:
     titles = {Omission.RECREATED.value: "Kubernetes recreates them"}  # records keep the released value
     omitted = [f"  {titles.get(reason, reason)}: {extraction.counted(counts)}" for reason, counts in report["omitted"].items()]
     heading = ["Left out, unless you name them with kind=:"] if omitted else []

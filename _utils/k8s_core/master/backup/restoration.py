@@ -11,7 +11,7 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Report, Run, Step, answer, phase, question, refusal, warning
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.pki import rotation
 from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
@@ -92,7 +92,7 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     if run.test:
         yield Report(RESTORED, Result("All members would get the data of the snapshot.", Outcome.PLANNED))
         return
-    states = orders.ask(run.transport, controllers, "known", {"name": name})
+    states = orders.ask(run.transport, controllers, remote.backup.known(name))
     if plan["state"] == restoring.BEGUN and (error := _expired(run, plan, states)):
         yield refusal(CONFIRMED, error)
     yield from run.announce(_exchange(run, name, states, preparation))
@@ -150,7 +150,7 @@ def abandon(run: Run) -> Iterator[Step]:
     """Abandon an unfinished restore. Keep the restored data if a majority has it, and the former data otherwise."""
     name, controllers = run.kept(Operation).subject, list(run.config["controllers"])
     run.skips_rest = True
-    states, errors = orders.ask_any(run.transport, controllers, "known", {"name": name})
+    states, errors = orders.ask_any(run.transport, controllers, remote.backup.known(name))
     forward = notes.is_committed(states.values(), len(controllers))
     if len(states) < quorum(len(controllers)):
         advice = "Most controllers have to respond, to tell which data to keep. Nothing was changed."

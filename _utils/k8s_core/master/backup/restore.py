@@ -9,30 +9,29 @@ import shutil
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import keys, restore_preview
 from k8s_core.master.engine import operations, successors
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.pki import material
 from k8s_core.master.state import cluster, restoring
+from k8s_core.model.backups.restore import RestoreState
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Operation, OperationKind
-from k8s_core.model.runs.order import Order
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import clock
 from k8s_core.system import archives
 
 BUMP = 1_000_000_000  # added to the current revision; more than clients can write before all components have stopped
-States = Mapping[str, Mapping[str, Any]]  # the controllers' responses to ``known``
+States = Mapping[str, RestoreState]
 
 
 @dataclass(frozen=True)
 class RestoreStep(Step):
-    """Gives the steps of a restore access to its plan and to the controllers."""
+    """Gives the steps of a restore access to its plan."""
 
     name: str  # of the restore
     part = "restore"
@@ -46,19 +45,6 @@ class RestoreStep(Step):
         """Add facts to the stored plan, if the master has one for this restore."""
         if plan := self.plan(run):
             restoring.write(run.config["backups"]["sets"], {**plan, **facts})
-
-    def ask(
-        self, run: Run, controllers: Sequence[str], step: str, order: Order | None = None
-    ) -> tuple[dict[str, dict[str, Any]], list[str]]:
-        """Run a step of this restore on controllers, and return their results and the errors."""
-        return orders.ask_any(run.transport, controllers, step, self._named(order)) if controllers else ({}, [])
-
-    def require(self, run: Run, controllers: Sequence[str], step: str, order: Order | None = None) -> dict[str, dict[str, Any]]:
-        """Run a step of this restore on controllers, and return their results. Raises FormulaError if any fails."""
-        return orders.ask(run.transport, controllers, step, self._named(order)) if controllers else {}
-
-    def _named(self, order: Order | None) -> Order:
-        return {**(order or Order()), "name": self.name}
 
 
 @dataclass(frozen=True)
@@ -153,7 +139,7 @@ class PrepareData(ControllersStep):
         plan = self.plan(run)
         restore_preview.deliver(run, plan, list(self.controllers))
         token = f"{run.config['cluster']['name']}-{self.name}"
-        self.require(run, self.controllers, "prepare", {"bump": plan["bump"], "token": token})
+        orders.ask(run.transport, self.controllers, remote.backup.prepare(self.name, plan["bump"], token))
         return self.changed("Prepared on", self.controllers)
 
 
@@ -165,7 +151,7 @@ class StopControlPlane(ControllersStep):
 
     def execute(self, run: Run) -> Result:
         run.outage = self.recovery
-        self.require(run, self.controllers, "stop")
+        orders.ask(run.transport, self.controllers, remote.backup.stop(self.name))
         return self.changed("Stopped on", self.controllers)
 
 
@@ -178,7 +164,7 @@ class ExchangeData(ControllersStep):
     def execute(self, run: Run) -> Result:
         run.outage = self.recovery
         cluster.note_restore(run.config)
-        self.require(run, self.controllers, "replace")
+        orders.ask(run.transport, self.controllers, remote.backup.replace(self.name))
         self.note(run, {"committed": True})
         return self.changed("The previous data were moved aside on", self.controllers)
 
@@ -189,7 +175,7 @@ class StartControlPlane(ControllersStep):
 
     def execute(self, run: Run) -> Result:
         run.outage = None  # if this fails, there is nothing else to try
-        notes = self.require(run, self.controllers, "start").values()
+        notes = orders.ask(run.transport, self.controllers, remote.backup.start(self.name)).values()
         away_s = restoring.away_s([note.get("stopped") for note in notes], [note.get("ready") for note in notes])
         self.note(run, {"away_s": away_s})
         return self.changed("Serving on", self.controllers)
@@ -202,8 +188,8 @@ class Recovery(ControllersStep):
     def responding(self, run: Run) -> list[str]:
         return [controller for controller in self.controllers if controller not in run.transport.silent]
 
-    def start(self, run: Run, controllers: Sequence[str], data: str, order: Order | None = None) -> Result:
-        started, errors = self.ask(run, controllers, "start", order)
+    def start(self, run: Run, controllers: Sequence[str], data: str, back: bool = False) -> Result:
+        started, errors = orders.ask_any(run.transport, controllers, remote.backup.start(self.name, back=back))
         sentences = [f"Serving again, with {data}: {', '.join(started)}."] if started else []
         if others := [controller for controller in self.controllers if controller not in started]:
             sentences.append(f"The control plane may be down on {', '.join(others)} until the restore is finished or abandoned.")
@@ -216,7 +202,7 @@ class StartAsBefore(Recovery):
     """Starts the control plane on the previous data after a failed stop, when no data has been replaced yet."""
 
     def execute(self, run: Run) -> Result:
-        return self.start(run, self.responding(run), "the previous data", {"back": True})
+        return self.start(run, self.responding(run), "the previous data", back=True)
 
 
 @dataclass(frozen=True)
@@ -227,7 +213,7 @@ class StartRestored(Recovery):
 
     def execute(self, run: Run) -> Result:
         cluster.note_restore(run.config)
-        exchanged, _ = self.ask(run, self.responding(run), "replace")
+        exchanged, _ = orders.ask_any(run.transport, self.responding(run), remote.backup.replace(self.name))
         if len(exchanged) < quorum(len(run.config["controllers"])):
             raise FormulaError("Too few controllers have the restored data for a quorum, so none was started.")
         self.note(run, {"committed": True})
@@ -239,7 +225,7 @@ class FinishRestore(RestoreStep):
     """Records the restore as finished, and removes its staged files. From here on, any rollout can do the remaining work."""
 
     def execute(self, run: Run) -> Result:
-        self.require(run, list(run.config["controllers"]), "finish")
+        orders.ask(run.transport, list(run.config["controllers"]), remote.backup.finish(self.name))
         self.note(run, {"state": restoring.DONE, "ended": time.time()})
         restoring.clear(run.config["backups"]["sets"])
         if run.operation:
@@ -268,12 +254,13 @@ class AbandonRestore(RestoreStep):
         self.note(run, {"abandoned": True})
         if self.forward:
             cluster.note_restore(run.config)
-            self.require(run, controllers, "replace")
-            errors = self.ask(run, whole, "start")[1]
+            orders.ask(run.transport, controllers, remote.backup.replace(self.name))
+            errors = orders.ask_any(run.transport, whole, remote.backup.start(self.name))[1]
         else:
-            self.require(run, controllers, "rollback")
-            errors = self.ask(run, [minion for minion in whole if _was_stopped(self.states[minion])], "start", {"back": True})[1]
-        self.require(run, list(self.states), "finish")
+            orders.ask(run.transport, controllers, remote.backup.rollback(self.name))
+            stopped = [minion for minion in whole if _was_stopped(self.states[minion])]
+            errors = orders.ask_any(run.transport, stopped, remote.backup.start(self.name, back=True))[1]
+        orders.ask(run.transport, list(self.states), remote.backup.finish(self.name))
         if self.plan(run).get("state") == restoring.BEGUN:
             restoring.remove(run.config["backups"]["sets"])
         operations.end(run, Operation(OperationKind.RESTORE, "", "", self.name))
@@ -284,6 +271,6 @@ class AbandonRestore(RestoreStep):
         return Result(message, changes=dict.fromkeys(controllers, data), warnings=errors, summary=message)
 
 
-def _was_stopped(state: Mapping[str, Any]) -> bool:
+def _was_stopped(state: RestoreState) -> bool:
     """Tell whether the restore has stopped a controller's components. Assume so for release 1.0.0, which did not record it."""
     return bool(state.get("held", True) or state.get("touched"))

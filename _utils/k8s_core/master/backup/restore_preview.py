@@ -7,7 +7,7 @@ They stage the snapshot and, for a new master, the keys. They change no running 
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import cast
 
 from salt.exceptions import CommandExecutionError
 
@@ -16,14 +16,16 @@ from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.controllers.pinning import DownloadBinaries
 from k8s_core.master.engine import successors
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.pki import material
 from k8s_core.master.state import restoring
 from k8s_core.master.state.restoring import RestorePlan
 from k8s_core.model.backups.backup import Contents
+from k8s_core.model.backups.results import (
+    SavedSnapshot,
+)
 from k8s_core.model.config.types import Config
 from k8s_core.model.runs import request
-from k8s_core.model.runs.order import Order
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import archives, files, pillar_cache
 
@@ -114,7 +116,7 @@ class TrySnapshot(PreviewStep):
         current = restoring.plan(run.config["backups"]["sets"]).get("name")
         for name in names - {current}:
             with suppress(CommandExecutionError):
-                orders.ask_any(run.transport, controllers, "clear", {"name": name})
+                orders.ask_any(run.transport, controllers, remote.backup.clear(name))
 
     def _command(self, run: Run) -> str:
         secrets = {"identity": run.request.identity, "signer": run.request.signer}
@@ -123,14 +125,14 @@ class TrySnapshot(PreviewStep):
 
     def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> RestorePlan:
         config, transport, controllers = run.config, run.transport, list(run.config["controllers"])
-        path, order = restoring.snapshot_path(config["backups"]["sets"], name), Order(name=name)
+        path = restoring.snapshot_path(config["backups"]["sets"], name)
         if contents:
             files.move(catalog.staged(run), path)
             facts = RestorePlan(taken=contents.taken, size=contents.size)
         else:
             facts = _fetch_own(run, name, self.source, path)
-        states = orders.ask(transport, controllers, "known", {**order, "preview": True})
-        in_use = {controller: state["keys"] for controller, state in states.items() if "keys" in state}
+        states = orders.ask(transport, controllers, remote.backup.known(name, is_preview=True))
+        in_use = {controller: state["keys"] for controller, state in states.items()}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
             keys.refuse_older(contents, config["pki"], in_use)
         # A new master distributes no keys yet, so it cannot rehearse on a controller whose live API server lacks one.
@@ -139,14 +141,14 @@ class TrySnapshot(PreviewStep):
         able = sorted(able, key=lambda name: name in down)[:1]  # only a member that responds can tell what would be lost
         chosen = able or controllers[:1]
         deliver(run, {**facts, "name": name, "path": path}, chosen, [other for other in controllers if other not in chosen])
-        facts |= cast(RestorePlan, orders.ask(transport, chosen, "check", order)[chosen[0]])
+        facts |= cast(RestorePlan, orders.ask(transport, chosen, remote.backup.check(name))[chosen[0]])
         if contents and not able:
             _refuse_unreadable(config, contents, adopts)
         if any(states[controller]["joins"] for controller in able):
             run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
             pillar_cache.forget(transport.opts, able)
         for controller in able:
-            results = orders.ask(transport, able, "rehearse", {**order, "member_down": controller in down})
+            results = orders.ask(transport, able, remote.backup.rehearse(name, member_down=controller in down))
             facts |= cast(RestorePlan, results[controller])
             facts["node"] = controller
         if contents:  # the rehearsal used the controller's keys, not the backup's
@@ -164,8 +166,7 @@ def opened(run: Run, file: str) -> Contents | None:
 
 def deliver(run: Run, plan: RestorePlan, minions: Sequence[str], later: Sequence[str] = ()) -> None:
     """Send the snapshot, as ``transfer.deliver`` does. A controller needs room for it, and for the data restored from it."""
-    order: Order = {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}
-    transfer.deliver(run, minions, order, plan["path"], later)
+    transfer.deliver(run, minions, "snapshot", plan["name"], plan["path"], later, unpacked=2 * plan.get("size", 0))
 
 
 def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None:
@@ -187,21 +188,19 @@ def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None
 def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> RestorePlan:
     """Fetch a snapshot of a controller's current or previous data to ``path``, and return its description and size."""
     controllers = list(run.config["controllers"])
-    order = Order(name=name, own=True)
-    if source.get("former"):
-        order["former"] = source["former"]
+    save = remote.backup.save(name, own=True, former=source.get("former", ""))
     if source.get("from") not in (None, *controllers):
         raise FormulaError(f"from={source['from']}: expected one of {', '.join(controllers)}")
-    offers, errors = dict[str, dict[str, Any]](), []
+    offers, errors = dict[str, SavedSnapshot](), []
     for controller in [source["from"]] if source.get("from") else controllers:
         try:
-            offers |= orders.ask(run.transport, [controller], "save", order)
+            offers |= orders.ask(run.transport, [controller], save)
         except CommandExecutionError as exc:  # a machine that is new has no former data
             errors.append(str(exc))
     if not offers:
         raise FormulaError("\n".join(errors))
     newest = max(offers, key=lambda controller: offers[controller]["revision"])
     transfer.fetch(run, newest, offers[newest], path)
-    orders.ask(run.transport, [controller for controller in offers if controller != newest], "clear", {"name": name})
+    orders.ask(run.transport, [controller for controller in offers if controller != newest], remote.backup.clear(name))
     which = "previous" if "former" in source else "current"
     return {"taken": f"the {which} data of {newest}", "size": offers[newest].get("totalSize", 0)}

@@ -10,6 +10,7 @@ from k8s_core.errors import FormulaError, origin
 from k8s_core.master.backup import catalog, drill, identity, making, part, signing, transfer
 from k8s_core.master.controllers import plan
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import material
 from k8s_core.master.report import backups as listing
 from k8s_core.model.backups import backup
@@ -143,7 +144,7 @@ class RefreshBackupKeys(Step):
         with tempfile.NamedTemporaryFile() as file:
             file.write(archives.pack(part.seal(config, encryption, master_part, part.facts(config, _live_encryption(run)))))
             file.flush()
-            transfer.deliver(run, controllers, {"what": "keys"}, file.name)
+            transfer.deliver(run, controllers, "keys", "", file.name)
         for controller in controllers:
             statuses[controller]["backup_keys"] = digest
         return Result(message, changes=changes, warnings=master_part.warnings)
@@ -176,7 +177,7 @@ def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
 def _live_encryption(run: Run) -> list[configuration.Entry]:
     """Return the encryption providers that any controller reads with. Ignore reports with keys that the master does not know."""
     names, entries = material.key_names(run.config), list[configuration.Entry]()
-    for controller, live in run.transport.call(run.cluster.controllers, "k8s_encryption.live").items():
+    for controller, live in run.transport.ask(run.cluster.controllers, remote.controller.encryption()).results.items():
         is_plausible = not configuration.judged({controller: live}, names)
         if is_plausible and live["providers"] != configuration.flat(run.config["encryption"]):
             entries = configuration.reading_also(entries, live["providers"])

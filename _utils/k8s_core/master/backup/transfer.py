@@ -24,10 +24,15 @@ from typing import IO, Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Stopped
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.model.backups import backup, sealed
+from k8s_core.model.backups.results import (
+    Offer,
+    Parcel,
+    Payload,
+    WindowRequest,
+)
 from k8s_core.model.backups.sealed import PIECE
-from k8s_core.model.runs.order import Order
 from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files
 from k8s_core.system.archives import Write
@@ -45,7 +50,7 @@ NO_ROOT = (
     "The file server cannot serve this transfer, so it uses jobs: that is slow, and the ciphertext stays in the job cache. "
     "Add a directory to file_roots that the master's user can write to."
 )
-Window = tuple[Order, bytes]  # what asks a controller for it, and its key
+Window = tuple[WindowRequest, bytes]  # what asks a controller for it, and its key
 
 
 class FalseOffer(FormulaError):
@@ -75,7 +80,7 @@ class TransferProgress:
             raise Stopped
 
 
-def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
+def fetch(run: Run, minion: str, offer: Offer, target: str) -> None:
     """Fetch the file that a controller offers to the path ``target``. After an interruption, only the rest is fetched."""
     partial = f"{target}.part"
     try:
@@ -91,7 +96,7 @@ def fetch(run: Run, minion: str, offer: Mapping[str, Any], target: str) -> None:
     files.move(partial, target)
 
 
-def stream(run: Run, minion: str, offer: Mapping[str, Any], write: Write, present: Iterable[bytes] = ()) -> None:
+def stream(run: Run, minion: str, offer: Offer, write: Write, present: Iterable[bytes] = ()) -> None:
     """
     Pass the content of the file that a controller offers to ``write``, as it arrives, except for its ``present`` beginning.
 
@@ -117,7 +122,7 @@ def stream(run: Run, minion: str, offer: Mapping[str, Any], write: Write, presen
             raise ValueError("its checksum differs")
 
 
-def _offered_size(minion: str, offer: Mapping[str, Any]) -> int:
+def _offered_size(minion: str, offer: Offer) -> int:
     with _distrusting(minion):
         if (size := int(offer["size"])) < 0:
             raise ValueError("its size is negative")
@@ -133,7 +138,7 @@ def _distrusting(minion: str) -> Iterator[None]:
         raise FalseOffer(f"{minion} did not send the file that it offered: {exc}. Run this again.") from exc
 
 
-def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable[[], int], take: Write) -> None:
+def _receive(run: Run, minion: str, offer: Offer, position: Callable[[], int], take: Write) -> None:
     """Pass the pieces of a file to ``take`` in their order, until ``position`` is at its end."""
     opts, failures, size = run.transport.opts, 0, int(offer["size"])
     limit = int(opts.get("file_recv_max_size", 0)) * MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
@@ -145,7 +150,7 @@ def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable
         length = min(WINDOW, limit) or EVENT_WINDOW
         room = shutil.disk_usage(opts["cachedir"]).free // (2 * length) if limit else 0
         end = min(size, offset + max(1, min(UPLOADS, room)) * length)
-        windows = [_window(minion, offer, start, min(end, start + length)) for start in range(offset, end, length)]
+        windows = [_window(offer, start, min(end, start + length)) for start in range(offset, end, length)]
         if limit:
             _pushed(run, minion, offer["path"], windows, take, progress)
         else:
@@ -158,10 +163,10 @@ def _receive(run: Run, minion: str, offer: Mapping[str, Any], position: Callable
         progress.reached(position())
 
 
-def _window(minion: str, offer: Mapping[str, Any], offset: int, end: int) -> Window:
-    """Return the order that asks a controller for a window, and the window's key."""
+def _window(offer: Offer, offset: int, end: int) -> Window:
+    """Return what asks a controller for a window, and the window's key."""
     key = sealed.new_key()
-    return {"offset": offset, "end": end, "keys": {minion: sealed.wrap(key, offer["public"])}}, key
+    return {"offset": offset, "end": end, "key": sealed.wrap(key, offer["public"]), "name": ""}, key
 
 
 def _pushed(run: Run, minion: str, path: str, windows: Sequence[Window], take: Write, progress: TransferProgress) -> None:
@@ -170,13 +175,13 @@ def _pushed(run: Run, minion: str, path: str, windows: Sequence[Window], take: W
     uploads = os.path.join(cache, "minions", minion, "files")
     shutil.rmtree(os.path.join(uploads, DIRECTORY), ignore_errors=True)  # left by a run that was killed
     backups.require_room(cache, sum(order["end"] - order["offset"] for order, _ in windows), "the transfer")
-    waiting: list[Window] = [({**order, "upload": f"/{DIRECTORY}/{secrets.token_hex(8)}"}, key) for order, key in windows]
+    waiting: list[Window] = [({**order, "name": f"/{DIRECTORY}/{secrets.token_hex(8)}"}, key) for order, key in windows]
     failures: list[Exception] = []
 
     def take_complete(_: object = None) -> None:
         while waiting and not failures:
             order, key = waiting[0]
-            upload, size = uploads + order["upload"], sealed.size(order["end"] - order["offset"])
+            upload, size = uploads + order["name"], sealed.size(order["end"] - order["offset"])
             try:
                 if not os.path.exists(upload) or os.path.getsize(upload) < size:
                     return
@@ -193,7 +198,7 @@ def _pushed(run: Run, minion: str, path: str, windows: Sequence[Window], take: W
 
     try:
         with run.transport.listening(sealed.EVENT, take_complete):
-            orders.ask(run.transport, [minion], "give", {"path": path, "windows": [order for order, _ in waiting]})
+            orders.ask(run.transport, [minion], remote.backup.give(path, [order for order, _ in waiting]))
         take_complete()  # events may be lost
     finally:
         shutil.rmtree(os.path.join(uploads, DIRECTORY), ignore_errors=True)
@@ -201,7 +206,7 @@ def _pushed(run: Run, minion: str, path: str, windows: Sequence[Window], take: W
         raise failures[0]
 
 
-def _published(run: Run, minion: str, path: str, order: Order, key: bytes) -> Iterator[bytes]:
+def _published(run: Run, minion: str, path: str, order: WindowRequest, key: bytes) -> Iterator[bytes]:
     """
     Yield the decrypted pieces of a window that the controller sends as events, up to the first missing piece.
 
@@ -215,23 +220,32 @@ def _published(run: Run, minion: str, path: str, order: Order, key: bytes) -> It
                 pieces[event["offset"]] = sealed.decrypt(key, int(event["offset"]), base64.b64decode(event["piece"]))
 
     with run.transport.listening(sealed.EVENT, receive):
-        orders.ask(run.transport, [minion], "give", {"path": path, "windows": [{**order, "upload": ""}]})
+        orders.ask(run.transport, [minion], remote.backup.give(path, [order]))
     for offset in offsets:
         if offset not in pieces:
             return
         yield pieces.pop(offset)
 
 
-def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: Sequence[str] = ()) -> bool:
+def deliver(
+    run: Run,
+    minions: Sequence[str],
+    what: Payload,
+    name: str,
+    source: str,
+    later: Sequence[str] = (),
+    unpacked: int = 0,
+    spares_etcd: bool = False,
+) -> bool:
     """
     Send a file from the master to the controllers that lack it. Return whether any controller lacked it.
 
-    ``order`` tells the controller's step ``expect`` what the file is. Its ``unpacked`` says how many additional bytes of disk
-    space are needed there. The controllers in ``later`` only check that they have the space.
+    ``name`` is that of the file's backup or restore. The file needs ``unpacked`` further bytes there, and with ``spares_etcd``
+    it must leave etcd's reserve free. The controllers in ``later`` only check that they have the space.
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
-    room = size + min(size, DOWNLOADS * SERVED_WINDOW) + order.get("unpacked", 0)
-    states = orders.ask(run.transport, [*minions, *later], "expect", {**order, "size": size, "sha256": sha256, "room": room})
+    room = size + min(size, DOWNLOADS * SERVED_WINDOW) + unpacked
+    states = orders.ask(run.transport, [*minions, *later], remote.backup.expect(what, name, size, sha256, room, spares_etcd))
     offsets = {minion: int(states[minion]["offset"]) // PIECE * PIECE for minion in minions if states[minion]["offset"] < size}
     if not offsets:
         return False
@@ -243,12 +257,10 @@ def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: 
             window, key = windows.get(offset)
             end = window["end"]
             waiting = [minion for minion in offsets if offsets[minion] < end]
-            window |= {"size": size, "sha256": sha256}
-            window["keys"] = {minion: sealed.wrap(key, states[minion]["public"]) for minion in waiting}
-            window["paths"] = {minion: states[minion]["path"] for minion in waiting}
-            window["targets"] = {minion: states[minion]["target"] for minion in waiting}
-            results = orders.ask(run.transport, waiting, "take", window, meanwhile=functools.partial(windows.prepare, end))
-            offsets |= {minion: end for minion in waiting if results[minion]["received"]}
+            keys = {minion: sealed.wrap(key, states[minion]["public"]) for minion in waiting}
+            call = remote.backup.take(window, states, keys, size, sha256)
+            results = orders.ask(run.transport, waiting, call, meanwhile=functools.partial(windows.prepare, end))
+            offsets |= {minion: end for minion in waiting if results[minion]}
             if min(offsets.values()) < end:
                 if not windows.served:
                     raise FormulaError(f"{', '.join(waiting)} did not take the file. Run this again.")
@@ -263,15 +275,15 @@ def deliver(run: Run, minions: Sequence[str], order: Order, source: str, later: 
 
 
 class Outbox:
-    """Encrypts what each job of a delivery takes: into the directory ``served`` of the file server, or else into its order."""
+    """Encrypts what each job of a delivery takes: into the directory ``served`` of the file server, or else into the job."""
 
     def __init__(self, file: IO[bytes], size: int, served: tuple[str, str] | None) -> None:
         self._file, self._size, self.served = file, size, served
-        self._next: Window | None = None
+        self._next: tuple[Parcel, bytes] | None = None
         self._has_room = bool(served and shutil.disk_usage(served[1]).free > 4 * DOWNLOADS * SERVED_WINDOW)
 
-    def get(self, offset: int) -> Window:
-        """Return the order for what begins at ``offset`` with its key, and delete the windows before it."""
+    def get(self, offset: int) -> tuple[Parcel, bytes]:
+        """Return the parcel that begins at ``offset`` with its key, and delete the windows before it."""
         window, self._next = self._next, None
         if self.served:
             for name in {*os.listdir(self.served[1])} - {*map(os.path.basename, window[0]["urls"] if window else ())}:
@@ -283,21 +295,18 @@ class Outbox:
         if self._has_room and offset < self._size:
             self._next = self._seal(offset, DOWNLOADS)
 
-    def _seal(self, offset: int, windows: int) -> Window:
+    def _seal(self, offset: int, windows: int) -> tuple[Parcel, bytes]:
         key, end = sealed.new_key(), min(self._size, offset + (windows * SERVED_WINDOW if self.served else PIECE))
         if not self.served:
-            return {
-                "offset": offset,
-                "end": end,
-                "data": sealed.as_text(b"".join(sealed.seal(self._file, key, offset, end))),
-            }, key
+            data = sealed.as_text(b"".join(sealed.seal(self._file, key, offset, end)))
+            return {"offset": offset, "end": end, "urls": [], "saltenv": "", "data": data}, key
         (saltenv, directory), urls = self.served, []
         for start in range(offset, end, SERVED_WINDOW):
             name = secrets.token_hex(8)  # always a new one, because Salt caches checksums by path and time
             with open(os.path.join(directory, name), "wb") as window:
                 window.writelines(sealed.seal(self._file, key, start, min(end, start + SERVED_WINDOW)))
             urls.append(f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}")
-        return {"offset": offset, "end": end, "urls": urls, "saltenv": saltenv}, key
+        return {"offset": offset, "end": end, "urls": urls, "saltenv": saltenv, "data": ""}, key
 
 
 @contextlib.contextmanager

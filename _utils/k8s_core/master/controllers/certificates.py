@@ -10,6 +10,7 @@ from typing import cast, get_args
 from k8s_core.errors import FormulaError, NotYetAvailable
 from k8s_core.master.controllers import survey
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import archive, forecast, material, rotation, shared
 from k8s_core.master.state import cluster
 from k8s_core.model.config.schema import API, ORDER, file_fingerprint
@@ -162,8 +163,9 @@ class AwaitCertificates(PkiStep):
         host_dirs = {minion: directory for minion, directory in host_dirs.items() if minion not in self.excluded}
         missing = _missing(host_dirs, statuses)
         for _ in waiting.attempts(0 if run.test else DELIVERY_S, RETRY_S) if missing else ():
-            for minion, status in survey.ask(run, [minion for minion in missing if minion not in run.cluster.unsynced]).items():
-                if isinstance(status, dict) and not status["errors"]:  # the members are as the first survey found them
+            asked = [minion for minion in missing if minion not in run.cluster.unsynced]
+            for minion, status in survey.ask(run, asked, remote.controller.survey(test=run.test)).results.items():
+                if not status["errors"]:  # the members are as the first survey found them
                     statuses[minion] = cast(ControllerStatus, {**status, "member": statuses.get(minion, {}).get("member", {})})
             missing = _missing(host_dirs, statuses)
             if not missing or run.transport.silent >= {*missing}:

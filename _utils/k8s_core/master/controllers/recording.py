@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.engine import basis
-from k8s_core.master.engine.step import Phase, Report, Run, Step, error_of, phase
-from k8s_core.master.minions import deployment
+from k8s_core.master.engine.step import Phase, Report, Run, Step, phase
+from k8s_core.master.minions import deployment, remote
 from k8s_core.master.pki import handout
 from k8s_core.model.config import pillar_copy
 from k8s_core.model.config.pillar_copy import MACHINES, PillarCopy
@@ -54,9 +54,8 @@ class KeepOnControllers(Step):
     part, listed = "configuration", False
 
     def execute(self, run: Run) -> Result:
-        responses = run.transport.call(self.controllers, "k8s_controller.keep")
-        errors = {minion: [error_of(responses.get(minion))] for minion in self.controllers if responses.get(minion) is not True}
-        lines = messages.grouped(errors)
+        errors = run.transport.ask(self.controllers, remote.controller.keep()).errors
+        lines = messages.grouped({minion: [error] for minion, error in errors.items()})
         return Result("\n".join(lines), Outcome.FAILED) if lines else Result()
 
 

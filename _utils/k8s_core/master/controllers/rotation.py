@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.pki import rotation
 from k8s_core.model.controllers.status import DependentPods
 from k8s_core.model.formats import shell
@@ -118,19 +118,20 @@ class CheckPods(Step):
         return Result(f"{message}\n{advice}\nThen run the same command again. {IGNORE_PODS}", Outcome.PAUSED)
 
     def _advice(self, run: Run) -> list[str]:
-        pki, response = run.config["pki"], None
+        pki, error = run.config["pki"], ""
         stages = rotation.signing(pki["directory"])
         names = [name for name in self.names if name in USED_BY_PODS and stages.get(name) != "drop"]
         signed = {name: rotation.noted(pki, name, "signed") for name in names}
         if not names:
             return []
         for controller in run.config["controllers"]:
-            response = run.transport.call([controller], "k8s_controller.pods", signed).get(controller)
-            if isinstance(response, dict):
+            replies = run.transport.ask([controller], remote.api.key_users(signed))
+            for pods, now in replies.results.values():
                 if not run.test:
-                    rotation.note(pki, [name for name in names if not signed[name]], {"signed": response["now"]})
-                return pod_advice(response["dependents"])
-        raise FormulaError(f"No controller could list the pods ({response or 'no response'}).")
+                    rotation.note(pki, [name for name in names if not signed[name]], {"signed": now})
+                return pod_advice(pods)
+            error = replies.errors[controller]
+        raise FormulaError(f"No controller could list the pods ({error}).")
 
 
 def pod_advice(pods: DependentPods) -> list[str]:
@@ -176,9 +177,9 @@ class ListAccess(Step):
     def execute(self, run: Run) -> Result:
         controller, since = next(iter(run.config["controllers"])), run.request.since
         command = f"salt {shell.target(controller)} k8s_review.listed" + (f" since={shlex.quote(since)}" if since else "")
-        objects = run.transport.call([controller], "k8s_review.listed", since=since).get(controller)
+        objects = run.transport.ask([controller], remote.api.privileged(since)).results.get(controller)
         lines = [f"Review what an intruder may have left in the cluster: `{command}`"]
-        if isinstance(objects, dict):
+        if objects is not None:
             lines = [f"Review these objects, and delete all that nobody recognizes (`{command}` lists them again):"]
             for kind, names in objects.items():
                 lines += [f"{kind}: {len(names) or 'none'}", *(f"  {name}" for name in names)]

@@ -9,12 +9,14 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import plan, survey
 from k8s_core.master.engine import basis, operations
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import links, rotation, workers
 from k8s_core.master.report.record import part_of
 from k8s_core.master.state import cluster
 from k8s_core.master.state import pins as stored_pins
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.types import Config
+from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs import result
 from k8s_core.model.runs.request import KEEP_EDITS, Options
 from k8s_core.model.runs.result import Outcome, Result
@@ -58,12 +60,9 @@ class Survey(Step):
         links.refuse_foreign(config["pki"], config["controllers"])
         state = cluster.read(directory)
         compare = self.compare.pillar() if self.compare else None
-        question: dict[str, Any] = {"pending": True} if self.pending else {}
-        if not self.members:
-            question["known"] = None
-        run.cluster = survey.gather(
-            run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
-        )
+        known = bootstrap.traces(state) if self.members else None
+        question = remote.controller.survey(known=known, compare=compare, test=run.test, wait=self.required, pending=self.pending)
+        run.cluster = survey.gather(run, config["controllers"], state, question, bare=not state)
         if basis.catch_up(run):
             return self.execute(run)
         operations.refuse_surveyed(run)
@@ -71,7 +70,8 @@ class Survey(Step):
             return Result(f"{', '.join(run.cluster.controllers) or 'Nobody'} responded.")
         # Survey again, because the lost members decide what the other members must do.
         if self.members and not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):
-            run.cluster = survey.gather(run, config["controllers"], state, lost=lost, **question)
+            question = remote.controller.survey(known=known, lost=lost, test=run.test, pending=self.pending)
+            run.cluster = survey.gather(run, config["controllers"], state, question)
         verdict = agreement(run)
         if verdict.passed:
             run.cluster.former = survey.former_controllers(run, state)
@@ -173,12 +173,10 @@ class StartAll(Step):
 
     def execute(self, run: Run) -> Result:
         minions = list(run.config["controllers"])
-        responses = run.transport.call(minions, "k8s_component.start")
-        if failed := [minion for minion in minions if not isinstance(responses.get(minion), list)]:
+        replies = run.transport.ask(minions, remote.controller.start())
+        if errors := {minion: [replies.failures.get(minion, "no response")] for minion in replies.errors}:
             run.outage = None  # the others are started
-            raise FormulaError(
-                "\n".join(messages.grouped({minion: [str(responses.get(minion, "no response"))] for minion in failed}))
-            )
+            raise FormulaError("\n".join(messages.grouped(errors)))
         return Result(f"Started on {', '.join(minions)}.")
 
 
@@ -212,8 +210,7 @@ class RecordCluster(Step):
             return Result(message)
         if run.test:
             return Result("cluster.json would be written as the controllers report it.", Outcome.PLANNED)
-        responses = run.transport.call(controllers, "k8s_controller.report")
-        reports = {minion: report for minion, report in responses.items() if isinstance(report, dict)}
+        reports = run.transport.ask(controllers, remote.controller.report()).results
         written = cluster.write(pki, cluster.after_rollout(state, controllers, reports))
         # Otherwise the controllers may bootstrap for as long as their former pillar is cached.
         pillar_cache.forget(run.transport.opts, controllers if written else ())

@@ -1,7 +1,6 @@
 """This module runs the survey: one job that asks all controllers for the facts that a plan depends on."""
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import freshness
@@ -9,11 +8,13 @@ from k8s_core.master.engine import health
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.formula import Formula
+from k8s_core.master.minions.remote import Replies
 from k8s_core.master.pki import links
 from k8s_core.model.config import salt_settings
 from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, FormerController
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
+from k8s_core.model.runs.call import Call
 from k8s_core.model.util.messages import grouped
 from k8s_core.system import pillar_cache, synced, waiting
 from k8s_core.system.run import last_line
@@ -22,16 +23,18 @@ RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
 FORMER_S = 5  # how long to wait for a former controller, which may be gone for good
 
 
-def ask(run: Run, controllers: Sequence[str], **question: Any) -> dict[str, Any]:
-    """Return the responses to ``k8s_controller.survey``: a ControllerStatus, or a string from a minion that cannot run it."""
+def ask(run: Run, controllers: Sequence[str], question: Call[ControllerStatus]) -> Replies[ControllerStatus]:
+    """Send a survey to controllers, and note their health."""
     pillar_cache.forget(run.transport.opts, controllers)
-    responses = run.transport.call(controllers, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
+    replies = run.transport.ask(controllers, question, give_up=run.stop_requested)
     run.stop_if_requested()
-    health.note(run, {controller: status.get("health") for controller, status in responses.items() if isinstance(status, dict)})
-    return responses
+    health.note(run, {controller: status.get("health") for controller, status in replies.results.items()})
+    return replies
 
 
-def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = False, **question: Any) -> ClusterStatus:
+def gather(
+    run: Run, controllers: Mapping[str, str], state: Mark, question: Call[ControllerStatus], bare: bool = False
+) -> ClusterStatus:
     """
     Survey the controllers. A real run first sends the formula's code to those that have other code.
 
@@ -39,19 +42,20 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     takes seconds to find that it lacks a function.
     """
     formula, minions, errors = run.declaration.formula, list(controllers), list[str]()
-    question.setdefault("known", bootstrap.traces(state))
-    responses = dict.fromkeys(minions) if bare and not run.test else ask(run, minions, **question)
+    responses: dict[str, ControllerStatus | str] = (
+        dict.fromkeys(minions, "") if bare and not run.test else ask(run, minions, question).responses
+    )
     outdated = [minion for minion, response in responses.items() if not _is_current(response, formula)]
     if outdated and not run.test:
         errors += formula.install(run.transport, outdated)
         for _ in waiting.tries(1 if errors else RETRIES, RETRY_S):
             responses = {minion: response for minion, response in responses.items() if minion not in outdated}
-            responses |= ask(run, outdated, **question)
+            responses |= ask(run, outdated, question).responses
             outdated = [minion for minion in outdated if minion in responses and not _is_current(responses[minion], formula)]
             if not outdated:
                 break
         errors = errors or grouped({minion: [_why_outdated(responses[minion])] for minion in outdated})
-    statuses = {name: cast(ControllerStatus, responses[name]) for name in minions if name in responses and name not in outdated}
+    statuses = {name: own for name in minions if isinstance(own := responses.get(name), dict) and name not in outdated}
     problems = {minion: _controller_errors(run, minion, status, controllers) for minion, status in statuses.items()}
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(minions) else {}
     errors += minion_keys.no_responses([minion for minion in minions if minion not in responses], keys)

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.controllers.status import ClusterStatus
@@ -29,16 +29,14 @@ class CheckUpgrade(Step):
 
     def execute(self, run: Run) -> Result:
         controllers, target = [*api_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
-        responses = run.transport.call(controllers, "k8s_upgrade.usage", give_up=run.stop_requested)
+        replies = run.transport.ask(controllers, remote.api.api_usage(), give_up=run.stop_requested)
         run.stop_if_requested()
-        usages = {name: cast(upgrade.ApiUsage, response) for name, response in responses.items() if isinstance(response, dict)}
-        unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
+        unknown = "its requests for removed APIs" if replies.results else "removed APIs and the kubelets' releases"
         failures = {
-            minion: [f"the API server could not be asked, so {unknown} are not checked: {error_of(responses.get(minion))}"]
-            for minion in controllers
-            if minion not in usages
+            minion: [f"the API server could not be asked, so {unknown} are not checked: {error}"]
+            for minion, error in replies.errors.items()
         }
-        errors, warnings = upgrade.judge(target, usages, self.ignore)
+        errors, warnings = upgrade.judge(target, replies.results, self.ignore)
         warnings += messages.grouped(failures)
         if errors:
             return Result("\n".join([*errors, "Nothing was touched."]), Outcome.FAILED, warnings=warnings)
@@ -57,10 +55,9 @@ class MigrateObjects(Step):
         if not run.test:
             run.say(f"Migrating through {self.controller}. This can take minutes: see `kubectl get storageversionmigrations`.")
         try:
-            response = run.call(self.controller, "k8s_upgrade.migrate", dict, activity="migrate every resource", test=run.test)
+            migration = run.call(self.controller, remote.api.migrate(test=run.test), "migrate every resource")
         except FormulaError as exc:
             raise FormulaError(f"{exc}\nRun this command again: it is safe to repeat.") from exc
-        migration = cast(upgrade.Migration, response)
         ways = {"with Kubernetes' migrator": migration["migrated"], "by rewriting each object": migration["rewritten"]}
         counts = ", ".join(f"{len(resources)} {way}" for way, resources in ways.items() if resources) or "none"
         message = f"Resources that {'would be' if run.test else 'were'} migrated: {counts}."

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, answer, phase, question, refusal
+from k8s_core.master.minions import remote
 from k8s_core.master.preflight import pending
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers import causes
@@ -19,27 +20,34 @@ SAFE = "Check that the repair is safe"
 
 @dataclass(frozen=True)
 class Repair(Step):
-    """Calls a function of ``k8s_repair`` on a controller, which checks again that the repair is needed and safe."""
+    """Serves as the base of the repairs on one controller, which checks again that the repair is needed and safe."""
 
     controller: str
-    function: str
     part = "repair"
     changes_machines = True
 
     def execute(self, run: Run) -> Result:
         if run.test:
             return Result(f"Would be done on {self.controller}.", Outcome.PLANNED)
-        return self.describe(run, run.call(self.controller, f"k8s_repair.{self.function}", list, activity="finish the repair"))
+        return self.repair(run)
 
-    def describe(self, run: Run, response: list[str]) -> Result:
-        return Result(f"{self.controller}: {' '.join(response)}", changes={self.controller: response})
+    def repair(self, run: Run) -> Result:
+        raise NotImplementedError
+
+
+@dataclass(frozen=True)
+class RestartApiServer(Repair):
+    """Restarts an API server, which restores the RBAC defaults when it starts."""
+
+    def repair(self, run: Run) -> Result:
+        message = run.call(self.controller, remote.controller.restart_apiserver(), "finish the repair")
+        return Result(f"{self.controller}: {message}", changes={self.controller: [message]})
 
 
 @dataclass(frozen=True)
 class MoveDataAside(Repair):
     """Stops an etcd member and moves its data aside, so that the following rollout rebuilds it from the other members."""
 
-    function: str = "move_data_aside"
     may_have_own_writes: bool = False
 
     def preview(self, config: Config) -> str:
@@ -57,7 +65,8 @@ class MoveDataAside(Repair):
         result = super().execute(run)
         return replace(result, warnings=[f"It would {self.preview(run.config)}"]) if run.test else result
 
-    def describe(self, run: Run, response: list[str]) -> Result:
+    def repair(self, run: Run) -> Result:
+        places = run.call(self.controller, remote.controller.move_data_aside(), "finish the repair")
         rollout = run.config["rollout"]
         rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.controller])]  # for the rollout that follows
         advice = (
@@ -65,8 +74,8 @@ class MoveDataAside(Repair):
             if self.may_have_own_writes
             else "Delete them when all is well."
         )
-        notes = [f"{self.controller}: the previous etcd data are in {place}. {advice}" for place in response]
-        return Result("The data were moved aside.", changes={self.controller: response}, warnings=notes)
+        notes = [f"{self.controller}: the previous etcd data are in {place}. {advice}" for place in places]
+        return Result("The data were moved aside.", changes={self.controller: places}, warnings=notes)
 
 
 @phase("Repair the cluster")
@@ -121,4 +130,4 @@ def repairs(
         yield operations.begin(OperationKind.REPAIR, "repair", command(request, "repair"))
         yield from moves
         for controller in servers:
-            yield Repair(f"Restore the RBAC defaults through {controller}", controller, "restart_apiserver")
+            yield RestartApiServer(f"Restore the RBAC defaults through {controller}", controller)

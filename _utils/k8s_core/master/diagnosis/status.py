@@ -7,7 +7,6 @@ import re
 import time
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, cast
 
 from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master.adoption import leftovers
@@ -16,7 +15,7 @@ from k8s_core.master.backup import catalog, identity, offsite
 from k8s_core.master.diagnosis import schedule
 from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import endpoint, inventory, pod_network, traffic
 from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
@@ -55,7 +54,7 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
     minions, give_up = list(run.config["controllers"]), run.deadline(timeout_s or math.inf).is_over
     pillar_cache.forget(run.transport.opts, minions)
     checks_s = timeout_s and max(timeout_s - max(RETURN_S, RETURN_SHARE * timeout_s), 1)
-    responses = run.transport.call(minions, "k8s_controller.diagnose", checks_s, give_up=give_up)
+    responses = run.transport.ask(minions, remote.controller.diagnose(checks_s), give_up=give_up).responses
     reports = {minion: _readable(report) for minion, report in responses.items() if isinstance(report, dict)}
     findings = [(minion, finding) for minion in minions for finding in _findings(run, minion, {**responses, **reports})]
     members = {minion: report["etcd"] for minion, report in reports.items() if "etcd" in report}
@@ -68,9 +67,9 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
     return reports, causes.problems(findings, run.request.cluster)
 
 
-def _readable(report: Mapping[str, Any]) -> Diagnosis:
+def _readable(report: Diagnosis) -> Diagnosis:
     """Return a controller's report, or only that it is not synced: other modules cannot judge this version's pillar."""
-    return cast(Diagnosis, report) if report.get("version") == VERSION else {"findings": [Finding(Cause.NOT_SYNCED)]}
+    return report if report.get("version") == VERSION else {"findings": [Finding(Cause.NOT_SYNCED)]}
 
 
 def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], list[Problem]]:
@@ -79,15 +78,8 @@ def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], lis
         run.nodes = inventory.read(run)
     minion_nodes, results = [node for node in run.nodes if node.minion], []
     if minion_nodes:
-        responses = inventory.ask_machines(
-            run,
-            run.nodes,
-            [node.minion for node in minion_nodes],
-            is_brief=True,
-            timeout_s=timeout_s,
-            give_up=run.deadline(timeout_s).is_over,
-            meanwhile=lambda: results.append(diagnose(run, timeout_s)),
-        )
+        minions = [node.minion for node in minion_nodes]
+        responses = inventory.ask_machines(run, run.nodes, minions, timeout_s, lambda: results.append(diagnose(run, timeout_s)))
         inventory.add_machines(run, minion_nodes, responses)
     reports, problems = results[0] if minion_nodes else diagnose(run, timeout_s)
     if report := next((report for report in reports.values() if "nodes" in report), None):
@@ -107,7 +99,7 @@ def _objects(listing: Diagnosis, reports: Collection[Diagnosis]) -> dict[str, No
     return objects
 
 
-def _findings(run: Run, controller: str, responses: Mapping[str, Any]) -> list[Finding]:
+def _findings(run: Run, controller: str, responses: Mapping[str, Diagnosis | str]) -> list[Finding]:
     response = responses.get(controller)
     if isinstance(response, dict):
         return [Finding.load(fields) for fields in response["findings"]]

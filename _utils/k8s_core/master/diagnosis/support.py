@@ -7,13 +7,14 @@ import tarfile
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, TypedDict
+from typing import Any
 
 import yaml
 
 from k8s_core.errors import ConfigError, FormulaError, origin, suppress
-from k8s_core.master.diagnosis.status import ShowStatus
+from k8s_core.master.diagnosis.status import NO_FUNCTION, ShowStatus
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import references
 from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.report import store
@@ -22,8 +23,9 @@ from k8s_core.model.config.parse import clusters
 from k8s_core.model.controllers.causes import Problem
 from k8s_core.model.formats import shell
 from k8s_core.model.nodes.inventory import Node
-from k8s_core.model.nodes.node_reports import has_type
+from k8s_core.model.nodes.node_reports import Collected
 from k8s_core.model.pki import uses
+from k8s_core.model.runs.call import Call
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import clock
 from k8s_core.system import files, versions
@@ -32,14 +34,6 @@ from k8s_core.system.run import last_line
 RECORDS, MAX_NODES = 10, 10
 COLLECT_S = 120  # for a controller that responds, but hangs
 Members = dict[str, Any]  # by name: a text, or a document in the format of the name's suffix
-
-
-class Collected(TypedDict):
-    """Holds one machine's contribution to the support archive."""
-
-    versions: dict[str, object]
-    journals: dict[str, str]
-    missing: list[str]
 
 
 @dataclass(frozen=True)
@@ -111,17 +105,17 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     missing += [f"{line} Its journals are missing." for line in by_reason(errors)]
     if kubelets[MAX_NODES:]:
         missing.append(f"journals: {len(kubelets) - MAX_NODES} further nodes were not asked.")
-    homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
+    homes: dict[str, str] = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
     responses = [
-        *_collect(run, list(run.config["controllers"]), "k8s_support.collect", homes=homes),
-        *_collect(run, kubelets[:MAX_NODES], "k8s_node.journals"),
+        *_collect(run, list(run.config["controllers"]), remote.controller.journals(homes=homes)),
+        *_collect(run, kubelets[:MAX_NODES], remote.node.journals()),
     ]
-    machines = {"master": versions.of_machine()}
+    machines: dict[str, dict[str, object]] = {"master": {**versions.of_machine()}}
     members: Members = {"versions.yaml": machines}
     for minion, response in responses:
-        if not has_type(response, Collected):
-            reason = last_line(str(response))
-            advice = f" Run `salt {shell.target(minion)} saltutil.sync_all`." if "k8s_support" in reason else ""
+        if isinstance(response, str):
+            reason = last_line(response)
+            advice = f" Run `salt {shell.target(minion)} saltutil.sync_all`." if NO_FUNCTION in reason else ""
             missing.append(f"{minion}: versions and journals: {reason.rstrip('.')}.{advice}")
             continue
         machines[minion] = machines.get(minion, {}) | response["versions"]
@@ -131,9 +125,9 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     return members
 
 
-def _collect(run: Run, minions: list[str], function: str, **keywords: Any) -> list[tuple[str, Any]]:
+def _collect(run: Run, minions: list[str], call: Call[Collected]) -> list[tuple[str, Collected | str]]:
     try:
-        responses = run.transport.call(minions, function, give_up=run.deadline(COLLECT_S).is_over, **keywords) if minions else {}
+        responses = run.transport.ask(minions, call, give_up=run.deadline(COLLECT_S).is_over).checked(Collected).responses
     except FormulaError as exc:
         responses = dict.fromkeys(minions, str(exc))
     run.stop_if_requested()

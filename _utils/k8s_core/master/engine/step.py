@@ -23,12 +23,12 @@ from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers.status import ClusterStatus, Health
 from k8s_core.model.nodes.inventory import Inventory
+from k8s_core.model.runs.call import Call
 from k8s_core.model.runs.operation import Operation
 from k8s_core.model.runs.record import RollRecord, WaveRecord
 from k8s_core.model.runs.request import Request
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import files
-from k8s_core.system.run import last_line
 from k8s_core.system.waiting import Deadline
 
 CONFIRM = "To do it, run this again with confirm=True."
@@ -137,21 +137,9 @@ class Run:
         declared = clusters.foreign_machines(self.declaration.stored, self.request.cluster) if self.request.cluster else ()
         return [minion for minion in minions if minion in declared or links.other_cluster(self.config["pki"], minion)]
 
-    def call(self, minion: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
-        """
-        Call a function on one minion, and return its response.
-
-        Raises FormulaError if the response is not of the ``expected`` type, because Salt returns an error as text.
-        """
-        response = self.transport.call([minion], function, *arguments, **keywords).get(minion)
-        if not isinstance(response, expected):
-            raise FormulaError(f"{minion}: {error_of(response)}")
-        return response
-
-
-def error_of(response: object) -> str:
-    """Return the error message in a failed call's response. None stands for a minion that did not respond."""
-    return "the minion did not respond" if response is None else last_line(str(response)).removeprefix("ERROR: ")
+    def call(self, minion: str, call: Call[Response], activity: str = "") -> Response:
+        """Run a function on one minion, and return its result. Raises FormulaError."""
+        return self.transport.ask([minion], call, activity).required()[minion]
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, TypeVar
 
 import salt.client
 import salt.exceptions
@@ -15,9 +15,12 @@ import salt.utils.event
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.remote import Replies
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.controllers.status import PROGRESS
+from k8s_core.model.runs.call import Call
 from k8s_core.model.runs.view import DEPLOYED, VIEW, View
+from k8s_core.system.run import last_line
 
 log = logging.getLogger(__name__)
 
@@ -28,6 +31,7 @@ BUSY_S = 20  # the timeout for a minion that has sent an event
 PROBE_S = 5  # how long a job may be quiet before its minion is asked whether the job still runs
 POLL_S = 0.2
 QUEUE = 9  # how many other state runs, such as a scheduled highstate, a job waits for. With True, Salt would not wait.
+Value = TypeVar("Value")
 Event = tuple[str, Mapping[str, Any]]
 NO_MASTER = "Cannot reach the salt-master. Check that it runs, and that its disk is not full."
 
@@ -69,6 +73,26 @@ class Transport:
         """Return the ``saltenv`` and ``pillarenv`` that the operator named. Without them, each minion uses its own."""
         return {key: value for key, value in (("saltenv", self.saltenv), ("pillarenv", self.pillarenv)) if value}
 
+    def ask(
+        self,
+        minions: Iterable[str],
+        call: Call[Value],
+        activity: str = "",
+        timeout_s: float = 0,
+        give_up: Callable[[], bool] = lambda: False,
+        meanwhile: Callable[[], object] = lambda: None,
+    ) -> Replies[Value]:
+        """Run one of the formula's functions on minions. The other arguments are those of ``call``."""
+        asked, options = [*minions], {"args": [*call.args], "kwargs": call.kwargs, **self.environment}
+        view = [] if self.view == DEPLOYED or call.module == "k8s_node" else [self.view]  # a node has no configuration
+        responses = self.call(
+            asked, f"{call.module}.run", call.function, options, *view,
+            activity=activity, timeout_s=timeout_s, give_up=give_up, meanwhile=meanwhile,
+        )  # fmt: skip
+        results = {name: own["value"] for name, own in responses.items() if isinstance(own, dict) and "value" in own}
+        failures = {name: _failure(str(own)) for name, own in responses.items() if name not in results}
+        return Replies(asked, results, failures)
+
     def call(
         self,
         minions: Iterable[str],
@@ -81,17 +105,11 @@ class Transport:
         **keywords: Any,
     ) -> dict[str, Any]:
         """
-        Call an idempotent function, and return the responses by minion. A minion that does not respond is left out.
+        Call an idempotent function of Salt's, and return the responses by minion. A minion that does not respond is left out.
 
         The call waits as long as the job runs, or until ``give_up`` returns True. ``timeout_s`` overrides the timeout for a
         minion's first event. ``meanwhile`` is called once the job is published, and may run other jobs concurrently.
         """
-        # The other functions of k8s_node run on workers, or only ask the API server that runs.
-        has_view = self.view != DEPLOYED and (not function.startswith("k8s_node.") or function == "k8s_node.manifests")
-        if function.startswith("k8s_") and (self.environment or has_view):
-            options = {**self.environment, **({"view": self.view} if has_view else {})}
-            arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **options}
-            function = "k8s_controller.call"
         return self._job(minions, function, arguments, keywords, activity, timeout_s, give_up, True, meanwhile)
 
     def apply(self, minions: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
@@ -257,6 +275,11 @@ class Transport:
             time.sleep(max(0.0, began + POLL_S - time.monotonic()))  # a bus that is gone returns at once
             return "", {}
         return event["tag"], event["data"] if isinstance(event["data"], dict) else {}
+
+
+def _failure(text: str) -> str:
+    """Return the whole message of a FormulaError, and the last line of anything else, such as a traceback."""
+    return text.removeprefix("ERROR: ") if text.startswith("ERROR: ") else last_line(text)
 
 
 @contextlib.contextmanager

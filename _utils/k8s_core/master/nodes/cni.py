@@ -6,7 +6,8 @@ Nothing restarts, but each new pod runs the new plugins.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.roll import Roll
@@ -27,8 +28,8 @@ class PluginUpdate(Action):
         return f"Update the CNI plugins on {some(task.name for task in batch)}"
 
     def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
-        responses = jobs.call(run, [task.node for task in batch], jobs.change_s(run), "update_plugins")
-        return {name: outcome("" if response is True else error_of(response)) for name, response in responses.items()}
+        errors = jobs.tell(run, [task.node for task in batch], jobs.change_s(run), remote.node.update_plugins())
+        return {task.name: outcome(errors.get(task.name, "")) for task in batch}
 
     @classmethod
     def keep(cls, run: Run, members: Sequence[Node]) -> dict[str, Update]:
@@ -38,9 +39,10 @@ class PluginUpdate(Action):
     def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         members, outcomes = [run.nodes[name] for name in errors], {}
         failed = [node.minion for node in members if errors[node.name]]
-        for name, response in jobs.call(run, members, jobs.change_s(run), "conclude_plugins", failed).items():
-            if response is not True:
-                outcomes[name] = outcome(errors[name] or error_of(response))
+        failures = jobs.tell(run, members, jobs.change_s(run), remote.node.conclude_plugins(failed))
+        for name in errors:
+            if name in failures:
+                outcomes[name] = outcome(errors[name] or failures[name])
             elif errors[name]:
                 error = f"with the new version of the package containernetworking-plugins, {errors[name]}"
                 outcomes[name] = Update(result="old serving", error=error, seconds=0)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs, wording
 from k8s_core.model.config.grammar.condition_values import STABLE_S, TIMEOUT_S
 from k8s_core.model.config.schema import PILLAR
@@ -37,7 +38,7 @@ class ConditionWatch:
     def poll(self, run: Run) -> bool:
         """Read the objects again, and tell whether the condition has held for long enough."""
         try:
-            reasons = jobs.ask(run, "unmet", self.condition)["reasons"]
+            reasons = jobs.ask(run, remote.api.unmet(self.condition))
         except FormulaError as exc:  # the last wave may have moved a webhook that the resource needs
             reasons = [f"its objects cannot be read: {line}" for line in str(exc).splitlines() or ["no controller responds"]]
         if reasons:

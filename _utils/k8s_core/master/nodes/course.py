@@ -4,10 +4,11 @@ import collections
 import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Literal, cast
+from typing import Literal
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, gate, jobs, progress
 from k8s_core.master.nodes.action import Action, NodeTask
 from k8s_core.master.nodes.trials import Turn
@@ -77,7 +78,7 @@ class Course:
         order, changed = self._order(run, limits or self.limits), [*dict.fromkeys([*self.changed, *also])]
         if changed or any(task.node.api and (task.drains or task.is_in_service) for task in self.queue.values()):
             try:
-                result = cast(Outlook, jobs.ask(run, "outlook", order, changed, self.is_announced))
+                result = jobs.ask(run, remote.api.outlook(order, changed, self.is_announced))
             except FormulaError as exc:
                 if not run.request.is_preview:
                     raise

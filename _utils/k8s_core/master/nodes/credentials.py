@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import endpoint, inventory, jobs, registration
 from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.roll import Roll
@@ -53,15 +54,13 @@ class CredentialUpdate(Action):
         expected = {node.id: shares.credentials(pki, node.id) for node in members}
         servers = {node.id: self.servers[node.name] for node in members if node.name in self.servers}
         pillar_cache.forget(run.transport.opts, expected)
-        responses = jobs.call(
-            run, members, jobs.change_s(run), "renew", expected, run.config["worker"]["ready_timeout_s"], servers
-        )
-        for node in (node for node in members if responses[node.name] is True):
+        call = remote.node.renew(expected, run.config["worker"]["ready_timeout_s"], servers)
+        errors = {node.name: "" for node in members} | jobs.tell(run, members, jobs.change_s(run), call)
+        for node in (node for node in members if not errors[node.name]):
             inventory.confirm(run, node, servers.get(node.id, node.notes["server"]), expected[node.id])
             run.stranded.pop(node.name, None)
             if node.id in servers and node.kind is NodeKind.MANUAL:
                 shares.set_server(pki, node.id, servers[node.id])
-        errors = {name: "" if response is True else error_of(response) for name, response in responses.items()}
         run.stranded |= {name: error for name, error in errors.items() if name in run.stranded}
         return {name: outcome(error) for name, error in errors.items()}
 
@@ -143,7 +142,7 @@ def _restart(run: Run, tasks: Batch) -> CredentialUpdate:
     """Return the action that restarts the kubelets of these nodes, which knows the pods that would not survive that."""
     members = [task.node for task in tasks if task.node.serves and not ignores(run, "displaced-pods", task.node)]
     limits = {node.name: Limits(restarts=True) for node in members}
-    return CredentialUpdate(displaced=jobs.ask(run, "displaced", limits) if limits else {})
+    return CredentialUpdate(displaced=jobs.ask(run, remote.api.displaced(limits)) if limits else {})
 
 
 def _has_lost_server(run: Run, node: Node, machine: Machine) -> bool:

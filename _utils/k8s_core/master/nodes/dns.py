@@ -6,11 +6,11 @@ A change first runs in a test pod that gets no queries, then replaces the pods, 
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import phases as controllers
-from k8s_core.master.engine.step import LateFailure, Report, Run, Step, Stopped, error_of, phase, refusal, warning
+from k8s_core.master.engine.step import LateFailure, Report, Run, Step, Stopped, phase, refusal, warning
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs, removal
 from k8s_core.master.nodes.wording import override
 from k8s_core.model.config.derive import coredns
@@ -52,7 +52,7 @@ class DnsWork:
     def refresh(self, run: Run) -> DnsSurvey:
         """Survey the cluster's DNS. Raises FormulaError."""
         leaving = [node.name for node in removal.confirmed(run)]
-        self.survey = cast(DnsSurvey, jobs.ask(run, "dns_survey", self.server, leaving))
+        self.survey = jobs.ask(run, remote.api.dns_survey(self.server, leaving))
         run.up_to_date.add(DnsWork)
         return self.survey
 
@@ -160,7 +160,7 @@ class UpdateDnsBudget(Step):
     part = "DNS"
 
     def execute(self, run: Run) -> Result:
-        jobs.ask(run, "dns_apply", [dns_objects.budget(self.node_count)])
+        jobs.ask(run, remote.api.dns_apply([dns_objects.budget(self.node_count)]))
         return Result("changed", changes={BUDGET: "changed"})
 
 
@@ -248,7 +248,7 @@ class _Change:
         return f"The change was undone, but still {errors[0]}." if errors else "The change was undone."
 
     def _apply(self, *documents: Object) -> None:
-        jobs.ask(self.run, "dns_apply", [*documents])
+        jobs.ask(self.run, remote.api.dns_apply([*documents]))
 
     def _expect(self) -> dict[str, int]:
         if "dns" in self.run.config["rollout"]["ignore"]:
@@ -264,7 +264,7 @@ class _Change:
         """Try the change in a test pod, and return what the later pods must resolve."""
         document = dns_objects.test_pod(self.template, self.timeout_s + 5 * jobs.QUESTION_S)
         try:
-            (pod,) = cast(dict[str, DnsPod], jobs.ask(self.run, "dns_test_pod", document, self.timeout_s)).values()
+            (pod,) = jobs.ask(self.run, remote.api.dns_test_pod(document, self.timeout_s)).values()
             if pod["error"]:
                 raise FormulaError(f"A test pod with the declared CoreDNS does not start: {_on_node(pod)}")
             results = self._prove([pod], expected)
@@ -272,7 +272,7 @@ class _Change:
                 expected = self._expect()  # a forwarder may have failed meanwhile, for the present pods too
         finally:
             with suppress(FormulaError):  # it ends by itself
-                jobs.ask(self.run, "dns_test_pod", None, 0)
+                jobs.ask(self.run, remote.api.dns_test_pod(None, 0))
         if errors := [*dns_change.losses(expected, results)]:
             raise self._loss(f"In a test pod with the declared CoreDNS on {pod['node']}", errors)
         return expected
@@ -280,7 +280,7 @@ class _Change:
     def _await_pods(self, failure: str) -> dict[str, DnsPod]:
         deadline, updated = self.run.deadline(self.timeout_s), 0
         for _ in deadline.attempts(0.5):
-            progress = cast(DnsProgress, jobs.ask(self.run, "dns_progress", POLL_S))
+            progress = jobs.ask(self.run, remote.api.dns_progress(POLL_S))
             if progress["is_complete"]:
                 return progress["pods"]
             if progress["updated"] > updated:
@@ -302,9 +302,10 @@ class _Change:
         servers = [*addresses, *(pod["address"] for pod in pods)]
         hosts = {pod["node"] for pod in pods}
         senders = sorted(_senders(self.run, self.survey), key=lambda node: node.name not in hosts)[:SAMPLE]
-        responses = jobs.call(self.run, senders, jobs.QUESTION_S, "resolve", servers, [*self.questions])
-        if not (tables := [response for response in responses.values() if isinstance(response, dict)]):
-            raise FormulaError(f"No node has looked the names up. {senders[0].name}: {error_of(responses[senders[0].name])}")
+        call = remote.node.resolve(servers, [*self.questions])
+        replies = jobs.read(self.run, senders, jobs.QUESTION_S, call, dict[str, dict[str, str]])
+        if not (tables := [*replies.results.values()]):
+            raise FormulaError(f"No node has looked the names up. {senders[0].name}: {replies.errors[senders[0].name]}")
         return {server: {name: dns_change.best(tables, server, name) for name in self.questions} for server in servers}
 
     def _loss(self, place: str, errors: Sequence[str]) -> FormulaError:

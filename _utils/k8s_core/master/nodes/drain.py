@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.model.config.schema import PILLAR
@@ -74,7 +75,7 @@ def drain(
     deadline, objects = Deadline(timeout_s), _await_kubelets(run, members)
     keep_cordoned(run, but=[*objects, *later])
     if later:
-        jobs.ask(run, "cordon", list(later))
+        jobs.ask(run, remote.api.cordon(list(later)))
     names, left = _evict(run, [*objects], floors or {}, deadline)
     volumes = _await_volumes(run, [name for name in names if name not in left and objects[name]["volumes"]], deadline)
     if skipped := [node.name for node in members if node.name not in names]:
@@ -122,7 +123,7 @@ def _evict(
         if uids:
             names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
         busy = [name for name in names if not uids or name in left]
-        left = jobs.ask(run, "evict", busy, forced, uids, dict(floors)) if busy else {}
+        left = jobs.ask(run, remote.api.evict(busy, forced, uids, dict(floors))) if busy else {}
         return rules.describe(
             {name: pods for name, pods in left.items() if all(pod["reason"] != rules.UNMANAGED for pod in pods)}
         )
@@ -137,7 +138,9 @@ def _await_volumes(run: Run, names: list[str], deadline: Deadline) -> dict[str, 
 
     def remaining() -> list[str]:
         nonlocal errors
-        errors = {name: f"volume {some(own)}: It is still in use." for name, own in jobs.ask(run, "unreleased", names).items()}
+        errors = {
+            name: f"volume {some(own)}: It is still in use." for name, own in jobs.ask(run, remote.api.unreleased(names)).items()
+        }
         return by_reason(errors)
 
     if names:
@@ -154,7 +157,7 @@ class Uncordon(Step):
 
     def execute(self, run: Run) -> Result:
         keep_cordoned(run)
-        names = list(self.names) if run.test else jobs.ask(run, "uncordon", list(self.names))["uncordoned"]
+        names = list(self.names) if run.test else jobs.ask(run, remote.api.uncordon(list(self.names)))
         if not names:
             return Result("Nothing to uncordon.")
         for entry in filter(None, (run.nodes[name].api for name in names)):

@@ -9,17 +9,18 @@ import math
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import Run, Step, Stopped, error_of
+from k8s_core.master.engine.step import Run, Step, Stopped
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, jobs, traffic
 from k8s_core.master.nodes.action import Action
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import ignores, override, some
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.nodes import node_gate, node_health, node_reports
+from k8s_core.model.nodes import node_gate, node_health
 from k8s_core.model.nodes.blame import GateVerdict
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation
@@ -45,7 +46,7 @@ def test_pod_error(run: Run) -> str:
     ready = (node for node in run.nodes if node.is_ready and node.minion and not (node.error or node.is_unsynced))
     if run.nodes.test_pod_error is None and requires_test_pod(run) and (witness := next(ready, None)):
         image = vitals(run, [witness])[witness.name]["sandbox_image"]
-        run.nodes.test_pod_error = jobs.ask(run, "test_pod_error", witness.name, image)["error"]
+        run.nodes.test_pod_error = jobs.ask(run, remote.api.test_pod_error(witness.name, image))
     return _without_test_pod(run, run.nodes.test_pod_error) if run.nodes.test_pod_error else ""
 
 
@@ -64,12 +65,9 @@ def vitals(run: Run, members: Sequence[Node], sends: bool = False) -> dict[str, 
     """
     blank: Vitals = {"boot_id": "", "checks": {}, "sandbox_image": "", "pod_ranges": [], "exits": {}, "traffic": None}
     run.transport.silent -= {node.minion for node in members}  # a patch may have restarted the minion
-    return {
-        name: cast(Vitals, response)
-        if node_reports.has_type(response, Vitals)
-        else blank | {"checks": {KUBELET: error_of(response)}}
-        for name, response in jobs.call(run, members, jobs.QUESTION_S, "health", *([True] if sends else [])).items()
-    }
+    replies = jobs.read(run, members, jobs.QUESTION_S, remote.node.health(sends), Vitals)
+    reports = replies.results | {name: blank | {"checks": {KUBELET: error}} for name, error in replies.errors.items()}
+    return {node.name: reports[node.name] for node in members}
 
 
 def observe(
@@ -91,16 +89,16 @@ def observe(
         images = {name: reports[name]["sandbox_image"] for name in chunk if name in testing}
         owners = {name: [*baselines[name]["workloads"]] for name in chunk if name in baselines}
         if not (sends and images):
-            observations |= jobs.ask(run, "observe", chunk, images, owners, timeout_s)
+            observations |= jobs.ask(run, remote.api.observe(chunk, images, owners, timeout_s))
             continue
         witnesses = _witnesses(run, names)
         images |= {node.name: node.testimony.image or "" for node in witnesses}
         try:
-            found = jobs.ask(run, "observe", chunk, images, owners, timeout_s, [node.name for node in witnesses])
+            found = jobs.ask(run, remote.api.observe(chunk, images, owners, timeout_s, [node.name for node in witnesses]))
             traffic.send(run, found, witnesses, baselines)
         finally:
             with suppress(FormulaError):  # they end by themselves, and the next check deletes them
-                jobs.ask(run, "delete_test_pods")
+                jobs.ask(run, remote.api.delete_test_pods())
         observations |= {name: found[name] for name in chunk if name in found}
     for name, observation in observations.items():
         node, report = run.nodes[name], reports[name]
@@ -286,7 +284,7 @@ class AwaitWorkloads(Step):
             return [turn for turn in turns if short.keys() & turn.trial["baseline"]["workloads"].keys()]
 
         def shortfalls() -> list[str]:
-            present = jobs.ask(run, "readiness", [*before])
+            present = jobs.ask(run, remote.api.readiness([*before]))
             short.clear()
             short.update(node_gate.shortfalls(before, present, not early.is_over()))
             # If even the pods that were not moved have failed, the fault is the workload's, and there is nothing left to spare.
@@ -300,7 +298,7 @@ class AwaitWorkloads(Step):
         def advice() -> str:
             reasons = []
             with suppress(FormulaError):  # the reason is gone once the node takes pods again
-                reasons = [f"{reason}." for reason in jobs.ask(run, "unscheduled", [*before]).values()]
+                reasons = [f"{reason}." for reason in jobs.ask(run, remote.api.unscheduled([*before])).values()]
             return "\n".join([
                 *reasons,
                 f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node "

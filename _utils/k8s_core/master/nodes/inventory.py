@@ -4,14 +4,14 @@ import functools
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import known_pins
-from k8s_core.master.engine.step import Run, Step, error_of
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import jobs, references
 from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.pki import links
@@ -27,6 +27,7 @@ from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
 from k8s_core.system import waiting
+from k8s_core.system.run import last_line
 
 UPDATE = "update"  # the action whose trials release 1.1 noted elsewhere
 SILENT = "The minion does not respond. Check that the machine is up, that salt-minion runs, and that its disk has room."
@@ -159,22 +160,26 @@ def find_controllers(run: Run) -> dict[str, Node]:
     for (minion, address), node in itertools.product(run.config["controllers"].items(), active):
         if minion not in result and node.api and address in node.api["addresses"] and node.kind is not NodeKind.DECLARED:
             # Any kubelet can claim an address, but it does not know another machine's boot id.
-            boot = run.transport.call([minion], "k8s_reboot.status").get(minion)
-            if node.cordon == "formula" or node.trial or (isinstance(boot, dict) and boot["boot_id"] == node.api["boot_id"]):
+            boot = run.transport.ask([minion], remote.node.boot_status()).results.get(minion)
+            if node.cordon == "formula" or node.trial or (boot and boot["boot_id"] == node.api["boot_id"]):
                 result[minion] = node
     for minion, node in result.items():
         node.minion = minion
     return result
 
 
-def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief: bool = False, **options: Any) -> dict[str, Any]:
+def ask_machines(
+    run: Run, inventory: Inventory, names: Sequence[str], brief_s: float = 0, meanwhile: Callable[[], object] = lambda: None
+) -> dict[str, Machine | str]:
     """
-    Survey the machines, and return their responses by minion.
+    Survey the machines, and return the result or the failure of each minion that responds.
 
-    A brief survey does not connect to an API server, look for missing downloads, or wait for a change that is under way.
+    With the time limit ``brief_s``, the survey does not connect to an API server, look for missing downloads, or wait for a
+    change that is under way.
     """
     groups: dict[object, list[Node]] = {}
-    asked, responses = {*names}, dict[str, Any]()
+    asked, responses = {*names}, dict[str, Machine | str]()
+    give_up = run.deadline(brief_s).is_over if brief_s else run.stop_requested
     pools: dict[str | None, list[Node]] = {}
     for node in (node for node in inventory if node.minion in asked):
         pools.setdefault(node.pool if node.target else None, []).append(node)
@@ -185,16 +190,16 @@ def ask_machines(run: Run, inventory: Inventory, names: Sequence[str], is_brief:
         groups.setdefault((socket, *settings["runtime"].values(), *workers.programs(settings)), []).extend(members)
 
     def ask(members: Sequence[Node], meanwhile: Callable[[], object]) -> None:
-        arguments = run.declaration.formula.minion_digests, *_survey_arguments(run, members, is_brief)
+        question, servers, downloads = _survey_arguments(run, members, is_brief=bool(brief_s))
+        call = remote.node.survey(run.declaration.formula.minion_digests, question, servers, downloads, wait=not brief_s)
         minions = [node.minion for node in members]
-        responses.update(run.transport.call(minions, "k8s_node.survey", *arguments, **options, meanwhile=meanwhile))
+        responses.update(run.transport.ask(minions, call, timeout_s=brief_s, give_up=give_up, meanwhile=meanwhile).responses)
 
-    options |= {"wait": False} if is_brief else {"give_up": run.stop_requested}
-    job = options.pop("meanwhile", lambda: None)
+    job = meanwhile
     for members in groups.values():  # each job starts while the previous one waits, so that all run at the same time
         job = functools.partial(ask, members, job)
     job()
-    if not is_brief:
+    if not brief_s:
         run.stop_if_requested()
     return responses
 
@@ -217,7 +222,7 @@ def _survey_arguments(
     return question, servers, {arch: [pins.held(row, known) for row in first.downloads(arch)] for arch in ARCHITECTURES.values()}
 
 
-def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]) -> None:
+def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Machine | str]) -> None:
     """Store each node's response to the survey in the inventory, or the reason why it has no valid response."""
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(members) else {}
     for node in members:
@@ -229,7 +234,7 @@ def add_machines(run: Run, members: Sequence[Node], responses: Mapping[str, Any]
         elif isinstance(response, str) and run.test:
             node.is_unsynced = True
         elif node.minion in responses:
-            node.error = f"Cannot be surveyed: {error_of(response)}"
+            node.error = f"Cannot be surveyed: {last_line(str(response))}"
         else:
             node.remedy = minion_keys.remedy(node.minion, keys)
             state = minion_keys.state_of(node.minion, keys)
@@ -261,7 +266,7 @@ class SurveyNodes(Step):
         errors = {node.name: node.error for node in members if node.error}
         return Result(f"{len(responses)} of {len(names)} responded.", warnings=by_reason(errors))
 
-    def _ask(self, run: Run, inventory: Inventory, names: Sequence[str]) -> dict[str, Any]:
+    def _ask(self, run: Run, inventory: Inventory, names: Sequence[str]) -> dict[str, Machine | str]:
         with run.transport.limited(jobs.change_s(run)):  # a survey waits for a change that is under way
             responses = ask_machines(run, inventory, names, meanwhile=lambda: list_objects(run, inventory))
             outdated = [name for name, response in responses.items() if isinstance(response, str)]

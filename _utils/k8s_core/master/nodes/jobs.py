@@ -2,29 +2,35 @@
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TypeVar
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.engine.step import Report, Run, error_of
+from k8s_core.master.engine.step import Report, Run
+from k8s_core.master.minions import remote
+from k8s_core.master.minions.remote import NO_RESPONSE, Replies
 from k8s_core.master.report.record import as_number, word
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.runs import result as responses
+from k8s_core.model.runs.call import Call
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
+from k8s_core.system.run import last_line
 from k8s_core.system.waiting import Deadline
 
 CHUNK = 50  # the most nodes in a job that has arguments for each node, because Salt repeats all arguments in every response
-# Each text completes "waiting for CONTROLLER to".
+# Each text completes "waiting for MINION to".
 ACTIVITIES = {
     "observe": "report on the node's pods",
     "outlook": "list the cluster's pods",
     "dns_test_pod": "report on the test pod of CoreDNS",
     "dns_progress": "report that the pods of CoreDNS are ready",
     "evict": "report that the pods have left",
+    "send": "send packets",
 }
+Value = TypeVar("Value")
 QUESTION_S = 60  # the time limit of a job that only reads
 
 
@@ -35,19 +41,15 @@ class NodeReport(Report):
     part = "nodes"
 
 
-def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
-    """
-    Call a function of ``k8s_node`` on one controller after another, and return the first result.
-
-    Raises FormulaError if no controller has a result.
-    """
-    errors, activity = {}, ACTIVITIES.get(function, "ask the API")
+def ask(run: Run, call: Call[Value]) -> Value:
+    """Run a call on one controller after another, and return the first result. Raises FormulaError if none has a result."""
+    errors, activity = {}, ACTIVITIES.get(call.function, "ask the API")
     for controller in run.config["controllers"]:
         if controller not in run.cluster.unsynced:
-            response = run.transport.call([controller], f"k8s_node.{function}", *arguments, activity=activity).get(controller)
-            if isinstance(response, dict):
-                return response
-            errors[controller] = [error_of(response)]
+            replies = run.transport.ask([controller], call, activity)
+            if controller in replies.results:
+                return replies.results[controller]
+            errors[controller] = [replies.errors[controller]]
     raise FormulaError("\n".join(messages.grouped(errors)))
 
 
@@ -57,7 +59,7 @@ def listed(run: Run, names: Sequence[str] | None = None, kubelets: Sequence[str]
 
     With ``kubelets``, even an empty list, the Nodes are probed too, and the API server tries to reach these kubelets.
     """
-    return ask(run, "listed", names and list(names), kubelets and list(kubelets))
+    return ask(run, remote.api.listed(None if names is None else [*names], None if kubelets is None else [*kubelets]))
 
 
 def change_s(run: Run) -> float:
@@ -65,11 +67,20 @@ def change_s(run: Run) -> float:
     return 2 * run.config["worker"]["ready_timeout_s"] + 180
 
 
-def call(run: Run, members: Sequence[Node], limit_s: float, function: str, *arguments: Any, **keywords: Any) -> dict[str, Any]:
-    """Call a function of ``k8s_node`` on nodes, and return their responses by name; None for one that does not respond."""
+def read(run: Run, members: Sequence[Node], limit_s: float, call: Call[Value], kind: type[Value]) -> Replies[Value]:
+    """Run a call on nodes, and return the replies by their names. A result that is not of this ``kind`` is a failure."""
+    return _by_name(run, members, limit_s, call).checked(kind)
+
+
+def tell(run: Run, members: Sequence[Node], limit_s: float, call: Call[None]) -> dict[str, str]:
+    """Run a call that has no result on nodes, and return the errors by their names."""
+    return _by_name(run, members, limit_s, call).errors
+
+
+def _by_name(run: Run, members: Sequence[Node], limit_s: float, call: Call[Value]) -> Replies[Value]:
     with run.transport.limited(limit_s):
-        results = run.transport.call([node.minion for node in members], f"k8s_node.{function}", *arguments, **keywords)
-    return {node.name: results.get(node.minion) for node in members}
+        replies = run.transport.ask([node.minion for node in members], call, ACTIVITIES.get(call.function, ""))
+    return replies.renamed({node.name: node.minion for node in members})
 
 
 @dataclass(frozen=True)
@@ -94,7 +105,8 @@ class ApplyOnNodes(Apply):
             if responses.failed(response):
                 failures = [state for state in responses.states(response).values() if state.get("result") is False]
                 first = min(failures, key=lambda state: as_number(state.get("__run_num__")), default=None)
-                errors[minion] = word(first.get("comment")) if first else error_of(response)
+                message = NO_RESPONSE if response is None else last_line(str(response)).removeprefix("ERROR: ")
+                errors[minion] = word(first.get("comment")) if first else message
         return result, errors
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, gate, jobs
 from k8s_core.master.nodes.action import Batch, NodeTask, outcome
 from k8s_core.master.nodes.course import Course
@@ -153,7 +154,7 @@ class Judgement:
     def _keep_cordoned(self, run: Run, turn: Turn) -> None:
         turn.record(run, self.errors[turn.name], keeps_cordon=True)
         with suppress(FormulaError):
-            jobs.ask(run, "cordon", [turn.name])
+            jobs.ask(run, remote.api.cordon([turn.name]))
             self.errors[turn.name] += " It stays cordoned."
 
     def carry_on(self, run: Run) -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, gate, jobs, traffic
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.course import Course
@@ -85,7 +86,7 @@ def _add_traffic(run: Run, reports: Mapping[str, Vitals]) -> None:
     trips = {name: report.get("traffic") or [] for name, report in reports.items()}
     if any(trip["error"] for own in trips.values() for trip in own):
         with suppress(FormulaError):
-            results = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, "restricted")["namespaces"])
+            results = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, remote.api.restricted()))
             for name, report in reports.items():
                 report["checks"] |= results.get(name, {})
 

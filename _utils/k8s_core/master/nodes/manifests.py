@@ -13,6 +13,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, phase, refusal, warning
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, jobs, registration
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
@@ -88,7 +89,7 @@ def _await_network(run: Run, reports: FileReports) -> Iterator[Step]:
 
 
 def _ask(run: Run, task: outcome.Task, wait_s: float = 0) -> dict[str, FileReport]:
-    return jobs.ask(run, "manifests", task, run.config["rollout"]["ignore"], run.basis.manifests, wait_s)
+    return jobs.ask(run, remote.api.manifests(task, run.config["rollout"]["ignore"], run.basis.manifests, wait_s))
 
 
 def _failure(run: Run) -> Iterator[Step]:
@@ -189,7 +190,7 @@ class AwaitDaemons(Step):
     def execute(self, run: Run) -> Result:
         deadline, fewest = run.deadline(self.timeout_s), math.inf
         for _ in deadline.attempts(drain.POLL_S):
-            states = jobs.ask(run, "daemon_sets", [*self.before])
+            states = jobs.ask(run, remote.api.daemon_sets([*self.before]))
             worse = [name for name, state in states.items() if state["unavailable"] > self.before[name]]
             if not (outdated := sum(state["outdated"] for state in states.values())) and not worse:
                 return Result("They are available.")

@@ -7,7 +7,7 @@ import yaml
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Step, phase, refusal
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.pki import material, workers
 from k8s_core.master.pki.foreign import AUTHORITIES
@@ -143,8 +143,8 @@ def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]
     """
     pki, addresses = run.config["pki"], workers.addresses(run.config["pki"])
     places = {name: (addresses[name], _port(f"{workers.share(pki, name)}/kubelet.yaml")) for name in names}
-    responses = (run.transport.call([name], "k8s_controller.kubelets", places).get(name) for name in run.config["controllers"])
-    served = next((response for response in responses if isinstance(response, dict)), {})
+    call = remote.controller.kubelets(places)
+    served = next((own for name in run.config["controllers"] for own in run.transport.ask([name], call).results.values()), {})
     silent, outdated = [name for name in names if not isinstance(served.get(name), dict)], []
     for name in (name for name in names if name not in silent):
         path = f"{workers.share(pki, name)}/kubelet.crt"

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, jobs, registration
 from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
 from k8s_core.master.nodes.roll import Roll
@@ -33,8 +34,10 @@ def is_due(run: Run, node: Node) -> bool:
 def roll(run: Run, members: Sequence[Node]) -> Roll:
     """Return the roll that sets the declared labels and taints. A node that would lose more than DaemonSets is drained."""
     limits = {node.name: _limits(run, node) for node in members if node.reports}
-    displaced = jobs.ask(run, "displaced", limits) if limits else {}
-    emptied = jobs.ask(run, "displaced", {name: limits[name] | {"daemons": False} for name in displaced}) if displaced else {}
+    displaced = jobs.ask(run, remote.api.displaced(limits)) if limits else {}
+    emptied = (
+        jobs.ask(run, remote.api.displaced({name: limits[name] | {"daemons": False} for name in displaced})) if displaced else {}
+    )
     return Roll(Marking(displaced), [NodeTask(node, drains=node.name in emptied) for node in members])
 
 

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from k8s_core.master.controllers.steps import CheckHealth, options
-from k8s_core.master.engine.step import Report, Run, Step, error_of
+from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, inventory, jobs, recheck
 from k8s_core.master.nodes.action import Action, Batch, Members
 from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, RebootProgress, Settle
@@ -29,12 +30,10 @@ def machines(run: Run, minions: Iterable[str]) -> dict[str, Node]:
 def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, str]]:
     """Return the minions that are to be rebooted, and by node why some cannot tell. In a preview, those count as due."""
     asked = [node for node in members if run.request.reboot.if_required and not node.is_unsynced]
-    with run.transport.limited(jobs.QUESTION_S):
-        responses = run.transport.call([node.minion for node in asked], "k8s_reboot.required")
-    errors = {
-        node.name: error_of(responses.get(node.minion)) for node in asked if not isinstance(responses.get(node.minion), bool)
-    }
-    return {node.minion for node in members if responses.get(node.minion) is not False}, {} if run.request.is_preview else errors
+    replies = jobs.read(run, asked, jobs.QUESTION_S, remote.node.needs_reboot(), bool)
+    return {
+        node.minion for node in members if replies.results.get(node.name, True)
+    }, {} if run.request.is_preview else replies.errors
 
 
 @dataclass

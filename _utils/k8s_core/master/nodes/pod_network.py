@@ -8,7 +8,8 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.wording import by_reason, some
@@ -132,7 +133,7 @@ def _of_other_network(run: Run, joining: Sequence[Node], is_allowed: bool) -> Er
     """Refuse a second pod network. What a machine has is certain, so the override covers only the other signs."""
     traces = {node: node.machine["other_network"] for node in joining if node.machine and node.machine["other_network"]}
     asks = not (is_allowed or run.nodes.listing_error)
-    daemon_sets = jobs.ask(run, "network_installers")["names"] if asks else []
+    daemon_sets = jobs.ask(run, remote.api.network_installers()) if asks else []
     ready = _undeclared(run.nodes, is_ready=True) if asks else []
     signs = [*(f"DaemonSet {name}" for name in daemon_sets), *sorted({sign for own in traces.values() for sign in own})]
     if not (signs := [*signs, *(f"{name} is Ready" for name in ready)]):
@@ -181,11 +182,11 @@ class RestartFlannel(Step):
     part, changes_machines = "nodes", True
 
     def execute(self, run: Run) -> Result:
-        responses = jobs.call(run, self.members, jobs.QUESTION_S, "restart_flanneld")
+        failures = jobs.tell(run, self.members, jobs.QUESTION_S, remote.node.restart_flanneld())
         errors = {
-            node.name: f"flanneld was not restarted: {error_of(responses[node.name])} "
+            node.name: f"flanneld was not restarted: {failures[node.name]} "
             f"Next: `salt {shell.target(node.minion)} service.restart {FLANNEL}`"
             for node in self.members
-            if responses[node.name] is not True
+            if node.name in failures
         }
         return Result("Restarted.", warnings=by_reason(errors))

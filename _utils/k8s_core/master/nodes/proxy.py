@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.pki import adopted
@@ -16,18 +17,16 @@ def errors(run: Run, changes: Iterable[KubeletChange]) -> Iterator[tuple[str, st
     new = [change for change in new if "kube-proxy.service" not in change.target.texts]
     if not new or run.nodes.listing_error or not adopted.was_adopted(run.config["pki"]):
         return
-    responses = run.transport.call([*run.cluster.controllers], "k8s_adoption.proxy_server").values()
-    if not (url := next((str(response["server"]) for response in responses if isinstance(response, dict)), "")):
+    urls = run.transport.ask(run.cluster.controllers, remote.adoption.proxy_server()).results.values()
+    if not (url := next(iter(urls), "")):
         return
     # Skip the kubelet's own server: its preflight checks that server, and knows whether this rollout has yet to set it up.
     new = [change for change in new if kubelets.is_local(url) or net.place(change.target.question["server"]) != net.place(url)]
-    minions = {change.node.minion: change.name for change in new if change.node.machine}
-    with run.transport.limited(jobs.QUESTION_S):
-        attempts = run.transport.call([*minions], "k8s_adoption.connect", url)
-    for minion, attempt in attempts.items():
-        if isinstance(attempt, dict) and attempt.get("error"):
+    members = [change.node for change in new if change.node.machine]
+    for name, error in jobs.read(run, members, jobs.QUESTION_S, remote.node.connect(url), str).results.items():
+        if error:
             yield (
-                minions[minion],
-                f"kube-proxy's DaemonSet looks for the API at {url}, which this machine does not reach ({attempt['error']}), so "
+                name,
+                f"kube-proxy's DaemonSet looks for the API at {url}, which this machine does not reach ({error}), so "
                 f"no Service would work there. To fix that, {kubelets.REPOINT_PROXY}.",
             )

@@ -8,11 +8,12 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
+from k8s_core.master.minions.remote import Replies
 from k8s_core.master.nodes import drain, jobs
 from k8s_core.master.nodes.action import Members
 from k8s_core.master.nodes.wording import leave_out, some, subject
-from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.node_reports import BootStatus
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Data, Operation, OperationKind, RebootSelection
@@ -93,9 +94,8 @@ class CheckRestartable(Step):
     part = "health"
 
     def execute(self, run: Run) -> Result:
-        names = list(run.config["controllers"])
-        responses = dict.fromkeys(names, "no response") | run.transport.call(names, "k8s_reboot.problems")
-        problems = {minion: response if isinstance(response, list) else [str(response)] for minion, response in responses.items()}
+        replies = run.transport.ask(run.config["controllers"], remote.controller.reboot_problems())
+        problems = replies.results | {minion: [error] for minion, error in replies.errors.items()}
         if errors := messages.grouped(problems):
             raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
         return Result("Passed.")
@@ -133,24 +133,23 @@ class RebootStep(Step):
         The components of a machine that has not rebooted are started again.
         """
         transport, timeout_s, pending = run.transport, run.request.reboot.timeout_s, [*minions]
-        deadline, responses = run.deadline(timeout_s), dict[str, Any]()
+        deadline, statuses = run.deadline(timeout_s), dict[str, BootStatus]()
         for _ in deadline.attempts(POLL_S):
             # The transport would skip a minion that it knows as silent, and wait long for a minion that it knows as alive.
             transport.silent.difference_update(pending)
             transport.alive.difference_update(pending)
             contact_s = max(CONTACT_S, transport.opts.get("timeout", 0) / 3)  # or a slow minion would never count as back
-            responses |= dict.fromkeys(pending) | transport.call(
-                pending, "k8s_reboot.status", activity="boot", timeout_s=contact_s, give_up=deadline.is_over
-            )
-            if not (pending := [minion for minion in pending if not _is_up(responses[minion])]):
+            replies = transport.ask(pending, remote.node.boot_status(), "boot", contact_s, deadline.is_over).checked(BootStatus)
+            statuses |= replies.results
+            if not (pending := [minion for minion in pending if minion in replies.errors or statuses[minion]["pending"]]):
                 break
         else:
             transport.silent.update(pending)
             run.stop_if_requested()
         lost = {
-            minion: f"did not return within {timeout_s} s. {_state(responses[minion])}. Check its console." for minion in pending
+            minion: f"did not return within {timeout_s} s. {_state(replies, minion)}. Check its console." for minion in pending
         }
-        stayed = [own for own in minions if own not in lost and responses[own]["boot_id"] == self.progress.boot_ids[own]]
+        stayed = [own for own in minions if own not in lost and statuses[own]["boot_id"] == self.progress.boot_ids[own]]
         for minion in stayed:
             _start(run, minion)
             del self.progress.boot_ids[minion]
@@ -158,14 +157,10 @@ class RebootStep(Step):
         return stayed, lost
 
 
-def _is_up(response: object) -> bool:
-    return node_reports.has_type(response, BootStatus) and not cast(BootStatus, response)["pending"]
-
-
-def _state(response: object) -> str:
-    return (
-        "It is still shutting down" if isinstance(response, dict) else str(response or "Its minion does not respond").rstrip(".")
-    )
+def _state(replies: Replies[BootStatus], minion: str) -> str:
+    if minion in replies.results:
+        return "It is still shutting down"
+    return replies.failures.get(minion, "Its minion does not respond").rstrip(".")
 
 
 def _wait_for(run: Run, lost: Mapping[str, str]) -> FormulaError:
@@ -213,27 +208,22 @@ class Reboot(RebootStep):
     def _begin(self, run: Run) -> dict[str, str]:
         """Tell the machines to reboot, and return why some refuse. Only the boot ID tells the rest, as a response may be lost."""
         with run.transport.limited(jobs.QUESTION_S):
-            statuses = run.transport.call(self.machines, "k8s_reboot.status")
-        boot_ids = {minion: own["boot_id"] for minion, own in statuses.items() if node_reports.has_type(own, BootStatus)}
-        errors = {minion: statuses.get(minion) for minion in self.machines if minion not in boot_ids}
+            statuses = run.transport.ask(self.machines, remote.node.boot_status()).checked(BootStatus)
+        boot_ids, errors = {minion: own["boot_id"] for minion, own in statuses.results.items()}, statuses.errors
         for minion in errors:
             self.progress.boot_ids.pop(minion, None)
         self.progress.boot_ids |= boot_ids
         self.progress.times |= dict.fromkeys(boot_ids, time.time())
         self.progress.save(run)
         if (controller := self.machines[0]) in run.config["controllers"] and boot_ids:
-            pillar = options(run.config).pillar()
-            responses = run.transport.call(
-                [controller], "k8s_reboot.begin", boot_ids[controller], pillar, activity="shut down gracefully"
-            )
+            call = remote.controller.reboot(boot_ids[controller], options(run.config).pillar())
+            errors |= run.transport.ask([controller], call, "shut down gracefully").failures
         else:
             with run.transport.limited(jobs.change_s(run)):
-                responses = run.transport.call([*boot_ids], "k8s_node.reboot", boot_ids)
-        errors |= {minion: response for minion, response in responses.items() if response is not True}
-        texts = {minion: str(error).removeprefix("ERROR: ") if error else error_of(None) for minion, error in errors.items()}
-        if controller in run.config["controllers"] and texts:
-            raise FormulaError(f"{controller} was not rebooted: {texts[controller]}")
-        return {minion: f"was not rebooted: {text}" for minion, text in texts.items()}
+                errors |= run.transport.ask(boot_ids, remote.node.reboot(boot_ids)).failures
+        if controller in run.config["controllers"] and errors:
+            raise FormulaError(f"{controller} was not rebooted: {errors[controller]}")
+        return {minion: f"was not rebooted: {error}" for minion, error in errors.items()}
 
 
 @dataclass(frozen=True)
@@ -259,8 +249,8 @@ class StartComponents(Step):
     part = "reboot"
 
     def execute(self, run: Run) -> Result:
-        status = run.transport.call([self.minion], "k8s_reboot.status").get(self.minion)
-        if not isinstance(status, dict):
+        status = run.transport.ask([self.minion], remote.node.boot_status()).checked(BootStatus).results.get(self.minion)
+        if not status:
             return Result("Not known.", warnings=[f"{self.minion} does not respond, so it stays as it is. Check its console."])
         if status["pending"]:
             raise FormulaError(f"{self.minion} is still shutting down. Run this again when it is back.")
@@ -271,7 +261,7 @@ class StartComponents(Step):
 def _start(run: Run, minion: str) -> None:
     """Start the components of a controller. A worker needs no start, because nothing is stopped there before a reboot."""
     if minion in run.config["controllers"]:
-        run.call(minion, "k8s_reboot.start", bool)
+        run.call(minion, remote.controller.resume())
 
 
 @dataclass(frozen=True)
@@ -280,7 +270,7 @@ class Settle(RebootStep):
 
     def execute(self, run: Run) -> Result:
         if not run.test:
-            run.call(self.machines[0], "k8s_reboot.settle", bool)
+            run.call(self.machines[0], remote.controller.settle())
             waiting.pause(run.config["rollout"]["turn"]["settle_s"])
         return Result("Passed.")
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, drain, gate, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
@@ -33,7 +34,9 @@ def declared(members: Iterable[Node]) -> dict[str, Marks]:
 def mark(run: Run, marks: Mapping[str, Marks], obstacles: Mapping[str, str] | None = None) -> None:
     """Set labels and taints in place of those that were set before. Only the nodes in ``obstacles`` keep the startup taint."""
     pki, obstacles = run.config["pki"], obstacles or {}
-    jobs.ask(run, "mark", {name: (own, shares.marks(pki, run.nodes[name].id)) for name, own in marks.items()}, dict(obstacles))
+    jobs.ask(
+        run, remote.api.mark({name: (own, shares.marks(pki, run.nodes[name].id)) for name, own in marks.items()}, dict(obstacles))
+    )
     for name, own in marks.items():
         shares.note_marks(pki, run.nodes[name].id, own)
         if entry := run.nodes[name].api:
@@ -234,9 +237,9 @@ def _owner(run: Run, ranges: Sequence[str]) -> str:
 def _clear_network(run: Run, node: Node, ranges: Sequence[str]) -> None:
     run.say(f"{node.name} has another pod range now. Deleting its bridge for {', '.join(ranges)}, and the pods that use it.")
     _delete_stale_pods(run, [node.name], ranges)
-    jobs.call(run, [node], jobs.QUESTION_S, "clear_network", [*ranges])
+    jobs.tell(run, [node], jobs.QUESTION_S, remote.node.clear_network([*ranges]))
 
 
 def _delete_stale_pods(run: Run, names: Sequence[str], ranges: Sequence[str]) -> None:
-    for name, deleted in jobs.ask(run, "delete_stale_pods", [*names], [*ranges])["by_node"].items():
+    for name, deleted in jobs.ask(run, remote.api.delete_stale_pods([*names], [*ranges])).items():
         run.warnings.append(f"{name}: deleted {some(deleted)}, which used the pod network of its former Node.")

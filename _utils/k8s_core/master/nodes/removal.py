@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from k8s_core.master.controllers import departure
 from k8s_core.master.engine.step import Report, Run, Step, warning
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import drain, handback, inventory, jobs
 from k8s_core.master.nodes.action import Action, Members, NodeTask
 from k8s_core.master.nodes.roll import Errors, Roll
@@ -117,7 +118,7 @@ def _stranded(run: Run, members: Sequence[Node]) -> dict[str, str]:
     return {
         name: f"no other node can reach the volume of the claim {some(claims)}, so its pods could not start again, and its data "
         f"would stay behind. Move the data and delete the claim, or keep the node. {override(run, 'local-volumes', [name])}"
-        for name, claims in jobs.ask(run, "stranded_claims", names).items()
+        for name, claims in jobs.ask(run, remote.api.stranded_claims(names)).items()
     }
 
 
@@ -158,8 +159,8 @@ class RemoveNode(Step):
         drain.keep_cordoned(run, but=[other for other in cordoned if other != name])
         if self.successor or not node.error:
             with run.transport.limited(jobs.change_s(run)):
-                run.call(self.successor or node.minion, "k8s_node.remove", bool)
-        jobs.ask(run, "delete", name)
+                run.call(self.successor or node.minion, remote.node.remove())
+        jobs.ask(run, remote.api.delete(name))
         node.notes = node_notes.empty()
         inventory.save(run, node)
         shares.withdraw(run.config["pki"], node.id)

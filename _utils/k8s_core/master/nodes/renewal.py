@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import LateFailure, Run, Step, error_of, warning
+from k8s_core.master.engine.step import LateFailure, Run, Step, warning
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import credentials, inventory, jobs, roll
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import workers as shares
@@ -89,10 +90,10 @@ class RenewNodes(Step):
         expected = {minion: {name: digests[name] for name in node_schema.PAIR} for minion, digests in current.items()}
         pillar_cache.forget(run.transport.opts, expected)
         timeout_s = run.config["worker"]["ready_timeout_s"]
-        responses = jobs.call(run, self.members, jobs.change_s(run), "renew", expected, timeout_s, {})
-        for node in (node for node in self.members if responses[node.name] is True):
+        errors = jobs.tell(run, self.members, jobs.change_s(run), remote.node.renew(expected, timeout_s, {}))
+        for node in (node for node in self.members if node.name not in errors):
             inventory.confirm(run, node, node.notes["server"], node.notes["credentials"] | expected[node.id])
-        return {name: f"{error_of(response).rstrip('.')}." for name, response in responses.items() if response is not True}
+        return {name: f"{error.rstrip('.')}." for name, error in errors.items()}
 
     def _losses(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
         """Probe the kubelets again, and return why the API server no longer reaches them."""

@@ -6,12 +6,12 @@ The other end of a test is a witness: a node that is not being changed, and gets
 
 import collections
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import cast
 
-from k8s_core.master.engine.step import Run, error_of
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.model.config.parse import placeholders
-from k8s_core.model.nodes import drain, node_health, node_reports, traffic
+from k8s_core.model.nodes import drain, node_health, traffic
 from k8s_core.model.nodes.inventory import Inventory, Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation, StartedPod
 from k8s_core.model.nodes.node_health import INBOUND, NAMES, POD_TRAFFIC, SERVICES
@@ -41,8 +41,8 @@ def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[
     addresses = placeholders.values(run.config, None)
     partners = {name: helping or [other for other in tested if other != name] for name in tested} | dict.fromkeys(helping, tested)
     orders = {run.nodes[name].minion: _order(name, others, pods, addresses["service_ip"]) for name, others in partners.items()}
-    responses = jobs.call(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, "send", orders, activity="send packets")
-    trips = {name: cast(list[Trip], own) for name, own in responses.items() if node_reports.has_type(own, list[Trip])}
+    replies = jobs.read(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, remote.node.send(orders), list[Trip])
+    trips = replies.results
     results = collections.defaultdict(dict, traffic.results(trips))
     unchanged = [node for node in witnesses if not node.notes["trial"]]
     have_broken = bool(unchanged) and all(
@@ -52,7 +52,7 @@ def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[
     for name in tested:
         own, observation = results[name], observations[name]
         if name not in trips:
-            observation["checks"][SERVICES] = f"its test pod cannot send: {error_of(responses[name])}"
+            observation["checks"][SERVICES] = f"its test pod cannot send: {replies.errors[name]}"
         elif not trips[name]:
             observation["skipped"][SERVICES] = "the network namespace of the test pod cannot be used"
         else:
@@ -74,7 +74,7 @@ def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[
 
 def _is_down(run: Run, address: str) -> bool:
     """Tell whether the DNS Service has no ready endpoint. Raises FormulaError."""
-    service = jobs.ask(run, "dns_service", address)
+    service = jobs.ask(run, remote.api.dns_service(address))
     return bool(service["name"]) and not service["ready"]
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from k8s_core.errors import suppress
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.engine.step import Report, Run, Step
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import jobs, manual
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.master.pki import foreign, rotation
@@ -122,7 +122,7 @@ def _not_restarted(run: Run, authorities: Sequence[str]) -> list[str]:
         return []
     with suppress(ValueError):  # a stage that was recorded by hand has no time
         since = max(clock.epoch(str(rotation.noted(pki, name, "since"))) for name in authorities if name in foreign.AUTHORITIES)
-    started, outdated = jobs.ask(run, "start_times", names), manual.ask_kubelets(run, names)[0]
+    started, outdated = jobs.ask(run, remote.api.start_times(names)), manual.ask_kubelets(run, names)[0]
     return [name for name in names if name in outdated or started.get(name, 0) < since]
 
 

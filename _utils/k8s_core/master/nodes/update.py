@@ -2,12 +2,13 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, cast
+from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.controllers.steps import known_pins
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight, registration
 from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, Members, NodeTask, outcome
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
@@ -19,10 +20,11 @@ from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
-from k8s_core.model.nodes import displacement, handlers, node_files, node_health, node_reports
+from k8s_core.model.nodes import displacement, handlers, node_files, node_health
 from k8s_core.model.nodes.displacement import Limits
 from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote, Target
 from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.runs.call import Call
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import mirror, pillar_cache
@@ -39,7 +41,7 @@ class KubeletUpdate(Action):
     changes: Mapping[str, KubeletChange]
     servers: Collection[str] | None = None  # the API URLs that already serve before the control plane is changed; None if all do
     is_required: bool = True  # False: a node that starts no pod counts as stranded
-    live_texts: Mapping[str, Any] = field(default_factory=dict)  # in a test run, the responses to ``k8s_node.texts``
+    live_texts: Mapping[str, dict[str, str]] = field(default_factory=dict)  # in a test run, the public files of each node
     name = inventory.UPDATE
     can_roll_back = can_revert = True
 
@@ -94,13 +96,13 @@ class KubeletUpdate(Action):
         trials = [task.node.minion for task in batch if task.is_in_service and self.name in task.node.unverified]
         pulls = not all(ignores(run, "node-gate", node) for node in members)
         pillar_cache.forget(run.transport.opts, expected)
-        return _call(run, members, "update", expected, trials=trials, pulls=pulls)
+        return _outcomes(run, members, remote.node.update(expected, *_terms(run, members), trials=trials, pulls=pulls))
 
     def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         return conclude(run, errors)
 
     def revert(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
-        return conclude(run, errors, "revert")
+        return conclude(run, errors, reverts=True)
 
     @classmethod
     def keep(cls, run: Run, members: Sequence[Node]) -> dict[str, Update]:
@@ -140,7 +142,7 @@ class KubeletUpdate(Action):
         lines: dict[str, Any] = (
             {"release": {"old": change.release, "new": change.target.release}} if "release" in change.reasons else {}
         )
-        if live and node_reports.has_type(live, dict[str, str]):
+        if live:
             names = [name for name in change.reasons if name in live or name in declared]
             lines["files"] = {name: node_files.difference(name, live.get(name), declared.get(name)) for name in names}
         return lines
@@ -160,29 +162,29 @@ def without_drain(node: Node) -> str:
     return CONTAINERS_KILLED
 
 
-def conclude(run: Run, errors: Mapping[str, str], function: str = "conclude") -> dict[str, Update]:
+def conclude(run: Run, errors: Mapping[str, str], reverts: bool = False) -> dict[str, Update]:
     """Keep the live generation of the nodes without an error, and roll it back on the others."""
     members = [run.nodes[name] for name in errors]
-    outcomes = _call(run, members, function, {node.minion: errors[node.name] for node in members})
+    function = remote.node.revert if reverts else remote.node.conclude
+    outcomes = _outcomes(run, members, function({node.minion: errors[node.name] for node in members}, *_terms(run, members)))
     # A worker is not trusted to overrule the gate.
     return outcomes | {name: outcome(error) for name, error in errors.items() if error and not outcomes[name]["error"]}
 
 
-def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[str, Any], **keywords: Any) -> dict[str, Update]:
+def _terms(run: Run, members: Sequence[Node]) -> tuple[float, list[str], dict[str, int]]:
     """
-    Call ``update``, ``conclude`` or ``revert`` of ``k8s_node``, and return the outcome of each node.
+    Return the time limit of a restart, the minions that must become Ready again, and how much they keep of former versions.
 
     Only nodes that were Ready have to become Ready again, because the others may lack a pod network.
     """
     config, ready = run.config, [node.minion for node in members if _was_ready(node)]
     keep = {"generations": config["rollout"]["keep_generations"], "releases": config["rollout"]["keep_releases"]}
-    responses = jobs.call(
-        run, members, jobs.change_s(run), function, argument, config["worker"]["ready_timeout_s"], ready, keep, **keywords
-    )
-    return {
-        name: cast(Update, response) if node_reports.has_type(response, Update) else outcome(error_of(response))
-        for name, response in responses.items()
-    }
+    return config["worker"]["ready_timeout_s"], ready, keep
+
+
+def _outcomes(run: Run, members: Sequence[Node], call: Call[Update]) -> dict[str, Update]:
+    replies = jobs.read(run, members, jobs.change_s(run), call, Update)
+    return {name: replies.results.get(name) or outcome(replies.errors[name]) for name in replies.asked}
 
 
 def _was_ready(node: Node) -> bool:
@@ -207,7 +209,7 @@ def displaced(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
             limits[change.name] = Limits(labels={**dict.fromkeys(previous), **change.target.node.marks["labels"]})
             if relevant & {*change.reasons}:
                 limits[change.name]["settings"] = displacement.settings(change.target.texts)
-    return jobs.ask(run, "displaced", limits) if limits else {}
+    return jobs.ask(run, remote.api.displaced(limits)) if limits else {}
 
 
 def dropped_runtimes(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
@@ -224,7 +226,7 @@ def dropped_runtimes(run: Run, changes: Sequence[KubeletChange]) -> dict[str, st
             f"containerd would lose {f'the runtime {handler}' if handler else 'its default runtime'}, which {some(pods)} uses"
             for handler, pods in users.items()
         )
-        for name, users in jobs.ask(run, "handler_users", dropped).items()
+        for name, users in jobs.ask(run, remote.api.handler_users(dropped)).items()
     }
 
 
@@ -277,14 +279,15 @@ class FetchBinaries(Step):
         groups: dict[object, list[Node]] = {}
         for node in self.members:
             groups.setdefault(node.machine and (node.pool, node.machine["arch"], *node.machine["downloads"]), []).append(node)
-        responses, used, known = dict[str, Any](), list[Download](), known_pins(run)
+        errors, used, known = dict[str, str](), list[Download](), known_pins(run)
         for members in groups.values():
             target, machine = members[0].target, members[0].machine
             assert target and machine
             rows = [pins.held(row, known) for row in target.downloads(machine["arch"]) if row["name"] in machine["downloads"]]
-            responses |= jobs.call(run, members, run.config["worker"]["install_timeout_s"], "fetch", {machine["arch"]: rows})
+            errors |= jobs.tell(
+                run, members, run.config["worker"]["install_timeout_s"], remote.node.fetch({machine["arch"]: rows})
+            )
             used += rows
-        errors = {name: error_of(response) for name, response in responses.items() if response is not True}
         if aside.are_many(run, (run.nodes[name] for name in errors)):
             raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
         aside.add_unprepared(run, {name: f"it cannot download its programs: {error}" for name, error in errors.items()})

@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs, pinning
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.wording import by_reason, override, some
@@ -11,7 +12,7 @@ from k8s_core.model.config import masking, node_schema
 from k8s_core.model.config.derive import election, workers
 from k8s_core.model.config.parse import fields
 from k8s_core.model.formats import go_yaml
-from k8s_core.model.nodes import node_check, node_files, node_reports
+from k8s_core.model.nodes import node_check, node_files
 from k8s_core.model.nodes.inventory import Node, Target
 from k8s_core.model.nodes.node_check import Complaint
 from k8s_core.model.nodes.node_reports import Machine
@@ -75,14 +76,14 @@ class CheckFiles(Step):
             node.minion: {} if self.is_preview else target.fingerprints(machine) for node, (target, machine) in targets.items()
         }
         pillar_cache.forget(run.transport.opts, () if self.is_preview else expected)
-        responses = jobs.call(run, self.members, LIMIT_S, "check", expected, previews)
+        replies = jobs.read(run, self.members, LIMIT_S, remote.node.check(expected, previews), list[Complaint])
         errors, warnings = list[tuple[str, str]](), list[tuple[str, str]]()
         is_lenient, can_override = "unknown-fields" in run.config["rollout"]["ignore"], True
         for node, (target, machine) in targets.items():
-            if not node_reports.has_type(response := responses[node.name], list[Complaint]):
-                warnings.append((node.name, f"not checked: its files: {error_of(response)}"))
+            if node.name not in replies.results:
+                warnings.append((node.name, f"not checked: its files: {replies.errors[node.name]}"))
                 continue
-            for complaint in response:
+            for complaint in replies.results[node.name]:
                 is_fatal = complaint["verdict"] == "invalid" or (complaint["is_new"] and not is_lenient)
                 (errors if is_fatal else warnings).append((node.name, _describe(target, machine, complaint)))
                 can_override &= complaint["verdict"] != "invalid"
@@ -90,7 +91,7 @@ class CheckFiles(Step):
             advice = f" {override(run, 'unknown-fields')}" if can_override else ""
             return Result("\n".join([*by_reason(errors), f"{self.ending}{advice}"]), Outcome.FAILED)
         is_final = run.test or not self.is_preview
-        return Result(f"Asked on {some(responses)}.", warnings=by_reason(warnings) if is_final else [])
+        return Result(f"Asked on {some(replies.asked)}.", warnings=by_reason(warnings) if is_final else [])
 
 
 def _describe(target: Target, machine: Machine, complaint: Complaint) -> str:

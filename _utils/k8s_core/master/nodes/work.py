@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, changes, inventory, jobs, marking, pinning, pod_network, proxy, removal, update
 from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.changes import KubeletChange
@@ -65,7 +66,8 @@ def plan(run: Run, is_early: bool = False) -> NodeWork:
     )
     restarts = KubeletUpdate({change.name: change for change in due if not change.is_new}, servers)
     if run.test and not is_early:
-        restarts.live_texts = jobs.call(run, [change.node for change in restarts.changes.values()], jobs.QUESTION_S, "texts")
+        restarting = [change.node for change in restarts.changes.values()]
+        restarts.live_texts = jobs.read(run, restarting, jobs.QUESTION_S, remote.node.texts(), dict[str, str]).results
     installation = installation_roll(run, update.Installation({change.name: change for change in due if change.is_new}, servers))
     updates, changing = Roll(restarts, restarts.tasks()), {change.name for change in due}
     others = Roll(

@@ -1,11 +1,12 @@
 """Fetches approved CertificateSigningRequests and signs them on the master, if the signer's key stays there."""
 
 import shlex
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.minions import remote
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import csr
 from k8s_core.model.config.types import Config
@@ -29,8 +30,7 @@ def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
         who = "The controller managers sign" if signer["enabled"] else "Nobody signs"
         raise FormulaError(f"{who} requests of this cluster ({PLACE}). With key_on_nodes: false the master does.")
     for minion in cfg["controllers"]:  # all list the same requests, so the first response is enough
-        requests = transport.call([minion], "k8s_csr.waiting").get(minion)
-        if isinstance(requests, list):
+        for requests in transport.ask([minion], remote.api.waiting_requests()).results.values():
             return [_answer(transport, cfg, minion, request, test) for request in csr.shaped(requests)]
     raise FormulaError(f"No API server responded. Next: `salt -L {shlex.quote(','.join(cfg['controllers']))} k8s_health.status`")
 
@@ -42,8 +42,7 @@ def _answer(transport: Transport, cfg: Config, minion: str, request: SigningRequ
     except CommandExecutionError as exc:
         refusal = str(exc)
     what = f"{request['signer']}, asked by {request['user']}"
-    answer: dict[str, Any] = {"name": request["name"], "certificate": certificate, "refusal": refusal}
-    error = "" if test else transport.call([minion], "k8s_csr.answer", **answer).get(minion, f"{minion} did not respond")
-    if error:  # the function returns nothing on success, so any response is an error
+    answer = remote.api.answer_request(request["name"], certificate, refusal)
+    if not test and (error := transport.ask([minion], answer).errors.get(minion)):
         return Answered(request["name"], f"{what}: not updated: {error}", False)
     return Answered(request["name"], f"{what}: " + (f"refused: {refusal}" if refusal else "signed"), not refusal)

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.engine.step import Run, Step, phase, refusal
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import material
 from k8s_core.master.state import cluster
 from k8s_core.model.config.schema import API, PILLAR
@@ -37,7 +38,7 @@ def refuse(run: Run) -> Iterator[Step]:
     controllers = [name for name, status in run.cluster.controllers.items() if API in status["live"]]
     if not controllers or not errors(config, others):
         return
-    responses = run.transport.call(controllers, "k8s_encryption.live")
+    responses = run.transport.ask(controllers, remote.controller.encryption()).results
     known = material.key_names(config)
     lives = [live["providers"] for name, live in responses.items() if not configuration.judged({name: live}, known)]
     if lives and (lines := errors(config, succession.writers(*lives))):

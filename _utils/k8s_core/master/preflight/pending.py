@@ -6,7 +6,8 @@ from k8s_core.errors import suppress
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.steps import Survey, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Phase, Run, Step, error_of, phase, refusal, warning
+from k8s_core.master.engine.step import Phase, Run, Step, phase, refusal, warning
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import eviction, material, shared
 from k8s_core.master.preflight import refusals
 from k8s_core.master.state import restoring
@@ -101,10 +102,10 @@ def _preflight(run: Run, controllers: list[str], is_rotation: bool) -> Iterator[
             material.refuse_if_in_use(pki, run.cluster.keys)
             # Finishing an adoption changes the generations, and lifts the checks that the adoption can still be abandoned.
             has_final_files = not material.differences(pki) and not run.request.finish
-    responses = run.transport.call(controllers, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
-    if errors := messages.grouped({name: texts for name, texts in responses.items() if isinstance(texts, list)}):
+    replies = run.transport.ask(controllers, remote.controller.refusals(options(run.config).pillar(), has_final_files))
+    if errors := messages.grouped(replies.results):
         yield refusal(TITLE, "\n".join([*errors, "Fix that first. Nothing was changed."]))
-    if failures := {name: [error_of(responses.get(name))] for name in controllers if not isinstance(responses.get(name), list)}:
+    if failures := {name: [error] for name, error in replies.errors.items()}:
         lines = ["The rollout at the end could not be checked now, and may still be refused:"]
         yield warning(TITLE, "\n".join([*lines, *messages.grouped(failures)]))
 

@@ -11,6 +11,7 @@ from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Report, Run, Step, When, answer, phase
+from k8s_core.master.minions import remote
 from k8s_core.model.config import schema
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.types import Config
@@ -51,8 +52,8 @@ def accepted_first(run: Run) -> list[str]:
     declared = schema.listed(config["apiserver"]["settings"].get(ISSUER) or [])
     if len(declared) < 2:
         return []
-    responses = run.transport.call(controllers, "k8s_controller.issuers", config["conf_dir"])
-    live = [issuers for issuers in responses.values() if issuers and isinstance(issuers, list)]
+    replies = run.transport.ask(controllers, remote.controller.issuers(config["conf_dir"])).checked(list[str])
+    live = [issuers for issuers in replies.results.values() if issuers]
     values = placeholders.values(config, controllers[0])
     accepted = [issuer for issuer in declared if all(placeholders.fill(issuer, values) in issuers for issuers in live)]
     return [] if declared[0] in accepted or not accepted else [*dict.fromkeys([*accepted, *declared])]

@@ -16,6 +16,7 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.steps import Apply, options
 from k8s_core.master.engine import operations, successors
 from k8s_core.master.engine.step import Run, Step, answer, phase, refusal
+from k8s_core.master.minions import remote
 from k8s_core.master.pki import material
 from k8s_core.master.preflight import former_keys
 from k8s_core.master.rotations import exposure
@@ -149,15 +150,9 @@ def report_rest(run: Run) -> Iterator[Step]:
 def _prepare(run: Run) -> Iterator[Step]:
     """Keep the ``KeyChange``, and move the run's configuration to the successors; or else refuse."""
     config = run.config
-    responses = run.transport.call(config["controllers"], "k8s_encryption.live")
-    live: dict[str, Any] = {controller: responses.get(controller) for controller in config["controllers"]}
-    unready = {
-        controller: [
-            "its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not respond")
-        ]
-        for controller, response in live.items()
-        if not (isinstance(response, dict) and response.get("serves"))
-    }
+    replies = run.transport.ask(config["controllers"], remote.controller.encryption())
+    live, unready = replies.results, {controller: [error] for controller, error in replies.errors.items()}
+    unready |= {controller: ["its API server does not serve"] for controller in live if not live[controller].get("serves")}
     if unready:
         lines = [*messages.grouped(unready), "Encryption keys are replaced only while all controllers serve; none was touched."]
         yield refusal("Check that all API servers are ready", "\n".join(lines))

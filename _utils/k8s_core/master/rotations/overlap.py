@@ -6,7 +6,6 @@ Each stage is a change on the master, followed by a rollout.
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import cast
 
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.backup.steps import BackUpFirst
@@ -15,6 +14,7 @@ from k8s_core.master.controllers.rotation import USED_BY_PODS, AdvanceRotation, 
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Phase, Run, Step, When, answer, phase, refusal
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import unreached
 from k8s_core.master.nodes.credentials import CheckCredentials
 from k8s_core.master.nodes.inventory import SurveyNodes
@@ -159,8 +159,7 @@ def inspect(run: Run) -> Rotation:
     """
     pki, request = run.config["pki"], run.request
     signing = rotation.signing(pki["directory"])
-    responses = run.transport.call(run.cluster.controllers if signing else (), "k8s_controller.trust")
-    reports = [cast(TrustReport, report) for report in responses.values() if isinstance(report, dict)]
+    reports = run.transport.ask(run.cluster.controllers if signing else (), remote.controller.trust()).results.values()
     rewinds = [step for name, stage in signing.items() if (step := rewind(pki, name, stage, reports))]
     plan = rotation.plan(pki, authority_of(request), request.until, rewound={step.name: step.stage for step in rewinds})
     status = rotation.status(pki["directory"])

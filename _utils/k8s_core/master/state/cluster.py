@@ -77,7 +77,7 @@ def is_complete(config: Config, state: Mark) -> bool:
 
 def after_rollout(state: Mark, controllers: Mapping[str, str], reports: Mapping[str, Mapping[str, Any]]) -> Mark:
     """
-    Return the cluster mark, updated from the controllers' responses to ``k8s_controller.report``.
+    Return the cluster mark, updated from the controllers' reports.
 
     Raises FormulaError if there is no report, or if the controllers serve different data.
     """

@@ -16,7 +16,7 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
-from k8s_core.master.minions import orders
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
@@ -126,7 +126,7 @@ class TaskLog:
         try:
             for controller in controllers:
                 deadline = Deadline(PUBLISH_S)
-                results, failures = orders.ask_any(transport, [controller], "publish", {"tasks": states}, deadline.is_over)
+                results, failures = orders.ask_any(transport, [controller], remote.backup.publish(states), deadline.is_over)
                 if results:
                     self._write(PUBLISHED, {"tasks": states, "nodes": controllers})
                     return

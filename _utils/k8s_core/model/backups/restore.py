@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
 from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.keys.pairs import InUse
 
 READY, ASIDE, IN = "ready", "aside", "in"  # the new data is prepared; the old data is moved aside; the new data is in place
 OUT, BACK = "out", "back"  # in a rollback: the new data is moved out again; the previous data is in place
@@ -21,6 +22,25 @@ class RestoreNote(TypedDict, total=False):
     stopped: float  # when its API server stopped serving
     ready: float | None  # when that API server served again
     backup: dict[str, str]  # the keys in etcd that record the last backups, and that must survive the restore
+
+
+class RestoreState(RestoreNote):
+    """Adds to a controller's note what it has now."""
+
+    live: list[str]  # the components that have a live generation
+    whole: bool  # all is live that can serve restored data
+    joins: bool  # the declared API server has more keys to read them with
+    touched: bool  # its previous data are moved aside
+    revision: int  # of its data; 0 for none
+    keys: InUse
+
+
+class RestoreRehearsal(TypedDict, total=False):
+    """Holds the result of the rehearsal on a snapshot."""
+
+    seconds: float
+    untried: str  # why the rehearsal could not run
+    differing: dict[str, Any] | None  # what the restore would change
 
 
 def is_held(note: Mapping[str, Any]) -> bool:

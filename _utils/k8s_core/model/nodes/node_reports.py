@@ -158,8 +158,16 @@ class Update(TypedDict):
     seconds: float
 
 
+class Collected(TypedDict):
+    """Holds one machine's contribution to the support archive."""
+
+    versions: dict[str, object]
+    journals: dict[str, str]
+    missing: list[str]
+
+
 def has_type(value: object, hint: Any) -> bool:
-    """Tell whether a response has one of the types above. A worker is not trusted, and must not be able to fail a run."""
+    """Tell whether a response has one of the types above."""
     origin, arguments = get_origin(hint), get_args(hint)
     if is_typeddict(hint):
         return isinstance(value, dict) and all(has_type(value.get(key), kind) for key, kind in hint.__annotations__.items())

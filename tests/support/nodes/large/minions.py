@@ -2,7 +2,7 @@
 This module runs the real master, with its engine, transport and record, on simulated minions.
 
 The minions are those of ``tests.support.simulated``, in real time. Only a worker's reboot differs, and what the master asks a
-controller about the cluster: those functions of ``k8s_node`` are the real ones, and they ask the lab's API server.
+controller about the cluster: the functions of ``k8s_api`` are the real ones, and they ask the lab's API server.
 """
 
 import collections
@@ -23,10 +23,12 @@ from k8s_core.master.minions import minion_keys, transport
 from k8s_core.master.report import summary
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.config.schema import API
+from k8s_core.system import pillar
+from tests.support import calls
 from tests.support.minion import Minion
 from tests.support.nodes.cluster import HOMES
 from tests.support.nodes.large.api import PORT, enter
-from tests.support.simulated import simulated_nodes, simulated_pillar
+from tests.support.simulated import simulated_pillar
 
 SHUTDOWN_S, BOOT_S = 1, 5
 THREADS = 256  # all nodes of a wave reboot at the same time
@@ -50,7 +52,7 @@ class Minions:
         self._controller, home = Minion(directory), HOMES[API]
         machine = kubelets.controller
         api = {"name": API, "address": machine.address, "port": PORT, "home": f"{machine.root}{home}", "stands_for": home}
-        self._controller.fake("k8s_config.in_force", return_value={"components": {API: api}})
+        self._controller.fake(pillar.api_server, lambda job: job.bind(api))
 
     def run(self, request):
         """Run a workflow, and print its lines. Return its record, and the text with which it ends."""
@@ -81,23 +83,23 @@ class Minions:
             return self.cluster.apply(minions, sls, pillar, test)
 
     def call(self, minion, function, arguments, keywords):
-        if function == "k8s_controller.call":
-            return self.call(minion, keywords["function"], keywords["args"], keywords["kwargs"])
-        module, _, name = function.partition(".")
-        if module == "k8s_node" and name not in simulated_nodes.ON_NODES and minion in self.cluster.nodes:
+        if function.endswith(".run"):
+            function, arguments, keywords = calls.opened(function, arguments, keywords)
+            return calls.wrapped(function, self.call(minion, function, arguments, keywords))
+        if function.startswith("k8s_api."):
             return self._ask_api(function, arguments, keywords)
         if function == "k8s_node.reboot":
             return self._reboot(minion, *arguments, **keywords)
         with self._lock:
             response = self.cluster.call([minion], function, *arguments, **keywords).get(minion)
-        if function == "k8s_reboot.status" and response:
+        if function == "k8s_node.boot_status" and response:
             response["pending"] = minion in self._shutting_down
         return response
 
     def _ask_api(self, function, arguments, keywords):
         began = time.monotonic()
         try:
-            return self._controller.modules[function](*arguments, **keywords)
+            return calls.run(self._controller.modules, function, *arguments, **keywords)
         except CommandExecutionError as exc:
             return f"ERROR: {exc}"
         finally:

@@ -80,7 +80,7 @@ def test_which_volumes_a_removal_strands(api, hosts, phase, owners, is_stranded)
 def test_rotation_does_not_wait_for_the_pods_of_a_machine_that_is_off(api, name, count):
     spec = {"nodeName": name, "containers": [], "volumes": [{"configMap": {"name": "kube-root-ca.crt"}}]}
     api |= {"/api/v1/secrets": {"items": []}, "/api/v1/pods": {"items": [POD | {"spec": spec}]}}
-    assert workloads.key_users({}, {"kubernetes": None})["dependents"]["restart"]["count"] == count
+    assert workloads.key_users({}, {"kubernetes": None})[0]["restart"]["count"] == count
 
 
 @pytest.fixture

@@ -10,13 +10,14 @@ from k8s_core.model.runs.view import VIEW
 from k8s_core.system import pillar as system_pillar
 from k8s_core.system import processes, salt_minion
 from k8s_core.system.processes import Process
+from tests.support import calls
 
 
 @pytest.fixture
 def survey(node):
     node.fake(salt_minion.refresh, return_value=node.opts["pillar"])
     node.fake("k8s_salt.errors", return_value=[])
-    return node.modules["k8s_controller.survey"]
+    return lambda: calls.run(node.modules, "k8s_controller.survey")
 
 
 def test_files_are_reported_as_fingerprints(survey, node, declared, material, resolve):

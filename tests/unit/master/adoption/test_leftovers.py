@@ -92,10 +92,10 @@ def test_eviction_renews_them_on_the_other_controllers(cluster):
 def test_new_worker_must_reach_the_server_of_kube_proxy(cluster):
     cluster.machines["w1"] = Machine()
     cluster.declare(workers={"w1": address("w1")}, worker={"files": {"kube-proxy.service": None}})
-    cluster.responses["k8s_adoption.proxy_server"] = {"server": "https://127.0.0.1:6443"}
-    cluster.responses["k8s_adoption.connect"] = {"error": "Connection refused"}
+    cluster.responses["k8s_adoption.proxy_server"] = "https://127.0.0.1:6443"
+    cluster.responses["k8s_node.connect"] = "Connection refused"
     assert "edit configmap kube-proxy" in cluster.run("deploy").errors[0][0] and not cluster.kubelets.works("w1")
-    cluster.responses["k8s_adoption.proxy_server"] = {"server": f"https://{address('c1')}:6443"}
+    cluster.responses["k8s_adoption.proxy_server"] = f"https://{address('c1')}:6443"
     assert cluster.run("deploy").errors == []
 
 
@@ -120,8 +120,8 @@ def machine(tmp_path, monkeypatch, resolve, new_authority):
     monkeypatch.setattr(node.adoption, "HOME", str(tmp_path / "home"))
     pki, traffic = {**resolve(node=None)["pki"], "directory": str(tmp_path)}, []
 
-    def call(minion, function, expected, *arguments):
-        traffic.append((arguments, getattr(node, function.partition(".")[2])(*arguments), node.find()))
+    def call(minion, asked):
+        traffic.append((asked.args, getattr(node, asked.function)(*asked.args), node.find()))
         return traffic[-1][1]
 
     def verdicts():

@@ -32,7 +32,7 @@ def cluster(runner, minions, node_status, capsys):
         "k8s_controller.survey": lambda node, **_: node_status(node, **vars(fields)),
         "k8s_controller.health": lambda node: node_status(node)["health"],
         "k8s_controller.report": lambda node: {"kube_system": "uid", "members": {name: name[-1] for name in NODES}},
-        "k8s_node.listed": lambda node, *_: {},
+        "k8s_api.listed": lambda node, *_: {},
         "state.sls": lambda node, sls, **_: state(),
     }
     fields.runs, fields.live, fields.good = [], {}, []

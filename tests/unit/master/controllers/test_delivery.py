@@ -6,6 +6,7 @@ import pytest
 
 from k8s_core.master.controllers import certificates, survey
 from k8s_core.master.controllers.certificates import AwaitCertificates
+from k8s_core.master.minions import remote
 from k8s_core.model.runs.result import Outcome
 
 NODES = ["controller-1", "controller-2", "controller-3"]
@@ -40,7 +41,7 @@ def surveyed(share, new_run, minions, node_status):
             return node_status(node, **response) if isinstance(response, dict) else response
 
         minions.functions[SURVEY], run = status, new_run(**request)
-        run.cluster = survey.gather(run, run.config["controllers"], {})
+        run.cluster = survey.gather(run, run.config["controllers"], {}, remote.controller.survey())
         return run
 
     return make

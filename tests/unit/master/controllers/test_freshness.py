@@ -7,6 +7,7 @@ import yaml
 
 from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.minions import remote
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.minions.formula import Formula
 from k8s_core.model.config.parse import pillar_parts
@@ -33,7 +34,7 @@ def gather(new_run, minions, node_status, master_opts, tmp_path, monkeypatch):
         used["fingerprints"] = pillar_parts.fingerprints(PILLAR, SHARE)
         minions.functions[SURVEY] = lambda node, **_: node_status(node, **({"pillar": used} if node == NODE else {}))
         run = new_run()
-        return survey.gather(run, run.config["controllers"], {})
+        return survey.gather(run, run.config["controllers"], {}, remote.controller.survey())
 
     return gather
 

@@ -5,7 +5,7 @@ import pytest
 from k8s_core.master.controllers import survey
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import health
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.minions.formula import Formula
 from k8s_core.model.runs.result import Outcome
 
@@ -37,7 +37,7 @@ def installs(monkeypatch):
 
 def test_one_job_surveys_all(new_run, minions, respond, installs):
     run = new_run()
-    cluster = survey.gather(run, NODES, {})
+    cluster = survey.gather(run, NODES, {}, remote.controller.survey())
     assert (list(cluster.controllers), cluster.errors, cluster.unsynced, installs) == ([*NODES], [], [], [])
     assert [job.nodes for job in minions.jobs] == [[*NODES]]
     assert run.health.keys() == NODES.keys()
@@ -46,7 +46,7 @@ def test_one_job_surveys_all(new_run, minions, respond, installs):
 def test_outdated_nodes_get_the_code_and_are_asked_until_they_use_it(new_run, minions, node_status, installs):
     early = {"controller-1": [NO_FUNCTION] * 2, "controller-2": [node_status("controller-2", code={})]}
     minions.functions[SURVEY] = lambda node, **_: early[node].pop() if early.get(node) else node_status(node)
-    cluster = survey.gather(new_run(), NODES, {})
+    cluster = survey.gather(new_run(), NODES, {}, remote.controller.survey())
     assert (list(cluster.controllers), cluster.errors) == ([*NODES], [])
     assert installs == [["controller-1", "controller-2"]]
     assert minions.targets(SURVEY) == [[*NODES], ["controller-1", "controller-2"], ["controller-1"]]
@@ -54,13 +54,13 @@ def test_outdated_nodes_get_the_code_and_are_asked_until_they_use_it(new_run, mi
 
 def test_node_that_never_loads_the_code_is_an_error(new_run, minions, node_status, installs):
     minions.functions[SURVEY] = lambda node, **_: "Traceback\nneeds Python 3.10" if node == "controller-2" else node_status(node)
-    cluster = survey.gather(new_run(), NODES, {})
+    cluster = survey.gather(new_run(), NODES, {}, remote.controller.survey())
     assert cluster.errors == ["controller-2: needs Python 3.10"]
     assert list(cluster.controllers) == ["controller-1", "controller-3"]
 
 
 def test_bare_nodes_get_the_code_unasked(new_run, minions, respond, installs):
-    assert list(survey.gather(new_run(), NODES, {}, bare=True).controllers) == [*NODES]
+    assert list(survey.gather(new_run(), NODES, {}, remote.controller.survey(), bare=True).controllers) == [*NODES]
     assert installs == minions.targets(SURVEY) == [[*NODES]]
 
 
@@ -74,7 +74,7 @@ def test_test_run_sends_no_code(new_run, respond, installs):
 @pytest.mark.parametrize("bare", [False, True])
 def test_silent_controller_is_an_error(new_run, minions, respond, installs, bare):
     minions.unreachable, minions.keys = {"controller-2"}, KEYS
-    cluster = survey.gather(new_run(), NODES, {}, bare=bare)
+    cluster = survey.gather(new_run(), NODES, {}, remote.controller.survey(), bare=bare)
     assert cluster.errors == [minion_keys.no_response("controller-2", KEYS)]
     assert list(cluster.controllers) == ["controller-1", "controller-3"]
 
@@ -97,7 +97,7 @@ def test_silence_is_explained_by_the_key(minion, facts):
 
 def test_common_error_is_reported_once(new_run, respond):
     respond({"controller-1": {"errors": ["a", "b"]}, "controller-2": {"errors": ["a"]}})
-    cluster = survey.gather(new_run(), NODES, {})
+    cluster = survey.gather(new_run(), NODES, {}, remote.controller.survey())
     assert cluster.errors == ["controller-1, controller-2: a", "controller-1: b"]
     assert list(cluster.controllers) == ["controller-3"]
 
@@ -112,7 +112,7 @@ def test_common_error_is_reported_once(new_run, respond):
 )
 def test_other_controllers_in_a_pillar_are_an_error(new_run, respond, theirs, differing):
     respond({"controller-1": {"controllers": theirs}})
-    (error,) = survey.gather(new_run(), NODES, {}).errors
+    (error,) = survey.gather(new_run(), NODES, {}, remote.controller.survey()).errors
     assert error.startswith("controller-1: kubernetes_controller:controllers ")
     assert f"(different: {differing})" in error
 
@@ -120,7 +120,7 @@ def test_other_controllers_in_a_pillar_are_an_error(new_run, respond, theirs, di
 def test_union_of_two_clusters_is_one_error(new_run, respond):
     first, second = {"a-1": "10.8.0.101", "a-2": "10.8.0.102"}, {"b-1": "10.8.0.103"}
     respond({node: {"controllers": own} for own in (first, second) for node in own})
-    (error,) = survey.gather(new_run(), first | second, {}).errors
+    (error,) = survey.gather(new_run(), first | second, {}, remote.controller.survey()).errors
     assert "a-1, a-2; b-1" in error
 
 
@@ -146,7 +146,7 @@ def test_notes_become_warnings(new_run, respond, installs):
 @pytest.mark.parametrize("malformed", ["no such function", {}, {"serving": True, "certificates": 7}])
 def test_only_changed_nodes_are_asked_for_their_health(new_run, minions, respond, malformed):
     run = new_run()
-    run.cluster = survey.gather(run, NODES, {})
+    run.cluster = survey.gather(run, NODES, {}, remote.controller.survey())
     del run.health["controller-1"], run.health["controller-2"]
     responses = {"controller-1": {"serving": False, "certificates": {}}, "controller-2": malformed}
     minions.functions["k8s_controller.health"] = responses.get

@@ -87,7 +87,7 @@ def interrupt_upgrade(cluster):
 @pytest.mark.parametrize("test", [True, False])
 def test_refusal_comes_before_any_change(cluster, test):
     cluster.declare(release="1.37.2")
-    cluster.responses["k8s_upgrade.usage"] = used(apis={BETA: "1.37"})
+    cluster.responses["k8s_api.api_usage"] = used(apis={BETA: "1.37"})
     trace = cluster.run("deploy", test=test)
     assert (trace.outcome, kinds(trace)) == (Outcome.FAILED, ["Survey", "CheckPlan", "CheckUpgrade"])
     assert all(fact in trace.errors[0][0] for fact in (BETA, "c1, c2, c3", "removed-apis"))
@@ -95,14 +95,14 @@ def test_refusal_comes_before_any_change(cluster, test):
 
 def test_resumed_upgrade_is_checked(cluster):
     interrupt_upgrade(cluster)
-    cluster.responses["k8s_upgrade.usage"] = used(w1="1.33.0")
+    cluster.responses["k8s_api.api_usage"] = used(w1="1.33.0")
     assert "w1" in cluster.run("deploy").errors[0][0]
 
 
 def test_silent_api_server_only_warns(cluster):
     cluster.name = "east"
     cluster.declare(release="1.37.2")
-    cluster.responses["k8s_upgrade.usage"] = "ERROR: it is not ready"
+    cluster.responses["k8s_api.api_usage"] = "ERROR: it is not ready"
     trace = cluster.run("deploy", cluster="east")
     (warning,) = trace.results[trace.steps.index(CheckUpgrade(ignore=[]))].warnings
     assert (trace.outcome, warning.startswith("c1, c2, c3"), warning.endswith(": it is not ready")) == (Outcome.OK, True, True)
@@ -126,7 +126,7 @@ def test_migration_refuses_mixed_releases(cluster):
 @pytest.mark.parametrize("test", [True, False])
 def test_failed_migration_names_the_objects(new_run, minions, test):
     response = {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": ["pods default/web cannot be rewritten"]}
-    minions.functions["k8s_upgrade.migrate"] = lambda node, test: response
+    minions.functions["k8s_api.migrate"] = lambda node, test: response
     result = MigrateObjects(controller="controller-1").attempt(new_run(test=test))
     assert (result.outcome, "default/web" in result.message) == (Outcome.FAILED, True)
     assert minions.jobs[-1].keywords == {"test": test}

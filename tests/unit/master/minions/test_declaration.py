@@ -5,6 +5,7 @@ import salt.config
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.controllers import survey
+from k8s_core.master.minions import remote
 from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
 
 GOOD = "kubernetes_controller: {controllers: {controller-1: 10.8.0.101}}\n"
@@ -40,7 +41,7 @@ def test_broken_pillar_of_a_controller_is_located_by_the_master(declare, new_run
     run = new_run()
     run.declaration = declare(top="base: {'salt_master': [cluster], 'controller-1': [own]}\n", cluster=GOOD, own=BROKEN)
     minions.functions["k8s_controller.survey"] = lambda node, **_: node_status(node, errors=["own"], unrendered=True)
-    (error,) = survey.gather(run, {"controller-1": "10.8.0.101"}, {}).errors
+    (error,) = survey.gather(run, {"controller-1": "10.8.0.101"}, {}, remote.controller.survey()).errors
     assert error.startswith(f"controller-1: {tmp_path}/own.sls, line 3: ")
 
 

@@ -7,7 +7,7 @@ import pytest
 from salt.exceptions import SaltClientError
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.minions import transport as transports
 from k8s_core.master.minions.transport import BUSY_S, Transport
 from k8s_core.model.controllers.status import PROGRESS
@@ -211,11 +211,11 @@ def test_environments_reach_state_runs_and_the_formulas_functions(salt):
     salt.minions, transport = {"a": salt.working()}, Transport({"conf_file": "master"}, "dev", "staging")
     environment = {"saltenv": "dev", "pillarenv": "staging"}
     transport.apply(["a"], ["x", "y"], {"key": 1}, test=True)
-    transport.call(["a"], "k8s_controller.pods", 1, two=2)
+    transport.ask(["a"], remote.api.key_users(1, two=2))
     transport.call(["a"], "test.ping")
     assert [(job.function, job.arguments, job.keywords) for job in salt.jobs] == [
         ("state.sls", ["x,y"], {"pillar": {"key": 1, VIEW: DEPLOYED}, "test": True, "queue": transports.QUEUE, **environment}),
-        ("k8s_controller.call", [], {"function": "k8s_controller.pods", "args": [1], "kwargs": {"two": 2}, **environment}),
+        ("k8s_api.run", ["key_users", {"args": [1], "kwargs": {"two": 2}, **environment}], {}),
         ("test.ping", [], {}),
     ]
 
@@ -223,10 +223,10 @@ def test_environments_reach_state_runs_and_the_formulas_functions(salt):
 def test_view_reaches_the_formulas_jobs_on_controllers(salt):
     view = {"source": "pillar", "run": "a"}
     salt.minions, transport = {"a": salt.working()}, Transport({"conf_file": "master"}, view=view)
-    for function in ("k8s_controller.pods", "k8s_node.manifests", "k8s_node.survey", "test.ping"):
-        transport.call(["a"], function)
+    for call in (remote.controller.keep(), remote.api.listed(), remote.node.texts()):
+        transport.ask(["a"], call)
     transport.apply(["a"], ["x"], {}, test=False)
-    assert [job.keywords.get("view") for job in salt.jobs[:-1]] == [view, view, None, None]
+    assert [job.arguments[2:] for job in salt.jobs[:-1]] == [[view], [view], []]
     assert salt.jobs[-1].keywords["pillar"] == {VIEW: view}
 
 

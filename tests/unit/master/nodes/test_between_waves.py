@@ -7,7 +7,7 @@ from k8s_core.master.nodes import conditions, wording
 from k8s_core.model.runs.result import Outcome
 from tests.support.clock import Clock
 
-HOLDS, DEGRADED = {"reasons": []}, {"reasons": ["storage/d1 is degraded"]}
+HOLDS, DEGRADED = [], ["storage/d1 is degraded"]
 BROKEN = "ERROR: /apis/example.com/v1/disks: the API server returned 500: conversion failed"
 
 
@@ -25,7 +25,7 @@ def new_wait(new_run, minions, clock):
     """Return a function: a run whose controllers respond with ``respond(seconds since the start, resource)``."""
 
     def make(respond, **declared):
-        minions.functions["k8s_node.unmet"] = lambda _, asked: respond(clock.slept_s, asked["resource"])
+        minions.functions["k8s_api.unmet"] = lambda _, asked: respond(clock.slept_s, asked["resource"])
         return new_run({"worker": {"between_waves": declared}})
 
     return make

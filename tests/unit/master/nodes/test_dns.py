@@ -40,7 +40,7 @@ def failure(trace):
 def jobs(cluster, workflow="deploy", **arguments):
     cluster.jobs.clear()
     assert cluster.run(workflow, **arguments).errors == []
-    return [job.removeprefix("k8s_node.") for job in cluster.jobs if "dns" in job]
+    return [job.removeprefix("k8s_api.") for job in cluster.jobs if "dns" in job]
 
 
 def interrupt(cluster, monkeypatch):

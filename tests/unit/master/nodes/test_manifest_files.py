@@ -11,7 +11,7 @@ from tests.support.simulated.simulated_manifests import ENTRY, TROUBLES
 from tests.support.simulated.simulated_nodes import Nodes
 from tests.support.simulated.simulation import Cluster, Interruption, address
 
-FILES, JOB = {"add-on": ENTRY}, "k8s_node.manifests"
+FILES, JOB = {"add-on": ENTRY}, "k8s_api.manifests"
 FLAG = {"settings": {"v": 3}}
 
 
@@ -134,6 +134,6 @@ def test_one_node_without_a_network_delays_and_fails_no_later_deploy(cluster, mo
 )
 def test_update_of_a_pod_network_fails_if_its_new_pods_do(cluster, outdated, unavailable, words, fails):
     vars(cluster.add_on).update(is_network=True, applied=1, declared=2)
-    cluster.responses["k8s_node.daemon_sets"] = {"kube-system/agent": {"outdated": outdated, "unavailable": unavailable}}
+    cluster.responses["k8s_api.daemon_sets"] = {"kube-system/agent": {"outdated": outdated, "unavailable": unavailable}}
     trace = cluster.run("deploy")
-    assert "k8s_node.daemon_sets" in cluster.jobs and words in trace.text and bool(trace.errors) is fails
+    assert "k8s_api.daemon_sets" in cluster.jobs and words in trace.text and bool(trace.errors) is fails

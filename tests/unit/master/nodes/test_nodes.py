@@ -120,7 +120,7 @@ def test_timer_adds_no_controller_after_a_stop(cluster):
 def test_timer_upgrades_and_drains_no_node(cluster):
     cluster.declare(release=NEW)
     trace = cluster.run("renew", scheduled=True)
-    assert (trace.errors, batches(trace), "k8s_node.evict" in cluster.jobs) == ([], [], False)
+    assert (trace.errors, batches(trace), "k8s_api.evict" in cluster.jobs) == ([], [], False)
     assert {*of_kubelets(cluster, "release").values()} == {OLD}
 
 
@@ -260,7 +260,7 @@ def test_rotation_resumes_although_no_api_server_lists_the_nodes(cluster):
     assert cluster.run("rotate_ca", authority="kubernetes", until="trust").errors == []
     switch_off(cluster, "w2")
     cluster.machines["c1"].running.discard("kube-apiserver")
-    cluster.responses["k8s_node.listed"] = "ERROR: the API server does not respond"
+    cluster.responses["k8s_api.listed"] = "ERROR: the API server does not respond"
     cluster.run("rotate_ca", authority="kubernetes")
     assert cluster.due("c1") == []
 
@@ -390,7 +390,7 @@ def test_number_of_jobs_does_not_depend_on_the_number_of_workers(tmp_path):
         cluster.jobs.clear()
         assert cluster.run("deploy").errors == []
         jobs.append(cluster.jobs)
-    assert jobs == [["k8s_controller.survey", "k8s_node.listed", "k8s_node.survey"]] * 2
+    assert jobs == [["k8s_controller.survey", "k8s_api.listed", "k8s_node.survey"]] * 2
 
 
 # -- the pillar

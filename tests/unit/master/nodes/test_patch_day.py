@@ -105,9 +105,9 @@ def test_unmet_condition_of_the_site_stops_the_roll_before_the_next_wave(cluster
     condition = {"api_version": "v1", "resource": "nodes", "field": "a", "one_of": ["b"], "timeout_s": 60}
     cluster.declare(worker={"between_waves": {"storage": condition}})
     assert cluster.run("deploy").errors == []
-    cluster.responses["k8s_node.unmet"] = {"reasons": ["pvc-1 is degraded"]}
+    cluster.responses["k8s_api.unmet"] = ["pvc-1 is degraded"]
     assert ("pvc-1 is degraded" in reboot(cluster).errors[0][0], rebooted(cluster)) == (True, [])
-    cluster.responses["k8s_node.unmet"] = {"reasons": []}
+    cluster.responses["k8s_api.unmet"] = []
     assert [step.title for step in reboot(cluster).steps].count("Uncordon w8") == 1
 
 
@@ -468,7 +468,7 @@ def test_marks_that_would_take_a_daemon_set_off_its_nodes_are_refused(cluster, p
     assert ("the DaemonSet shop/ingress" in trace.errors[0][0], of_kubelets(cluster, "marks")) == (True, before)
     cluster.declare(rollout={"ignore": re.search(r"ignore=(\S+)\.", trace.text)[1].split(",")})
     trace = cluster.run("deploy")
-    assert (trace.errors, waves(trace), "k8s_node.evict" in cluster.jobs) == ([], [[name] for name in EDGE], "taints" in pool)
+    assert (trace.errors, waves(trace), "k8s_api.evict" in cluster.jobs) == ([], [[name] for name in EDGE], "taints" in pool)
 
 
 def test_label_after_which_a_pod_fails_is_rolled_back_on_the_first_node(cluster, monkeypatch):

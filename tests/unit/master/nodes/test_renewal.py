@@ -110,7 +110,7 @@ def test_worker_that_is_no_minion_is_recorded_as_left_out(cluster):
 @pytest.mark.parametrize("function", ["listed", "displaced"])
 def test_certificates_do_not_wait_for_the_api(cluster, function):
     configure(cluster, maxPods=200)
-    cluster.responses[f"k8s_node.{function}"] = "ERROR: the API server returned 500"
+    cluster.responses[f"k8s_api.{function}"] = "ERROR: the API server returned 500"
     trace = cluster.run("renew", scheduled=True, force=True)
     assert (trace.errors, [name for batch in renewed(trace) for name in batch], outdated(cluster)) == ([], WORKERS, [])
 
@@ -139,7 +139,7 @@ def test_refused_change_of_the_nodes_holds_up_no_certificate_of_the_former_insta
 
 
 def test_renewal_fails_for_a_skipped_node_if_it_cannot_list_the_nodes(cluster):
-    cluster.responses["k8s_node.listed"] = "ERROR: the API server returned 500"
+    cluster.responses["k8s_api.listed"] = "ERROR: the API server returned 500"
     cluster.machines["w2"].kubelet.facts = {"test": True}
     trace = cluster.run("renew", scheduled=True, force=True)
     assert (trace.outcome, unrenewed(trace)) == (Outcome.FAILED, ["w2"])

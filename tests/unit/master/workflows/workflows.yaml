@@ -382,7 +382,7 @@ rotate_encryption:
   new key:
     before: &old-key {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [old]}}, {identity: {}}]}]}
     pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
-    responses: &live {k8s_encryption.live: {serves: true, providers: {secrets: [[secretbox, old], [identity, ""]]}}}
+    responses: &live {k8s_controller.encryption: {serves: true, providers: {secrets: [[secretbox, old], [identity, ""]]}}}
     steps:
       - [Report, Survey, BackUpFirst required, Begin, RecordConfiguration, IssueCertificates, AwaitCertificates]
       - ["rehearsal on c1 c2 c3 (keys=old,new)", "apiserver alone on c1 (keys=old,new)"]
@@ -407,7 +407,7 @@ rotate_encryption:
     outcome: failed
     steps: [Report, Survey, Report]
   an API server does not serve:
-    responses: {k8s_encryption.live: {serves: false}}
+    responses: {k8s_controller.encryption: {serves: false}}
     outcome: failed
     steps: [Survey, Report]
 
@@ -458,7 +458,7 @@ reboot:
     arguments: {confirm: true, reboot: {nodes: [c2], sls: [site.patches]}}
     steps: [*checked, AnnounceWaves, site.patches on c2, health on c2, CheckRestartable, Reboot c2, health on c2, Settle, MarkDone, Finish]
   not required:
-    responses: {k8s_reboot.required: false}
+    responses: {k8s_node.needs_reboot: false}
     arguments: {confirm: true, reboot: {nodes: [c2], if_required: true}}
     steps: [*checked, Report, MarkDone, Finish]
   unknown node:
@@ -471,7 +471,7 @@ reboot:
     outcome: failed
     steps: [Survey, health on c1 c2 c3]
   would not restart:
-    responses: {k8s_reboot.problems: ["disk: full"]}
+    responses: {k8s_controller.reboot_problems: ["disk: full"]}
     arguments: {confirm: true}
     outcome: failed
     steps: [Survey, health on c1 c2 c3, CheckRestartable]

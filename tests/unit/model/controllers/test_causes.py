@@ -6,9 +6,10 @@ from unittest.mock import Mock
 import pytest
 
 from k8s_core.master.diagnosis import repair
-from k8s_core.master.diagnosis.repair import MoveDataAside
+from k8s_core.master.diagnosis.repair import MoveDataAside, RestartApiServer
 from k8s_core.master.diagnosis.status import diagnose
 from k8s_core.master.engine.step import Report
+from k8s_core.master.minions import remote
 from k8s_core.master.report import status
 from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes
@@ -132,14 +133,14 @@ def test_finding_is_loaded_from_the_list_that_salt_delivers():
 )
 def test_modules_of_another_version_are_no_invalid_pillar(error, fields, cause, command):
     run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
-    run.transport.call.return_value = {"c1": {"findings": [["InvalidPillar", error, ""]], **fields}}
+    run.transport.ask.return_value.responses = {"c1": {"findings": [["InvalidPillar", error, ""]], **fields}}
     (problem,) = diagnose(run, None)[1]
     assert (problem["cause"], problem["next"]) == (cause, f"salt-run k8s_rollout.{command}")
 
 
 def test_report_of_another_version_is_not_read():
     run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
-    run.transport.call.return_value = {"c1": {"findings": [["NoSuchCause"]], "etcd": {}, "nodes": {"w1": {}}}}
+    run.transport.ask.return_value.responses = {"c1": {"findings": [["NoSuchCause"]], "etcd": {}, "nodes": {"w1": {}}}}
     reports, problems = diagnose(run, None)
     assert ([*reports["c1"]], [problem["cause"] for problem in problems]) == (["findings"], ["NotSynced"])
 
@@ -147,9 +148,9 @@ def test_report_of_another_version_is_not_read():
 @pytest.mark.parametrize(("timeout_s", "checks_s"), [(2, 1), (12, 9.5), (60, 48), (None, None)])
 def test_longer_timeout_leaves_a_controller_more_time_to_return_its_report(timeout_s, checks_s):
     run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
-    run.transport.call.return_value = {"c1": {"findings": []}}
+    run.transport.ask.return_value.responses = {"c1": {"findings": []}}
     diagnose(run, timeout_s)
-    assert run.transport.call.call_args.args == (["c1"], "k8s_controller.diagnose", checks_s)
+    assert run.transport.ask.call_args.args == (["c1"], remote.controller.diagnose(checks_s))
 
 
 def test_equal_findings_are_merged():
@@ -219,4 +220,4 @@ def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
 def test_repair_restarts_one_server():
     listed = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
     _, _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
-    assert [(step.controller, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]
+    assert [(step.controller, type(step)) for step in steps] == [("c3", MoveDataAside), ("c2", RestartApiServer)]
