@@ -32,10 +32,7 @@ def test_valid_schedule_stays_as_it_is(schedule):
         ("Sun 1-7 02:00", '"*-*-1..7"'),
         *((line, "cron") for line in ("0 2 * * *", "*/5 * * * *")),
         *((event, "never run") for event in ("*-02-30", "*-04,06-31 02:00", "Mon 2099-01-01", "2020-01-01", "@1700000000")),
-        *(
-            (event, "systemd rejects")
-            for event in ("*/6:00", "Fri..Mon 02:00", "24:00", "2:60", "22..02:00", "*-13-01")
-        ),
+        *((event, "systemd rejects") for event in ("*/6:00", "Fri..Mon 02:00", "24:00", "2:60", "22..02:00", "*-13-01")),
         *((event, "systemd rejects") for event in ("*:0/90", "2:00 PM", "daily 02:00", "every day", "6h", "@reboot", "02.00")),
         *((f"02:00 {zone}", "time zone") for zone in ("UTC+2", "GMT-05:00", "+02:00", "Europe/Berln", "Berlin")),
         *((event, "is not a time") for event in ("", None, "02:00\nUnit=other", "%H")),
@@ -80,3 +77,11 @@ def test_time_of_day_is_that_of_systemd_and_starts_no_program(zone, start, monke
         times = calendar.occurrences("02:30", clock.epoch(start), 4)
     time.tzset()
     assert times == expected
+
+
+def test_systemd_is_not_asked_about_the_schedule_of_the_installed_timer(tmp_path, monkeypatch):
+    monkeypatch.setattr(schedules, "UNIT", f"{tmp_path}/backup")
+    cfg = {"backups": {"schedule": "2020-01-01"}}
+    assert "backups:schedule: " in "".join(schedules.errors(cfg))
+    (tmp_path / "backup.timer").write_text("[Timer]\nOnCalendar=2020-01-01\n")
+    assert schedules.errors(cfg) == []

@@ -27,7 +27,7 @@ from k8s_core.model.keys import succession
 from k8s_core.model.runs.request import OVERRIDES
 from k8s_core.model.util import messages
 from k8s_core.model.util.job import Job
-from k8s_core.system import deployed, files, pillar_cache, rendering, salt_minion
+from k8s_core.system import deployed, files, pillar_cache, rendering, salt_minion, schedules
 from k8s_core.system.deployed import Copies
 from k8s_core.system.salt_minion import ERRORS
 
@@ -293,6 +293,8 @@ def _resolve(
     declared = declared if job.has_master else schedule.without_master(declared)
     kept = releases.kept(defaults, declared, files.text)
     cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
+    if is_sure and (errors := schedules.errors(cfg)):  # there may be no master, or one without systemd
+        raise ConfigError(errors)
     remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")
     # A renewal or a repair must not depend on a package for backups that only a deploy sets up.

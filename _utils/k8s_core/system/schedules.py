@@ -5,13 +5,13 @@ import itertools
 import time
 from collections.abc import Iterator
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.derive.schedule import UNIT
 from k8s_core.model.config.grammar import oncalendar
 from k8s_core.model.config.grammar.kinds import Invalid
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Shared
-from k8s_core.system import calendar, files
+from k8s_core.system import calendar, files, run
 
 RUNS = 1000  # that are searched for gaps: more than a week of quarter hours
 
@@ -21,6 +21,8 @@ def _rejection(schedule: str) -> str:
     try:
         if calendar.is_available() and not calendar.occurrences(schedule, time.time()):
             return "is in the past, or on a day that no calendar has, so it would never run"
+    except run.Failed as exc:  # such as a timeout, which says nothing about the schedule
+        log_ignored(exc)
     except FormulaError as exc:
         return f"systemd rejects it ({exc}). Write {oncalendar.EXPECTED}. A time zone is UTC, or a name such as Europe/Berlin"
     return ""

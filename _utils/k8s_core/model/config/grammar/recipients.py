@@ -6,6 +6,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
+from k8s_core.errors import log_ignored
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar.kinds import IS_NOT, Invalid, Json, Many, Scalar, outline
 from k8s_core.model.util import bech32
@@ -51,7 +52,8 @@ def _is_intact_age(key: str) -> bool:
 def _is_intact_ssh(key: str) -> bool:
     try:
         public = load_ssh_public_key(key.encode())
-    except ValueError:
+    except ValueError as exc:
+        log_ignored(exc)
         return False
     if isinstance(public, RSAPublicKey) and public.key_size < LEAST_RSA_BITS:
         raise Invalid(f"an RSA key has {public.key_size} bits, and age needs {LEAST_RSA_BITS} or more")
