@@ -214,7 +214,8 @@ def _pillar(component: Component, reference: str) -> str | None:
     """Return the text under a key of the pillar; None if there is nothing."""
     share, _, name = reference.partition(":")
     if share == component["pki"]["pillar"]:
-        value = fields.value_at(salt_minion.opened(component["job"], component["job"].pillar), share, name)
+        alone = {share: {name: fields.value_at(component["job"].pillar, share, name)}}  # or each file would open all others
+        value = salt_minion.opened(component["job"], alone)[share][name]
     else:
         value = deployed.referenced(component["job"], reference, component["name"])
     if isinstance(value, (bytes, str)):
