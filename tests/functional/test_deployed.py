@@ -504,7 +504,8 @@ def test_member_without_a_copy_gets_the_checks_of_its_data_only_from_a_deploy(up
 def test_controller_without_a_copy_reports_what_may_be_an_edit(updated):
     updated.edit(FLAG, {"backups": {"schedule": "daily"}})
     undeployed = updated.survey(DEPLOYED, pending=True)["undeployed"]
-    assert (undeployed[SCHEDULER], undeployed[SCHEDULED_BACKUPS], API in undeployed) == ("flag v", "settings", False)
+    assert (undeployed[SCHEDULER], API in undeployed) == ([{"kind": "flag", "name": "v"}], False)
+    assert undeployed[SCHEDULED_BACKUPS] == [{"kind": "other", "name": "settings"}]
 
 
 def test_controller_with_a_copy_reports_nothing_as_undeployed(controller):

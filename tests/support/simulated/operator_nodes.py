@@ -45,7 +45,7 @@ TROUBLES = {  # likewise, or as the fields of the machine. The status need not k
     "silent": {"responds": False},
     "off": {"responds": False, "is_on": False},
     "no download": {"download_error": "no space left on device"},
-    "budget": {"blockers": [{"pod": "shop/vault-0", "uid": "vault-0", "reason": "Cannot evict pod"}]},
+    "budget": {"blockers": [{"pod": "shop/vault-0", "uid": "vault-0", "cause": "budget", "reason": "Cannot evict pod"}]},
     "pod without an owner": {"has_unmanaged_pod": True},
     "swap": {"facts": {"swap": ["/swapfile"]}},
     "new machine": {"damage": "no-sandbox"},

@@ -416,7 +416,7 @@ class Nodes:
         return objects
 
     def test_pod_error(self, _, name, image):
-        return self.cluster.test_pod_error and f"{node_gate.REFUSED}: {self.cluster.test_pod_error}"
+        return self.cluster.test_pod_error and f"the API refuses the test pod: {self.cluster.test_pod_error}"
 
     def network_installers(self, _):
         return self.cluster.network_installers
@@ -467,12 +467,12 @@ class Nodes:
         return [*self.cluster.policies]
 
     def _observe(self, name, node, has_test_pod, is_witness):
-        own, skipped, harms = self.kubelet(name), {}, self.kubelet(name).harms
+        own, skipped, cause, harms = self.kubelet(name), {}, None, self.kubelet(name).harms
         checks = {node_health.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"]}
         if has_test_pod and (own.is_full or not node["ready"]):
-            skipped = dict.fromkeys(node_gate.OF_TEST_POD, "the node has no room")
+            skipped, cause = dict.fromkeys(node_gate.OF_TEST_POD, "the node has no room"), "unfit"
         elif has_test_pod and (refusal := self.test_pod_error(None, name, "")):
-            skipped = dict.fromkeys(node_gate.OF_TEST_POD, refusal)
+            skipped, cause = dict.fromkeys(node_gate.OF_TEST_POD, refusal), "refused"
         elif has_test_pod:
             own.test_pods += not is_witness
             checks |= dict.fromkeys(node_gate.OF_TEST_POD, "a new pod does not start" if "no-sandbox" in harms else "")
@@ -482,7 +482,7 @@ class Nodes:
         checks = node_health.of_object(node) | checks
         started = {"uid": "test", "addresses": [f"10.200.{own.pod_range}.2"]} if checks.get(node_health.NEW_POD) == "" else None
         facts = {"checks": checks, "skipped": skipped, "test_pod": started, "pods": pods, "workloads": self.readiness(None, ())}
-        return node_gate.blank(node) | facts
+        return node_gate.blank(node) | facts | {"skip_cause": cause}
 
     def _pods(self, name):
         own = self.kubelet(name)
@@ -566,7 +566,7 @@ class Nodes:
         return {name: ["kubernetes.io/csi/ceph^1"] for name in names if self.cluster.now() < self.kubelet(name).mounted_until}
 
     def unmanaged(self, _, names):
-        pod = {"pod": "shop/debug", "uid": "1", "reason": drain.UNMANAGED}
+        pod = {"pod": "shop/debug", "uid": "1", **drain.UNMANAGED._asdict()}
         return {name: [pod] for name in names if self.kubelet(name).has_unmanaged_pod}
 
     def cordon(self, _, names):

@@ -653,7 +653,7 @@ class Cluster:
         live, declared = self.machines[node].live, self.declared(node)
         flags = {name: [json.loads(generation.settings)[0] for generation in (live[name], declared[name])] for name in live}
         changes = {name: [flag for flag in old | new if old.get(flag) != new.get(flag)] for name, (old, new) in flags.items()}
-        return {name: ", ".join(f"flag {flag}" for flag in names) for name, names in changes.items() if names}
+        return {name: [{"kind": "flag", "name": flag} for flag in names] for name, names in changes.items() if names}
 
     def _reboot(self, node, boot_id, overrides, **_):
         if down := [other for other in self.controllers if other not in self._responding(self.running(API))]:
@@ -786,7 +786,7 @@ class Cluster:
             None,
             simulated_pillar.config(self, node, API)["backups"],
         ):
-            changes[SCHEDULED_BACKUPS] = "settings"
+            changes[SCHEDULED_BACKUPS] = [{"kind": "other", "name": "settings"}]
         return changes
 
     def _harms(self, node, declared):

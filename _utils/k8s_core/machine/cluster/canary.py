@@ -10,7 +10,7 @@ from k8s_core.machine.cluster import policies, probes, workloads
 from k8s_core.machine.cluster.nodes import NODES, TRIES, pods_on
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import displacement, drain, node_gate, node_health, node_reports
-from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, REFUSED, Observation
+from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, Observation, SkipCause
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX
 from k8s_core.system import observations, waiting
 
@@ -29,6 +29,10 @@ RESOURCES: tuple[Object, ...] = (
 
 class _Skipped(FormulaError):
     """The test pod cannot be tried."""
+
+    def __init__(self, cause: SkipCause, reason: str) -> None:
+        super().__init__(reason)
+        self.cause = cause
 
 
 def observe(
@@ -125,7 +129,7 @@ def _start(client: Client, node: Object, image: str | None, timeout_s: float, st
                 addresses = [entry["ip"] for entry in pod["status"]["podIPs"]]
                 observation["test_pod"] = {"uid": pod["metadata"]["uid"], "addresses": addresses}
     except _Skipped as exc:
-        observation["skipped"] = dict.fromkeys(OF_TEST_POD, str(exc))
+        observation["skipped"], observation["skip_cause"] = dict.fromkeys(OF_TEST_POD, str(exc)), exc.cause
     return observation
 
 
@@ -178,7 +182,7 @@ def _checks(client: Client, pod: Object) -> dict[str, str]:
     if _runs(pod):
         return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, pod["spec"]["nodeName"], pod)}
     if pod["status"].get("reason", "").startswith("OutOf"):
-        raise _Skipped(FULL)
+        raise _Skipped("full", FULL)
     reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not picked up the pod"
     with suppress(ApiError):
         for event in client.items(f"{NAMESPACE}/events", f"involvedObject.uid={pod['metadata']['uid']},type=Warning"):
@@ -190,13 +194,14 @@ def _checks(client: Client, pod: Object) -> dict[str, str]:
 def _create(client: Client, node: Object, image: str, timeout_s: float) -> Object:
     summary = node_reports.summarize(node)
     if not summary["ready"]:
-        raise _Skipped("there is no pod network yet" if node_reports.lacks_only_network(summary) else "its Node is NotReady")
+        reason = "there is no pod network yet" if node_reports.lacks_only_network(summary) else "its Node is NotReady"
+        raise _Skipped("unfit", reason)
     if not image:
-        raise _Skipped("the sandbox image of its container runtime is not known")
+        raise _Skipped("unfit", "the sandbox image of its container runtime is not known")
     count = sum(not drain.has_ended(pod) for pod in _delete_test_pods(client, node["metadata"]["name"]))
     # The last place is left to the scheduler, which does not know of this pod in time.
     if count + 1 >= displacement.quantity(node["status"].get("allocatable", {}).get("pods")):
-        raise _Skipped(FULL)
+        raise _Skipped("full", FULL)
     return _submit(client, node, image, timeout_s)
 
 
@@ -211,7 +216,7 @@ def _submit(client: Client, node: Object, image: str, timeout_s: float, query: s
             reasons.append(exc.reason.split(" is forbidden: ")[-1][:300])
             if exc.status >= 500:  # a webhook that fails would take as long again
                 break
-    raise _Skipped(f"{REFUSED}: {reasons[0]}")
+    raise _Skipped("refused", f"the API refuses the test pod: {reasons[0]}")
 
 
 def _runs(pod: Object) -> bool:

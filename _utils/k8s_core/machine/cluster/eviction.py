@@ -10,7 +10,7 @@ from k8s_core.machine.cluster import nodes
 from k8s_core.machine.cluster.nodes import CONFLICT, TRIES
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import drain, node_gate
-from k8s_core.model.nodes.drain import Floor, RemainingPod
+from k8s_core.model.nodes.drain import Floor, Hold, RemainingPod, WorkloadKey
 from k8s_core.system import observations, waiting
 
 ROUND_S, POLL_S = 5, 0.5
@@ -40,11 +40,11 @@ def evict(
                 for name, own in pods.items()
                 for entry in _hold([pod for pod in own if pod["metadata"]["uid"] in wanted], name in forced, pace)
             ]
-            due = {pod["metadata"]["uid"]: pod for pod, reason in held if not reason}
-            reasons = _evict_all(api, due)
-            left = [(pod, reason or reasons[pod["metadata"]["uid"]]) for pod, reason in held]
+            due = {pod["metadata"]["uid"]: pod for pod, hold in held if not hold}
+            holds = _evict_all(api, due)
+            left = [(pod, hold or holds[pod["metadata"]["uid"]]) for pod, hold in held]
             names = [*dict.fromkeys(pod["spec"]["nodeName"] for pod, _ in left)]
-            if all(reason in (drain.UNMANAGED, drain.UNTOUCHED) for _, reason in left):
+            if all(hold.cause in ("unmanaged", "untouched") for _, hold in left):
                 break
         return drain.by_node(left)
 
@@ -60,12 +60,12 @@ def _is_unmanaged(pod: Object) -> bool:
     return not (drain.controller_of(pod) or pod["metadata"].get("deletionTimestamp"))
 
 
-def _hold(pods: Sequence[Object], is_forced: bool, pace: "_Pace") -> list[tuple[Object, str]]:
-    """Return each pod of one node with the reason why it cannot be evicted yet; "" if it can."""
+def _hold(pods: Sequence[Object], is_forced: bool, pace: "_Pace") -> list[tuple[Object, Hold | None]]:
+    """Return each pod of one node with the reason why it cannot be evicted yet; None if it can."""
     if not is_forced and (own := [*filter(_is_unmanaged, pods)]):
         reasons = {pod["metadata"]["uid"]: drain.UNFINISHED if drain.ends_by_itself(pod) else drain.UNMANAGED for pod in own}
         return [(pod, reasons.get(pod["metadata"]["uid"], drain.UNTOUCHED)) for pod in pods]
-    return [(pod, "" if pace.allows(pod) else drain.PACED) for pod in pods]
+    return [(pod, None if pace.allows(pod) else drain.PACED) for pod in pods]
 
 
 class _Pace:
@@ -89,7 +89,7 @@ class _Pace:
         return self._spare[key] >= 0
 
     def _count(self, namespace: str) -> None:
-        pods: dict[str, list[Object]] = {key: [] for key in self._floors if key.startswith(f"{namespace}/")}
+        pods: dict[str, list[Object]] = {key: [] for key in self._floors if WorkloadKey.parse(key).namespace == namespace}
         for pod in self._client.items(f"/api/v1/namespaces/{namespace}/pods"):
             if not drain.has_ended(pod) and (key := drain.replica_of(pod)) in pods:
                 pods[key].append(pod)
@@ -100,7 +100,7 @@ class _Pace:
 
     def _is_whole(self, key: str, ready: int) -> bool:
         """Tell whether a workload has all the pods that it wants, as it has after it was scaled down below its floor."""
-        namespace, kind, name = key.split("/", 2)
+        namespace, kind, name = WorkloadKey.parse(key)
         if kind not in ("Deployment", "ReplicaSet", "StatefulSet"):
             return False
         owner = self._client.find(f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}")
@@ -111,11 +111,11 @@ def _serves(pod: Object) -> bool:
     return node_gate.is_ready(pod) and not pod["metadata"].get("deletionTimestamp")
 
 
-def _evict_all(api: Instance, pods: Mapping[str, Object]) -> dict[str, str]:
+def _evict_all(api: Instance, pods: Mapping[str, Object]) -> dict[str, Hold]:
     return observations.parallel(lambda uid: _evict(api, pods[uid]), pods, AT_ONCE)
 
 
-def _evict(api: Instance, pod: Object) -> str:
+def _evict(api: Instance, pod: Object) -> Hold:
     """Return why the pod is still there."""
     metadata = pod["metadata"]
     if metadata.get("deletionTimestamp"):
@@ -131,7 +131,7 @@ def _evict(api: Instance, pod: Object) -> str:
     if response["status"] < 400 or response["status"] in (404, CONFLICT):
         return drain.terminating(pod)
     if response["status"] != apiserver.TOO_MANY:
-        return f"{drain.DENIED}: {apiserver.error_of(response)}"
+        return Hold("denied", f"The API refuses its eviction: {apiserver.error_of(response)}")
     with suppress(ValueError, LookupError, TypeError):  # only this has the name of the budget
-        return str(json.loads(response["body"])["details"]["causes"][0]["message"])
-    return apiserver.error_of(response)
+        return Hold("budget", str(json.loads(response["body"])["details"]["causes"][0]["message"]))
+    return Hold("budget", apiserver.error_of(response))

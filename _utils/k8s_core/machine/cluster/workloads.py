@@ -35,7 +35,7 @@ def readiness(api: Instance, keys: Collection[str]) -> dict[str, WorkloadReadine
     result, pods = dict[str, WorkloadReadiness](), dict[str, list[Object]]()
     with Client(api, TRIES) as client:
         for key in keys:
-            namespace, kind, name = key.split("/", 2)
+            namespace, kind, name = drain.WorkloadKey.parse(key)
             is_built_in = kind in ("ReplicaSet", "StatefulSet", "DaemonSet")
             if is_built_in and (owner := client.find(f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}")):
                 status = owner.get("status", {})
@@ -60,7 +60,7 @@ def unscheduled(api: Instance, keys: Collection[str]) -> dict[str, str]:
     """Return by workload what the scheduler says about a pod for which it finds no node."""
     reasons = {}
     with Client(api, TRIES) as client:
-        for namespace in {key.partition("/")[0] for key in keys}:
+        for namespace in {drain.WorkloadKey.parse(key).namespace for key in keys}:
             for pod in client.items(f"/api/v1/namespaces/{namespace}/pods", "spec.nodeName="):
                 message = node_gate.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
                 if message and drain.workload_of(pod) in keys:

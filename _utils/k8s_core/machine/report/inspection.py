@@ -24,6 +24,7 @@ from k8s_core.machine.rollout import decision
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import API, file_fingerprint
 from k8s_core.model.config.types import Components, ControllerConfig
+from k8s_core.model.controllers import change
 from k8s_core.model.controllers.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.controllers.status import (
     SCHEDULED_BACKUPS,
@@ -120,9 +121,9 @@ def _observe(
     if pending and status["live"] and not base["errors"]:
         status["untrusted"] += filter(None, map(binaries.untrusted, config["downloads"]))
         status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
-        status["undeployed"] = {name: reason for name, reason in status["pending"].items() if _may_be_edit(job, config, name)}
+        status["undeployed"] = {name: own for name, own in status["pending"].items() if _may_be_edit(job, config, name)}
         if pillar.is_assumed(job, API) and drift.has_other_backup_settings(config):
-            status["undeployed"][SCHEDULED_BACKUPS] = "settings"
+            status["undeployed"][SCHEDULED_BACKUPS] = [change.other("settings")]
     return status
 
 
@@ -131,14 +132,14 @@ def _is_member_down(components: Components) -> bool:
     return bool(etcd and outages.at((etcd["address"], etcd["port"])))
 
 
-def _pending(job: Job, config: ControllerConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
+def _pending(job: Job, config: ControllerConfig, due: Collection[str], is_serving: bool) -> dict[str, list[change.Alteration]]:
     """Return what differs from the configuration. A component that is only down does not."""
     changes = {name: decision.drift(component) for name, component in config["components"].items() if name in due}
     sections = {"endpoint": SHARED_ADDRESS, "backups": SCHEDULED_BACKUPS}
     if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
         sections |= {"links": "links", "objects": "objects"}
-    changes |= {title: "settings" for sls, title in sections.items() if drift.differs(job, config, sls)}
-    return {name: reason for name, reason in changes.items() if reason}
+    changes |= {title: [change.other("settings")] for sls, title in sections.items() if drift.differs(job, config, sls)}
+    return {name: own for name, own in changes.items() if own}
 
 
 def _may_be_edit(job: Job, config: ControllerConfig, name: str) -> bool:

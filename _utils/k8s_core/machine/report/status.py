@@ -23,7 +23,7 @@ from k8s_core.model.config.derive import workers
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.config.types import Component, Components, ControllerConfig
-from k8s_core.model.controllers import causes
+from k8s_core.model.controllers import causes, change
 from k8s_core.model.controllers.causes import Cause, Check, Finding
 from k8s_core.model.controllers.status import NOT_ADOPTED, Diagnosis, EtcdStatus
 from k8s_core.model.etcd import space
@@ -65,7 +65,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
     pool.shutdown(wait=False)
     report: Diagnosis = {
         "version": VERSION,
-        "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
+        "drift": {name: change.phrase(own) for name, component in components.items() if (own := decision.drift(component))},
         "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
         "certificates": expiry.expiry(components),
         "restore": hold.last_note(components),

@@ -116,15 +116,17 @@ def reasons(components: Components) -> str:
     return ", ".join(f"{name} ({plan.reason})" for name, plan in plans.items())
 
 
-def drift(component: Component) -> str:
-    """Return what the pillar would change of a component, such as ``flag v, unit``; "" for nothing."""
+def drift(component: Component) -> list[change.Alteration]:
+    """Return what the pillar would change of a component."""
     try:
         changes = difference.differences(component)
     except NotYetAvailable:  # its advice is for a state run: a rollout provides the file itself
-        return "settings that need a new key or file" if os.path.lexists(component["binary"]) else "release"
+        if os.path.lexists(component["binary"]):
+            return [change.other("settings that need a new key or file")]
+        return [{"kind": "release", "name": "release"}]
     except (CommandExecutionError, OSError) as exc:
-        return f"not known: {describe(exc)}"
-    return (change.for_changes(component, changes).reason or "generation") if changes else ""
+        return [change.other(f"not known: {describe(exc)}")]
+    return (change.alterations(changes) or [change.other("generation")]) if changes else []
 
 
 def _is_converged(component: Component) -> bool:

@@ -1,5 +1,6 @@
 """This module finds how the declared nodes differ from their declaration. Its functions are pure."""
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from k8s_core.model.config import node_schema
@@ -14,10 +15,13 @@ class KubeletChange(NamedTuple):
 
     node: Node
     target: Target
-    reasons: list[str]  # the names of the files that differ, or phrases such as "new node"
+    reasons: list[str]  # for the operator: names of files, or phrases such as "new node"
     release: str = ""  # the release that runs now
     is_new: bool = False
     drains: bool = False
+    files: Sequence[str] = ()  # the names of those that differ
+    is_upgrade: bool = False  # the release changes
+    is_takeover: bool = False  # the kubelet was not set up by the formula
 
     @property
     def name(self) -> str:
@@ -45,25 +49,26 @@ def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Ku
     """Compare a surveyed machine with its target. The result has no reasons if nothing is due."""
     if machine["foreign"] and node.api:
         drains = (machine["runtime"]["managed"] and target.question["adopts_runtime"]) or handover.needs_drain(target, machine)
-        return KubeletChange(
-            node, target, ["adopted"], node.api["release"], drains=drains or minor(node.api["release"]) != minor(target.release)
-        )
+        drains = drains or minor(node.api["release"]) != minor(target.release)
+        return KubeletChange(node, target, ["adopted"], node.api["release"], drains=drains, is_takeover=True)
     if not machine["installed"]:
         return KubeletChange(node, target, ["new node"], is_new=True)
     # The Node may still have the release of a kubelet that has just been replaced or rolled back.
     releases = machine["releases"] or [*filter(None, [node.api and node.api["release"]])]
     wanted, present = target.fingerprints(machine), machine["files"]
     differing = [name for name in sorted({*wanted, *present}) if wanted.get(name) != present.get(name)]
-    if {*releases} - {target.release}:  # the manifest and the units name the release, so they are not listed too
-        differing = ["release", *(name for name in differing if name != node_schema.MANIFEST and not name.endswith(".service"))]
+    if is_upgrade := bool({*releases} - {target.release}):  # the manifest and the units name it, so they are not listed too
+        differing = [name for name in differing if name != node_schema.MANIFEST and not name.endswith(".service")]
     elif len(differing) > 1:
         differing = [name for name in differing if name != node_schema.MANIFEST]
-    reasons = (differing if present else ["set up by hand"]) or _repairs(node, machine, is_listed)
+    named = ["release", *differing] if is_upgrade else differing
+    reasons = (named if present else ["set up by hand"]) or _repairs(node, machine, is_listed)
     drains = any(minor(release) != minor(target.release) for release in releases)
     drains |= target.question["adopts_runtime"] and node_schema.RUNTIME_CONFIG in wanted.keys() - present.keys()
     if present and reasons:
         drains |= kills_containers(target, machine)
-    return KubeletChange(node, target, reasons, next(iter(releases), ""), drains=drains)
+    change = KubeletChange(node, target, reasons, next(iter(releases), ""), drains=drains)
+    return change._replace(files=differing, is_upgrade=is_upgrade) if present else change._replace(is_takeover=True)
 
 
 def kills_containers(target: Target, machine: Machine) -> bool:

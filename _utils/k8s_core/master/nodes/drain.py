@@ -82,14 +82,14 @@ def drain(
         run.warnings.append(f"{', '.join(skipped)}: not drained, as its kubelet does not work. Without a drain, {harm}.")
     errors, limit = {}, f"its drain did not end within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s)"
     for name in (*left, *volumes):
-        causes = [line.partition(": ")[2] for line in rules.describe({name: left[name]})] if name in left else [volumes[name]]
-        if {rules.UNMANAGED, rules.UNFINISHED} & {pod["reason"] for pod in left.get(name, ())}:
+        causes = rules.sentences(left[name]) if name in left else [volumes[name]]
+        if any(pod["cause"] in ("unmanaged", "unfinished") for pod in left.get(name, ())):
             advice = (
                 f"Delete or move it, or let it end. The override deletes it for good. {override(run, 'unmanaged-pods', [name])}"
             )
             errors[name] = f"it cannot be drained: {' '.join(causes)} {advice}"
         else:
-            advice = rules.advice({name: left[name]}) if name in left else "Check the storage driver there"
+            advice = rules.advice(left[name]) if name in left else "Check the storage driver there"
             errors[name] = f"{limit}: {' '.join(causes)} {advice}. Without a drain, {harm}. {override(run, 'drain', [name])}"
     return errors
 
@@ -124,9 +124,7 @@ def _evict(
             names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
         busy = [name for name in names if not uids or name in left]
         left = jobs.ask(run, remote.api.evict(busy, forced, uids, dict(floors))) if busy else {}
-        return rules.describe(
-            {name: pods for name, pods in left.items() if all(pod["reason"] != rules.UNMANAGED for pod in pods)}
-        )
+        return rules.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})
 
     _wait(run, remaining, deadline)
     return names, left

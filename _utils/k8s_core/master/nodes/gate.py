@@ -22,9 +22,10 @@ from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import node_gate, node_health
 from k8s_core.model.nodes.blame import GateVerdict
+from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation
-from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, SERVICES, Impact
+from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, SERVICES, Impact, has_passed
 from k8s_core.model.nodes.node_reports import Vitals
 from k8s_core.model.runs.result import SEE_WARNING, Result
 from k8s_core.system import waiting
@@ -136,13 +137,13 @@ def take_baselines(run: Run, action: Action, members: Sequence[Node]) -> Baselin
     result = Baselines({}, silent if action.affects_pods else {}, [])
     testing = [name for name in reports if action.has_test_pod and node_health.impact(reports[name]["checks"]) < Impact.DOWN]
     observations = observe(run, reports, testing, TEST_POD_S, {}, sends=True)
-    unheard = [name for name, own in observations.items() if own["test_pod"] and own["checks"].get(POD_TRAFFIC) != ""]
+    unheard = [name for name, own in observations.items() if own["test_pod"] and not has_passed(own["checks"], POD_TRAFFIC)]
     if unheard and len(traffic.candidates(run, reports)) > traffic.WITNESSES:  # the fault may be that of the first witnesses
         observations = observe(run, reports, testing, TEST_POD_S, {}, sends=True)
     result.errors.update((name, GONE) for name in reports if name not in observations and not action.removes)
     for name, observation in observations.items() if requires_test_pod(run) else ():
-        if (reason := observation["skipped"].get(NEW_POD, "")).startswith(node_gate.REFUSED):  # since the preflight
-            raise FormulaError(f"{name} was not changed, as {_without_test_pod(run, reason)}")
+        if observation["skip_cause"] == "refused":  # since the preflight
+            raise FormulaError(f"{name} was not changed, as {_without_test_pod(run, observation['skipped'][NEW_POD])}")
     for name, observation in observations.items():
         node, baseline = run.nodes[name], node_gate.baseline(observation)
         # A removal has no gate, but the wait for its workloads counts the pods.
@@ -234,7 +235,7 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
         verdict.losses = node_gate.losses(before, after, is_drained)
         verdict.lost = [key for key, _ in node_gate.lost_pods(before, after, is_drained)]
         verdict.killed = node_gate.killed(before, after) if node_gate.PODS in verdict.losses else []
-        has_started = after["checks"].get(NEW_POD if NEW_POD in before["checks"] else SANDBOX) == ""
+        has_started = has_passed(after["checks"], NEW_POD if NEW_POD in before["checks"] else SANDBOX)
         verdict.has_started_pod |= has_started and verdict.losses.keys().isdisjoint((LOGS, *OF_TRAFFIC))
         verdict.skips = verdict.skips + 1 if NEW_POD in after["skipped"] and not verdict.losses else 0
         if verdict.skips > 1:
@@ -272,9 +273,8 @@ class AwaitWorkloads(Step):
         timeout_s = min(run.config["worker"]["drain_timeout_s"], math.inf if self.is_required else TEST_POD_S)
         turns = [turn for turn in self.turns if not ignores(run, "node-gate", turn.node)]
         # The gate checks a DaemonSet's pod on this node, and its pods on other nodes say nothing about this node.
-        before = {
-            key: own for turn in turns for key, own in turn.trial["baseline"]["workloads"].items() if "/DaemonSet/" not in key
-        }
+        workloads = {key: own for turn in turns for key, own in turn.trial["baseline"]["workloads"].items()}
+        before = {key: own for key, own in workloads.items() if WorkloadKey.parse(key).kind != "DaemonSet"}
         if not before:
             return Result("Nothing to wait for.")
         taken = sum((_taken(turn.trial["baseline"]) for turn in turns), collections.Counter[str]())

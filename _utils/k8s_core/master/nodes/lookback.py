@@ -17,6 +17,7 @@ from k8s_core.master.nodes.wording import ignores, some
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import hindsight, node_gate, node_health
 from k8s_core.model.nodes.blame import Culprit, GateVerdict
+from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.hindsight import Ailment
 from k8s_core.model.nodes.node_health import CHECKS, PRESSURE, Impact
 from k8s_core.model.nodes.node_reports import Vitals
@@ -220,6 +221,7 @@ def _key(pod: Ailment) -> str:
 def _as_working(pod: Ailment) -> node_gate.Pod:
     """Return a pod as a baseline would have it, so that the gate waits for it."""
     return {
-        "name": pod["name"], "workload": pod["owner"], "stays": "/DaemonSet/" in pod["owner"], "containers": [], "error": "",
+        "name": pod["name"], "workload": pod["owner"], "stays": WorkloadKey.parse(pod["owner"]).kind == "DaemonSet",
+        "containers": [], "error": "",
         "is_crashing": False, "is_killed": False, "probe_s": 0,
     }  # fmt: skip

@@ -14,7 +14,7 @@ from k8s_core.model.config.parse import placeholders
 from k8s_core.model.nodes import drain, node_health, traffic
 from k8s_core.model.nodes.inventory import Inventory, Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation, StartedPod
-from k8s_core.model.nodes.node_health import INBOUND, NAMES, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.node_health import INBOUND, NAMES, POD_TRAFFIC, SERVICES, has_passed
 from k8s_core.model.nodes.node_reports import Trip
 from k8s_core.model.nodes.traffic import TrafficOrder
 
@@ -66,7 +66,7 @@ def send(run: Run, observations: Mapping[str, Observation], witnesses: Sequence[
                 observation["skipped"][POD_TRAFFIC] = "no other node that Salt reaches has started a test pod"
     is_own_fault = all(results[name].get(SERVICES) for name in tested)
     for node in witnesses:
-        has_exchanged = all(results[node.name].get(check) == "" for check in (POD_TRAFFIC, INBOUND))
+        has_exchanged = all(has_passed(results[node.name], check) for check in (POD_TRAFFIC, INBOUND))
         node.testimony.misses += node.name not in helping or not (has_exchanged or is_own_fault)
     for name in partners:
         run.nodes[name].testimony.passed |= {check for check, error in results[name].items() if not error}

@@ -139,11 +139,9 @@ class KubeletUpdate(Action):
     def _lines(self, change: KubeletChange) -> dict[str, Any]:
         """Return the differences in release and files that a test run shows for a node."""
         live, declared = self.live_texts.get(change.name, {}), change.target.texts
-        lines: dict[str, Any] = (
-            {"release": {"old": change.release, "new": change.target.release}} if "release" in change.reasons else {}
-        )
+        lines: dict[str, Any] = {"release": {"old": change.release, "new": change.target.release}} if change.is_upgrade else {}
         if live:
-            names = [name for name in change.reasons if name in live or name in declared]
+            names = [name for name in change.files if name in live or name in declared]
             lines["files"] = {name: node_files.difference(name, live.get(name), declared.get(name)) for name in names}
         return lines
 
@@ -201,13 +199,13 @@ def _row(change: KubeletChange) -> dict[str, Any]:
 
 def displaced(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
     """Return by node why the restart with its new settings would push running pods out."""
-    relevant = {"kubelet.yaml", "kubelet.service", "adopted", "set up by hand"}
+    relevant = {"kubelet.yaml", "kubelet.service"}
     limits = {}
     for change in (change for change in changes if change.node.reports and not (change.drains or change.is_new)):
         if not change.node.is_broken:  # otherwise a broken node could be neither drained nor repaired
             previous = shares.marks(run.config["pki"], change.node.id)["labels"]
             limits[change.name] = Limits(labels={**dict.fromkeys(previous), **change.target.node.marks["labels"]})
-            if relevant & {*change.reasons}:
+            if change.is_takeover or relevant & {*change.files}:
                 limits[change.name]["settings"] = displacement.settings(change.target.texts)
     return jobs.ask(run, remote.api.displaced(limits)) if limits else {}
 

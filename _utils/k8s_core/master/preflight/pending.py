@@ -15,23 +15,24 @@ from k8s_core.model.config import pillar_copy
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.pillar_copy import ETCD_RELEASE, RELEASE
 from k8s_core.model.config.schema import API
+from k8s_core.model.controllers.change import Alteration, phrase
 from k8s_core.model.controllers.status import SCHEDULED_BACKUPS, SHARED_ADDRESS
 from k8s_core.model.runs.request import command
 from k8s_core.model.util import messages
 
 TITLE = "Check the closing rollout"
-MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
+MEMBER_FLAGS = (Alteration(kind="flag", name="etcd-servers"), Alteration(kind="flag", name="initial-cluster"))
 NOT_RECORDED = "This cluster has no deployed configuration yet, which its next deploy records."
 
 
-def steps(run: Run, is_rotation: bool = False, own: Collection[str] = (), leaving: Collection[str] = ()) -> Iterator[Step]:
+def steps(run: Run, is_rotation: bool = False, own: Collection[Alteration] = (), leaving: Collection[str] = ()) -> Iterator[Step]:
     """
     Yield the steps that check the closing rollout. They follow a ``Survey(pending=True)``.
 
     is_rotation
         Refuse an unfinished change of members, which must not happen together with a change of keys.
     own
-        The changes that are the purpose of the command, as controllers report them: ``flag service-account-issuer``.
+        The changes that are the purpose of the command.
     leaving
         Machines that the command removes itself.
     """
@@ -54,7 +55,7 @@ def steps(run: Run, is_rotation: bool = False, own: Collection[str] = (), leavin
     yield from _preflight(run, changing, is_rotation)
 
 
-def check(is_rotation: bool = False, own: Collection[str] = ()) -> Phase:
+def check(is_rotation: bool = False, own: Collection[Alteration] = ()) -> Phase:
     return Phase(TITLE, lambda run: steps(run, is_rotation, own))
 
 
@@ -70,14 +71,14 @@ def survey_for_backup(run: Run) -> Iterator[Step]:
         yield warning(TITLE, "The settings of backups have pending edits, so this backup is not uploaded.")
 
 
-def _refuse_edits(run: Run, own: Collection[str]) -> Iterator[Step]:
+def _refuse_edits(run: Run, own: Collection[Alteration]) -> Iterator[Step]:
     """Refuse to roll out a configuration that is only assumed, if it differs from what runs."""
     state, config = run.cluster.state, run.config
     moves = [name for name in eviction.changed_controllers(state, config["controllers"]) if name in config["controllers"]]
     # The new keys of an unfinished operation, and other controllers, change the shared address's files.
     is_explained = operations.unfinished(run) or eviction.changed_controllers(state, config["controllers"])
     undeployed = {
-        minion: {name: text for name, text in status.get("undeployed", {}).items() if name != SHARED_ADDRESS or not is_explained}
+        minion: {name: it for name, it in status.get("undeployed", {}).items() if name != SHARED_ADDRESS or not is_explained}
         for minion, status in run.cluster.controllers.items()
     }
     changes = [*_releases(run), *messages.grouped({minion: _settings(texts, own) for minion, texts in undeployed.items()})]
@@ -119,11 +120,11 @@ def _releases(run: Run) -> Iterator[str]:
             yield f"{', '.join(empty)}: {name} (release {declared}, where the others run {live})"
 
 
-def _settings(pending: dict[str, str], own: Collection[str]) -> list[str]:
+def _settings(pending: dict[str, list[Alteration]], own: Collection[Alteration]) -> list[str]:
     """
     Describe a controller's pending changes by component.
 
     The changes in ``own`` are left out, and so is a change of release, which only a restore makes.
     """
-    reasons = {name: [reason for reason in text.split(", ") if reason not in ("release", *own)] for name, text in pending.items()}
-    return [f"{name} ({', '.join(texts)})" for name, texts in reasons.items() if texts]
+    others = {name: [one for one in entries if one["kind"] != "release" and one not in own] for name, entries in pending.items()}
+    return [f"{name} ({phrase(entries)})" for name, entries in others.items() if entries]

@@ -22,6 +22,7 @@ from k8s_core.master.preflight import former_keys
 from k8s_core.master.rotations import exposure
 from k8s_core.master.rotations.apiserver import FINISH, api_servers
 from k8s_core.model.config.types import Config
+from k8s_core.model.controllers.change import Alteration
 from k8s_core.model.keys import configuration, succession
 from k8s_core.model.keys.succession import Successors
 from k8s_core.model.runs import needs
@@ -33,7 +34,7 @@ from k8s_core.system.pki import key_history
 
 STAGES = {"add": "Add the new key", "promote": "Encrypt with the new key", "drop": "Drop the old key"}
 REWRITE = {"step": "rewrite", "encryption": None}
-FILE_CHANGE = "file encryption.yaml"  # as controllers report it
+FILE_CHANGE = Alteration(kind="file", name="encryption.yaml")
 
 
 @dataclass(frozen=True)

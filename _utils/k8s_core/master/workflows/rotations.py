@@ -62,7 +62,7 @@ EVICT = (
 
 ROTATE_ISSUER = (
     Survey(pending=True),
-    pending.check(is_rotation=True, own=[f"flag {apiserver.ISSUER}"]),
+    pending.check(is_rotation=True, own=[{"kind": "flag", "name": apiserver.ISSUER}]),
     IssueCertificates(),
     AwaitCertificates(),
     apiserver.accept_issuer,

@@ -13,6 +13,7 @@ from k8s_core.model.config.derive.pins import FetchedFile
 from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.controllers.causes import Finding, Problem
+from k8s_core.model.controllers.change import Alteration
 from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.keys.pairs import InUse
 
@@ -98,8 +99,8 @@ class ControllerStatus(TypedDict, total=False):
     adoption: dict[str, str]  # for each component of a former installer: pending, adopted or finishing
     foreign: dict[str, str]  # an error by component that runs and is not the formula's
     untrusted: list[str]  # with ``pending``: errors about directories, for which even a rollout without changes is refused
-    pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
-    undeployed: dict[str, str]  # those changes that may be edits, because no deployed configuration is known for them
+    pending: dict[str, list[Alteration]]  # if asked for: what a rollout would change, by component or SLS
+    undeployed: dict[str, list[Alteration]]  # those that may be edits, because no deployed configuration is known for them
 
 
 class EtcdStatus(TypedDict):

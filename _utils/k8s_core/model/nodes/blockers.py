@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal, TypedDict
 
 from k8s_core.model.nodes.census import Budget, Replicas, Site, Tenant
+from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.seating import Rooms, Seating
 from k8s_core.model.util import messages
 
@@ -83,7 +84,7 @@ def _is_guarded(pod: Tenant) -> bool:
     """
     if not (pod.budgets and pod.owner):
         return False
-    is_built_in = pod.owner.split("/")[1] in ("ReplicaSet", "StatefulSet", "Job")
+    is_built_in = WorkloadKey.parse(pod.owner).kind in ("ReplicaSet", "StatefulSet", "Job")
     return not is_built_in or pod.budgets[0].has_owner or bool(pod.workload and len(pod.workload.budgets) > 1)
 
 
@@ -149,13 +150,13 @@ def _of_replicas(site: Site, pods: Collection[Tenant]) -> Iterator[Blocker]:
         if workload.total - workload.down == 1:
             said = f"{title} has one {'working ' if workload.down else ''}replica, and is down until that is ready again"
             yield _blocker(site, "single-replica", subject, said, blocks=False)
-        elif workload.down and "/StatefulSet/" in workload.key and workload.budgets == {()}:
+        elif workload.down and workload.is_stateful and workload.budgets == {()}:
             said = f"{title} has no budget, already lacks {workload.down} of {workload.total} members, and loses one more"
             yield _blocker(site, "degraded", subject, said, blocks=False)
 
 
 def _named(workload: Replicas) -> tuple[str, str]:
-    namespace, kind, name = workload.key.split("/", 2)
+    namespace, kind, name = WorkloadKey.parse(workload.key)
     return f"{namespace}/{name}", f"{kind} {namespace}/{name}"
 
 

@@ -69,8 +69,12 @@ class Replicas:
         """Return the same for a later wave, when the pods that are starting now are ready."""
         return self._spare(self.down)
 
+    @property
+    def is_stateful(self) -> bool:
+        return drain.WorkloadKey.parse(self.key).kind == "StatefulSet"
+
     def _spare(self, missing: int) -> int:
-        return 1 if "/StatefulSet/" in self.key else max(self.total // SHARE - missing, 1)
+        return 1 if self.is_stateful else max(self.total // SHARE - missing, 1)
 
 
 @dataclass(eq=False, slots=True)
@@ -145,7 +149,7 @@ class Census:
         )
         is_leaving = bool(pod["metadata"].get("deletionTimestamp"))
         # A StatefulSet does not replace a pod that is stuck on a dead node.
-        if is_service and (key := drain.replica_of(pod)) and (not is_leaving or "/StatefulSet/" in key):
+        if is_service and (key := drain.replica_of(pod)) and (not is_leaving or drain.controller_of(pod) == "StatefulSet"):
             workload = self._workloads.get(key) or self._workloads.setdefault(key, Replicas(key))
             workload.total += 1
             workload.ready += is_ready and not is_leaving

@@ -1,21 +1,29 @@
 """This module decides which pods a drain moves off a node, and describes what blocks them."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, TypedDict
+from typing import Any, Literal, NamedTuple, TypedDict
 
-from k8s_core.model.util import messages
+from k8s_core.model.util import grouping, messages
 
 Pod = Mapping[str, Any]
-UNMANAGED = "No controller would recreate it"
-UNFINISHED = "It has no owner, and has not ended yet"
-UNTOUCHED = "It stays while a pod without an owner is there"
-PACED = "Its workload can spare it only when the replacement of another pod is ready"
-TERMINATING = "It is terminating"
-DENIED = "The API refuses its eviction"  # for another reason than a budget
+HoldCause = Literal["unmanaged", "unfinished", "untouched", "paced", "terminating", "denied", "budget"]
 MIRROR = "kubernetes.io/config.mirror"
 TEST_POD = "kubernetes-controller/test-pod"  # the label of the gate's own pods
 TEST_NAMESPACE = "kube-system"  # which most webhooks and policies exempt
 MAX_PODS = 10  # in a message
+
+
+class Hold(NamedTuple):
+    """Says why a pod is still on a node that is being drained."""
+
+    cause: HoldCause
+    reason: str
+
+
+UNMANAGED = Hold("unmanaged", "No controller would recreate it")
+UNFINISHED = Hold("unfinished", "It has no owner, and has not ended yet")
+UNTOUCHED = Hold("untouched", "It stays while a pod without an owner is there")
+PACED = Hold("paced", "Its workload can spare it only when the replacement of another pod is ready")
 
 
 class RemainingPod(TypedDict):
@@ -23,6 +31,7 @@ class RemainingPod(TypedDict):
 
     pod: str  # NAMESPACE/NAME
     uid: str
+    cause: HoldCause
     reason: str
 
 
@@ -31,6 +40,18 @@ class Floor(TypedDict):
 
     ready: int
     settled: int  # ready, or without a node that could take them; to wait for those would be in vain
+
+
+class WorkloadKey(NamedTuple):
+    """Holds the parts of NAMESPACE/KIND/NAME, the form in which jobs and stored trials name a workload."""
+
+    namespace: str = ""
+    kind: str = ""
+    name: str = ""
+
+    @classmethod
+    def parse(cls, key: str) -> "WorkloadKey":
+        return cls(*key.split("/", 2))
 
 
 def controller_of(pod: Pod) -> str:
@@ -51,7 +72,7 @@ def replica_of(pod: Pod) -> str:
     key, suffix = workload_of(pod), f"-{pod['metadata'].get('labels', {}).get('pod-template-hash')}"
     if not key.endswith(suffix):
         return key
-    namespace, _, name = key.split("/", 2)
+    namespace, _, name = WorkloadKey.parse(key)
     return f"{namespace}/Deployment/{name.removesuffix(suffix)}"
 
 
@@ -103,38 +124,37 @@ def is_volume(name: str, source: Mapping[str, Any]) -> bool:
     return any(name.startswith(f"kubernetes.io/{plugin}/") for plugin in source)
 
 
-def terminating(pod: Pod) -> str:
-    """Return the reason for a pod that blocks a drain because it is still terminating."""
+def terminating(pod: Pod) -> Hold:
     finalizers = pod["metadata"].get("finalizers")
-    return TERMINATING + (f", and has the finalizers {', '.join(finalizers)}" if finalizers else "")
+    return Hold("terminating", "It is terminating" + (f", and has the finalizers {', '.join(finalizers)}" if finalizers else ""))
 
 
-def by_node(pods: Iterable[tuple[Pod, str]]) -> dict[str, list[RemainingPod]]:
-    """Turn pairs of pod and reason into blockers, by node."""
-    blockers: dict[str, list[RemainingPod]] = {}
-    for pod, reason in pods:
-        blockers.setdefault(pod["spec"]["nodeName"], []).append(
-            {"pod": name_of(pod), "uid": pod["metadata"]["uid"], "reason": reason}
-        )
-    return blockers
+def by_node(pods: Iterable[tuple[Pod, Hold]]) -> dict[str, list[RemainingPod]]:
+    """Turn pairs of pod and hold into blockers, by node."""
+    return grouping.by_key(
+        (pod["spec"]["nodeName"], RemainingPod(pod=name_of(pod), uid=pod["metadata"]["uid"], cause=cause, reason=reason))
+        for pod, (cause, reason) in pods
+    )
+
+
+def sentences(pods: Iterable[RemainingPod]) -> list[str]:
+    """Return a sentence for each reason why pods are still on one node."""
+    groups = grouping.by_key((pod["reason"].rstrip("."), pod["pod"]) for pod in pods if pod["cause"] != "untouched")
+    return [f"pod {messages.some(names, MAX_PODS)}: {reason}." for reason, names in groups.items()]
 
 
 def describe(blockers: Mapping[str, Sequence[RemainingPod]]) -> list[str]:
     """Return a line for each node and reason."""
-    groups: dict[tuple[str, str], list[str]] = {}
-    for node, entries in blockers.items():
-        for entry in (entry for entry in entries if entry["reason"] != UNTOUCHED):
-            groups.setdefault((node, entry["reason"].rstrip(".")), []).append(entry["pod"])
-    return [f"{node}: pod {messages.some(pods, MAX_PODS)}: {reason}." for (node, reason), pods in groups.items()]
+    return [f"{node}: {sentence}" for node, pods in blockers.items() for sentence in sentences(pods)]
 
 
-def advice(blockers: Mapping[str, Sequence[RemainingPod]]) -> str:
+def advice(pods: Iterable[RemainingPod]) -> str:
     """Return what the operator can do to let a blocked drain finish."""
-    reasons = [entry["reason"] for entries in blockers.values() for entry in entries]
-    if any(reason.startswith(DENIED) for reason in reasons):
+    causes = {pod["cause"] for pod in pods}
+    if "denied" in causes:
         return "Remove that cause, such as an admission policy or a second budget, or move the pod yourself"
-    if PACED in reasons:
+    if "paced" in causes:
         return "Find out why the replacement is not ready"
-    if all(reason.startswith(TERMINATING) for reason in reasons):
+    if causes == {"terminating"}:
         return "Find out why the pod does not end, or raise that timeout"
     return "Make room for the pod elsewhere, or relax its budget"

@@ -1,7 +1,7 @@
 """This module compares observations of a node before and after a change, to tell whether everything still works."""
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 from k8s_core.model.config.node_schema import KUBELET, PROXY
 from k8s_core.model.nodes import drain, node_health
@@ -12,7 +12,8 @@ from k8s_core.model.util import clock, messages
 OF_TEST_POD = (SANDBOX, NEW_POD)
 PODS = "pods"  # the key under which lost pods are reported, beside the CHECKS
 UNKNOWN = "unknown"  # the key under which a failed observation is reported
-FULL, REFUSED = "the node has no room for another pod", "the API refuses the test pod"  # reasons to skip the test pod
+FULL = "the node has no room for another pod"
+SkipCause = Literal["full", "refused", "unfit"]  # the last: the node is not Ready, or its image is not known
 # The reasons of a failed pod that tell nothing about a change. If a change causes evictions, its Node has a pressure condition.
 BLAMELESS = (None, "DeadlineExceeded", "Evicted", "Preempting")
 CRASH_LOOP_S = 600  # a kubelet forgets a container's crashes after this time
@@ -54,6 +55,7 @@ class Observation(TypedDict):
     checks: dict[str, str]  # an error, or "" for a pass
     skipped: dict[str, str]  # why a check could not run, or why its failure says nothing about this node
     test_pod: StartedPod | None
+    skip_cause: SkipCause | None  # why the test pod was not tried
     policies: str | None  # a digest of the network policies that may apply to the test pod; None if it is not known
     pods: dict[str, Pod]  # without those that are being deleted, or have ended by themselves
     workloads: dict[str, WorkloadReadiness]
@@ -71,7 +73,16 @@ class Baseline(TypedDict):
 
 def blank(node: NodeObject) -> Observation:
     """Return an observation that has only the Node."""
-    return {"node": node, "checks": {}, "skipped": {}, "test_pod": None, "policies": None, "pods": {}, "workloads": {}}
+    return {
+        "node": node,
+        "checks": {},
+        "skipped": {},
+        "test_pod": None,
+        "skip_cause": None,
+        "policies": None,
+        "pods": {},
+        "workloads": {},
+    }
 
 
 def expecting(*checks: str) -> Baseline:
@@ -201,7 +212,7 @@ def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, 
         and any(f"/{PROXY}-" in pod["name"] for pod in after["pods"].values())
     ):
         errors[PROXY] = "the pod of kube-proxy has not begun to serve"
-    if NEW_POD in before["checks"] and is_drained and after["node"]["cordon"] and after["skipped"].get(NEW_POD) == FULL:
+    if NEW_POD in before["checks"] and is_drained and after["node"]["cordon"] and after["skip_cause"] == "full":
         errors[NEW_POD] = f"{FULL}, although it is drained"
     if pods := [f"{before['pods'][key]['name']} ({reason.rstrip('.')})" for key, reason in lost_pods(before, after, is_drained)]:
         errors[PODS] = f"these pods no longer work: {messages.some(pods, MAX_PODS)}"
@@ -224,7 +235,7 @@ def lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterato
         # Only a StatefulSet deletes a killed pod at once. Any other pod that is gone was evicted or deleted.
         elif (
             workload in short
-            and "/StatefulSet/" in workload
+            and drain.WorkloadKey.parse(workload).kind == "StatefulSet"
             and _is_steady(before["workloads"][workload], after["workloads"][workload])
         ):
             yield key, f"it is gone, and {short[workload]}"
@@ -263,7 +274,7 @@ def shortfalls(
     """
     result = {}
     for key in sorted(before.keys() & after.keys()):
-        namespace, kind, name = key.split("/", 2)
+        namespace, kind, name = drain.WorkloadKey.parse(key)
         desired = (before if is_early and not before[key]["generation"] else after)[key]["desired"]
         if after[key]["ready"] < (needed := min(before[key]["ready"], desired)):
             result[key] = f"{kind} {namespace}/{name} has {after[key]['ready']} of {needed} pods ready"

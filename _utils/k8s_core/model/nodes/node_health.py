@@ -108,6 +108,11 @@ CHECKS = {  # causes come before their symptoms
 }
 
 
+def has_passed(results: Mapping[str, str], check: str) -> bool:
+    """Tell whether a check was tried, and has no error."""
+    return check in results and not results[check]
+
+
 def failures(results: Results) -> dict[str, str]:
     """Return the errors in the order of the list. A name that the list lacks is dropped, because a worker is not trusted."""
     return {name: results[name] for name in CHECKS if results.get(name)}

@@ -8,7 +8,16 @@ import collections
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TypedDict
 
-from k8s_core.model.nodes.node_health import INBOUND, LARGE_PACKETS, NAMES, OF_TRAFFIC, OTHER_FAMILY, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.node_health import (
+    INBOUND,
+    LARGE_PACKETS,
+    NAMES,
+    OF_TRAFFIC,
+    OTHER_FAMILY,
+    POD_TRAFFIC,
+    SERVICES,
+    has_passed,
+)
 from k8s_core.model.nodes.node_reports import Trip
 
 ALL_NAMESPACES = "*"  # among the restricted ones: a policy applies to the whole cluster
@@ -110,10 +119,10 @@ def excuses(
     any change. A policy treats all test pods alike, so it explains nothing that a witness still does, and it knows no sizes.
     """
     reasons = {NAMES: "the cluster's DNS Service has no ready endpoint"} if is_dns_down else {}
-    if have_broken and own.get(SERVICES) == "":
+    if have_broken and has_passed(own, SERVICES):
         reasons |= dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
     if has_new_policy:
-        denied = [check for check in own if check != LARGE_PACKETS and all(other.get(check) != "" for other in witnesses)]
+        denied = [check for check in own if check != LARGE_PACKETS and not any(has_passed(other, check) for other in witnesses)]
         reasons |= dict.fromkeys(denied, "a NetworkPolicy has changed in the meantime")
     return {check: reason for check, reason in reasons.items() if own.get(check)}
 

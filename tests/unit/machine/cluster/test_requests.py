@@ -55,7 +55,7 @@ def test_denied_eviction_is_told_from_a_budget(api, status, is_denied):
         status,
         {"message": "no", "details": {"causes": [{"message": "no"}]}},
     )
-    assert eviction._evict({}, POD).startswith(drain.DENIED) is is_denied
+    assert eviction._evict({}, POD).cause == ("denied" if is_denied else "budget")
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,9 @@ def draining(api, monkeypatch):
     monkeypatch.setattr(eviction, "ROUND_S", 0)
     monkeypatch.setattr(nodes, "cordon", lambda *_: None)
     monkeypatch.setattr(nodes, "pods_on", lambda client, name: [pod for pod in pods if pod["spec"]["nodeName"] == name])
-    monkeypatch.setattr(eviction, "_evict", lambda _, pod: pod["metadata"].update(deletionTimestamp="now") or drain.TERMINATING)
+    monkeypatch.setattr(
+        eviction, "_evict", lambda _, pod: pod["metadata"].update(deletionTimestamp="now") or drain.terminating(pod)
+    )
     api["/api/v1/namespaces/shop/pods"] = {"items": pods}
     api["/apis/apps/v1/namespaces/shop/statefulsets/db"] = {"spec": {"replicas": 3}}
     return pods
@@ -99,23 +101,23 @@ def draining(api, monkeypatch):
 FLOORS = {"shop/StatefulSet/db": {"ready": 2, "settled": 2}}
 
 
-def reasons(forced=(), floors=None):
+def causes(forced=(), floors=None):
     left = eviction.evict({}, ["w1", "w2"], forced, None, floors or {})
-    return {pod["pod"].removeprefix("shop/"): pod["reason"] for pods in left.values() for pod in pods}
+    return {pod["pod"].removeprefix("shop/"): pod["cause"] for pods in left.values() for pod in pods}
 
 
 def test_second_member_of_a_stateful_set_leaves_once_the_first_is_replaced(draining):
     draining += objects.replicas("db", ["w1", "w1", "w3"], kind="StatefulSet")
     floors = FLOORS
-    assert reasons(floors=floors) == {"db-0": drain.TERMINATING, "db-1": drain.PACED}
+    assert causes(floors=floors) == {"db-0": "terminating", "db-1": "paced"}
     draining[0] = objects.pod("db-0", "w3", "db", "StatefulSet", is_ready=False)
-    assert reasons(floors=floors) == {"db-1": drain.PACED}
+    assert causes(floors=floors) == {"db-1": "paced"}
     draining[0] = objects.pod("db-0", "w3", "db", "StatefulSet")
-    assert reasons(floors=floors) == {"db-1": drain.TERMINATING}
+    assert causes(floors=floors) == {"db-1": "terminating"}
 
 
 @pytest.mark.parametrize(
-    ("cause", "expected"), [("refused", drain.PACED), ("scaled down", drain.TERMINATING), ("unschedulable", drain.TERMINATING)]
+    ("cause", "expected"), [("refused", "paced"), ("scaled down", "terminating"), ("unschedulable", "terminating")]
 )
 def test_pace_waits_only_for_a_replacement_that_may_come(api, draining, cause, expected):
     draining += objects.replicas("db", ["w1", "w3"], kind="StatefulSet")
@@ -126,10 +128,10 @@ def test_pace_waits_only_for_a_replacement_that_may_come(api, draining, cause, e
             objects.pod("db-2", "", "db", "StatefulSet")
             | {"status": {"conditions": [{"type": "PodScheduled", "reason": "Unschedulable"}]}}
         )
-    assert reasons(floors=FLOORS) == {"db-0": expected}
+    assert causes(floors=FLOORS) == {"db-0": expected}
 
 
 def test_pod_without_an_owner_keeps_only_its_own_node_from_being_emptied(draining):
     draining += [objects.pod("build", "w1", restartPolicy="Never"), *objects.replicas("web", ["w1", "w2"])]
-    assert reasons() == {"build": drain.UNFINISHED, "web-0": drain.UNTOUCHED, "web-1": drain.TERMINATING}
-    assert {*reasons(forced=["w1"]).values()} == {drain.TERMINATING}
+    assert causes() == {"build": "unfinished", "web-0": "untouched", "web-1": "terminating"}
+    assert {*causes(forced=["w1"]).values()} == {"terminating"}

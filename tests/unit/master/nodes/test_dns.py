@@ -2,6 +2,7 @@
 
 import pytest
 
+from k8s_core.master.engine.step import LateFailure
 from k8s_core.master.nodes import dns
 from k8s_core.model.nodes import dns_objects
 from k8s_core.model.nodes.dns_change import BUDGET, DEPLOYMENT
@@ -169,6 +170,18 @@ def test_roll_that_stops_neither_holds_up_nor_hides_a_change_of_dns(cluster, ima
     configure(cluster, podLogsDir="/no-sandbox")
     trace = cluster.run("deploy")
     assert ("ImagePullBackOff" in failure(trace), tag(cluster.coredns.serving)) == ((False, "2") if image == "2" else (True, "1"))
+
+
+@pytest.mark.parametrize("interruption", [None, Interruption("stop", "UpdateDns")])
+def test_node_that_is_set_aside_is_reported_beside_dns_and_after_a_stop(cluster, interruption):
+    use(cluster, "missing")
+    configure(cluster, maxPods=200)
+    cluster.machines["w2"].responds = False
+    trace = cluster.run("deploy", interruption)
+    late = {step.subject: step.result for step in trace.steps if isinstance(step, LateFailure)}
+    assert [*late[""].fields["set_aside"]] == ["w2"]
+    assert "DNS" in late or interruption
+    assert all(result.message.endswith("Next: salt-run k8s_rollout.deploy") for result in late.values())
 
 
 def test_timer_neither_makes_a_change_nor_repeats_an_undone_one(cluster):

@@ -9,7 +9,7 @@ from k8s_core.master.engine import operations
 from k8s_core.model.config.schema import API
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.controllers.status import NOT_ADOPTED
-from k8s_core.model.nodes import drain, node_health
+from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.node_health import Impact, NodeCheck
 from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
@@ -248,7 +248,7 @@ def test_lock_of_apt_is_named(cluster):
 
 
 def test_denied_eviction_is_not_blamed_on_a_budget(cluster):
-    damage(cluster, {"blockers": [{"pod": "shop/web-1", "uid": "1", "reason": f"{drain.DENIED}: policy says no"}]})
+    damage(cluster, {"blockers": [{"pod": "shop/web-1", "uid": "1", "cause": "denied", "reason": "policy says no"}]})
     trace = reboot(cluster, "w2")
     assert ("admission policy" in trace.text, "relax its budget" in trace.text) == (True, False)
     assert (trace.outcome, [*trace.runs[0].set_aside]) == (Outcome.FAILED, ["w2"])

@@ -183,7 +183,7 @@ def test_kubelet_registers_a_deleted_node_again(cluster):
 
 def test_blocked_drain_ends_and_uncordons(cluster):
     cluster.machines["w1"].kubelet.blockers = [
-        {"pod": "shop/db-0", "uid": "1", "reason": "The disruption budget db needs 1 healthy pods"}
+        {"pod": "shop/db-0", "uid": "1", "cause": "budget", "reason": "The disruption budget db needs 1 healthy pods"}
     ]
     cluster.declare(release=NEW, worker={"drain_timeout_s": 0.01})
     trace = cluster.run("deploy")

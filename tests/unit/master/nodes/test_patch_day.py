@@ -198,7 +198,7 @@ def test_node_whose_patch_requires_a_reboot_is_drained_only_if_nothing_blocks_it
     [
         {"download_error": "No space left on device"},
         {"is_crashing": True, "is_fragile": True},
-        {"blockers": [{"pod": "shop/db-0", "uid": "1", "reason": "It is terminating"}]},
+        {"blockers": [{"pod": "shop/db-0", "uid": "1", "cause": "terminating", "reason": "It is terminating"}]},
         {"unmount_s": 10**6},
     ],
     ids=["cannot download", "crashes", "pod does not end", "volume stays"],
@@ -237,7 +237,9 @@ def test_new_machine_that_starts_no_pod_holds_up_no_patch(cluster):
 
 def test_many_nodes_in_a_row_stop_the_run(cluster):
     for name in NAMES:
-        cluster.machines[name].kubelet.blockers = [{"pod": "shop/web", "uid": "1", "reason": "It is terminating"}]
+        cluster.machines[name].kubelet.blockers = [
+            {"pod": "shop/web", "uid": "1", "cause": "terminating", "reason": "It is terminating"}
+        ]
     cluster.declare(worker={"drain_timeout_s": 5})
     trace = reboot(cluster)
     assert (len(waves(trace)), "5 in a row" in trace.errors[0][0], cordoned(cluster)) == (5, True, [])

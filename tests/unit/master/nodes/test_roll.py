@@ -338,11 +338,11 @@ def test_new_node_that_starts_no_pod_stays_tainted_while_a_bad_change_is_rolled_
 
 
 @pytest.mark.parametrize(
-    ("reason", "advice"),
-    [("It is terminating", "why the pod does not end"), ("The disruption budget web needs 2 healthy pods", "relax its budget")],
+    ("cause", "advice"),
+    [("terminating", "why the pod does not end"), ("budget", "relax its budget")],
 )
-def test_advice_fits_what_blocks_a_drain(cluster, reason, advice):
-    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/web-1", "uid": "1", "reason": reason}]
+def test_advice_fits_what_blocks_a_drain(cluster, cause, advice):
+    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/web-1", "uid": "1", "cause": cause, "reason": "why"}]
     assert advice in reboot(cluster).errors[0][0]
 
 

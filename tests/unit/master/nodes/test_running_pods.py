@@ -65,7 +65,9 @@ def test_only_worker_is_drained_again_for_its_rollback(tmp_path):
 
 @pytest.mark.parametrize(("pillar", "harm"), [({"worker": CONTAINERD_2}, KILLED), ({"release": NEW}, "the pods stay")])
 def test_override_of_the_drain_says_what_it_does_to_pods(cluster, pillar, harm):
-    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/db-0", "uid": "1", "reason": "The budget db needs 1 healthy pod"}]
+    cluster.machines["w1"].kubelet.blockers = [
+        {"pod": "shop/db-0", "uid": "1", "cause": "budget", "reason": "The budget db needs 1 healthy pod"}
+    ]
     cluster.declare(**pillar)
     cluster.declare(worker={"drain_timeout_s": 5})
     assert re.search(f"Without a drain, {harm}.* ignore=drain:w1\\.", cluster.run("deploy").errors[0][0])
