@@ -142,7 +142,7 @@ def test_only_entry_points_use_loader_globals():
     users = [
         module for module, path in MODULES.items() if "system.loader" in core_imports(path) or identifiers(path) & LOADER_GLOBALS
     ]
-    assert [name for name in users if not name.startswith("system.renderers.")] == ["system.loader"]  # Salt loads those
+    assert sorted(users) == ["system.loader", "system.pillar_files"]  # Salt's renderers call the second
 
 
 @pytest.mark.parametrize("side", ROOMS)

@@ -1,6 +1,6 @@
 """
-What Salt's loader passes to an entry point. Only those import this module: the rest of the core gets ``JOB`` from a state,
-and ``CALL`` from an execution function.
+What Salt's loader passes to an entry point. Only those, and ``pillar_files`` for the renderers, import this module: the rest of
+the core gets ``JOB`` from a state, and ``CALL`` from an execution function.
 
 The names are Salt's usual ones. They mean the loader that has called the entry point, and nothing outside of a call by Salt.
 """

@@ -26,12 +26,12 @@ from k8s_core.model.config.parse.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.util import encoding
 from k8s_core.model.util.encoding import BOM
-from k8s_core.model.util.job import Job
+from k8s_core.system.loader import JOB  # that of the renderer which has called
 
 log = logging.getLogger(__name__)
 
 RENDERERS = os.path.join(os.path.dirname(__file__), "renderers")
-CURRENT: contextvars.ContextVar["RenderedFiles"] = contextvars.ContextVar("files")
+CURRENT: contextvars.ContextVar["RenderedFiles"] = contextvars.ContextVar("k8s_pillar_files")
 DECLARATION = re.compile(rf"""{PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?["']?[ \t]*:""")  # a literal start is searched fast
 TAG = re.compile(r"\{[{%#].{0,1000}?[}%#]\}", re.S)  # of Jinja
 IMPORT = re.compile(r"""\{%[-+]?\s*(import\w*|include|from)\s+(?:["']([^"']+)["'](?!\s*[~+%|.][^}]))?""")  # no name: computed
@@ -63,7 +63,7 @@ class RenderedFiles:
     includes: dict[str, list[tuple[str, Keys]]] = field(default_factory=dict)  # by SLS: patterns, and the key of each
     below: list[tuple[str, str]] = field(default_factory=list)  # included patterns, and the top-level key of each
 
-    def render(self, job: Job, name: str, source: Any, saltenv: str = "base", sls: str = "", **kwargs: Any) -> Any:
+    def render(self, name: str, source: Any, saltenv: str = "base", sls: str = "", **kwargs: Any) -> Any:
         """Run one of Salt's own renderers, unless it would misread the text or expand it without end."""
         path = kwargs.get("tmplpath") or "The pillar"
         text = source.getvalue() if isinstance(source, io.StringIO) else source if isinstance(source, str) else ""
@@ -72,8 +72,8 @@ class RenderedFiles:
         try:
             _check_text(name, text, path, is_ours, is_nested)
             if name == "jinja":
-                imports += _check_imports(text, path, job.opts["pillar_roots"].get(saltenv, []), is_ours, {path})
-            result = _own_renderers(job)[name](source, saltenv, sls, **kwargs)
+                imports += _check_imports(text, path, JOB.opts["pillar_roots"].get(saltenv, []), is_ours, {path})
+            result = _own_renderers()[name](source, saltenv, sls, **kwargs)
             if isinstance(result, Mapping):
                 if is_ours and name in ("json", "py"):
                     limits.check(result, f"{path}: the file")
@@ -129,13 +129,13 @@ def read(path: str) -> str:
     return data.decode()
 
 
-def _own_renderers(job: Job) -> Any:
+def _own_renderers() -> Any:
     """Return the renderers that Salt would use without those of the formula."""
-    if __name__ not in job.context:
-        directories = [directory for directory in job.opts["render_dirs"] if directory != RENDERERS]
-        opts = {**job.opts, "render_dirs": directories, "pillar": dict(job.pillar)}
-        job.context[__name__] = salt.loader.render(opts, job.functions)
-    return job.context[__name__]
+    if __name__ not in JOB.context:
+        directories = [directory for directory in JOB.opts["render_dirs"] if directory != RENDERERS]
+        opts = {**JOB.opts, "render_dirs": directories, "pillar": dict(JOB.pillar)}
+        JOB.context[__name__] = salt.loader.render(opts, JOB.functions)
+    return JOB.context[__name__]
 
 
 def _check_text(renderer: str, text: str, path: str, is_ours: bool, is_nested: bool) -> None:

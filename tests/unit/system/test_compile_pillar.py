@@ -1,5 +1,7 @@
 """A pillar that Salt cannot render is one sentence with file and line. Salt's own compiler reads real files here."""
 
+import sys
+
 import pytest
 import salt.config
 
@@ -65,6 +67,12 @@ def test_file_that_salt_cannot_decode_is_named(compile_files, tmp_path, name):
     with pytest.raises(rendering.Unrendered, match=f"^{tmp_path}/base/{name}.sls: line 2 is not UTF-8") as raised:
         compile_files({f"base/{name}": "\n# s3cret \udcfc\n"})
     assert len(raised.value.errors) == 1
+
+
+def test_core_may_be_renewed_while_a_pillar_is_compiled(compile_files, monkeypatch):
+    monkeypatch.delitem(sys.modules, "k8s_core.system.pillar_files")
+    monkeypatch.delattr("k8s_core.system.pillar_files")
+    assert compile_files({"base/cluster": "a: 1\n"}) == {"a": 1}
 
 
 def test_missing_sls(compile_files):

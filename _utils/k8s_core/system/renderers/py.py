@@ -1,10 +1,9 @@
 """Salt's renderer ``py``, with the formula's checks."""
 
+from contextvars import copy_context
 from typing import Any
-
-from k8s_core.system import pillar_files
-from k8s_core.system.loader import JOB
 
 
 def render(*args: Any, **kwargs: Any) -> Any:
-    return pillar_files.CURRENT.get().render(JOB, "py", *args, **kwargs)
+    (files,) = (value for variable, value in copy_context().items() if variable.name == "k8s_pillar_files")
+    return files.render("py", *args, **kwargs)
