@@ -117,7 +117,7 @@ def _architectures(cfg: Config) -> set[str]:
     minions = list({**cfg["controllers"], **cfg["workers"]})
     with contextlib.closing(Transport(__opts__)) as transport:
         responses = transport.call(minions, "grains.get", "cpuarch")
-    architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}
+    architectures = {schema.ARCHITECTURES[machine] for machine in map(str, responses.values()) if machine in schema.ARCHITECTURES}
     if not architectures:
         raise FormulaError(f"No controller reported its architecture. Next: `salt -L {shlex.quote(','.join(minions))} test.ping`")
     return architectures

@@ -107,7 +107,7 @@ def cluster_existence(run: Run) -> tuple[str, Mark]:
         links = run.transport.call(unsurveyed, "file.is_link", f"{homes[component]}/{link}")
         for minion, status in run.cluster.controllers.items():
             links[minion] = component in (status["live"] if link == "live" else status["good"])
-        return {minion: links[minion] if isinstance(links.get(minion), bool) else None for minion in controllers}
+        return {minion: exists if isinstance(exists := links.get(minion), bool) else None for minion in controllers}
 
     good = [exists for component in homes for exists in has_link(component, "good").values()]
     evidence = "" if begun else cluster.evidence(has_link(API, "live"), f"{homes[API]}/live")

@@ -40,7 +40,7 @@ def verify(run: Run, statuses: Mapping[str, ControllerStatus]) -> dict[str, list
     for minion in suspects:
         note = ""
         try:
-            names = _outdated(run, minion, used[minion], grains[minion] if isinstance(grains.get(minion), dict) else None)
+            names = _outdated(run, minion, used[minion], own if isinstance(own := grains.get(minion), dict) else None)
         except Unrendered as exc:
             if run.transport.opts.get("pillar_cache") and not used[minion]["has_extra_data"]:  # the copy predates the mistake
                 errors[minion] = exc.errors

@@ -96,7 +96,7 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
             responds=minion in responding,
             rejected=minion in rejected,
             installed=minion in responding and minion not in empty,
-            serving=serving[minion] if isinstance(serving.get(minion), bool) else None,
+            serving=is_serving if isinstance(is_serving := serving.get(minion), bool) else None,
             addresses=tuple(traces[minion]),
         )
         for minion in former

@@ -103,7 +103,7 @@ class Transport:
         give_up: Callable[[], bool] = lambda: False,
         meanwhile: Callable[[], object] = lambda: None,
         **keywords: Any,
-    ) -> dict[str, Any]:
+    ) -> dict[str, object]:
         """
         Call an idempotent function of Salt's, and return the responses by minion. A minion that does not respond is left out.
 
