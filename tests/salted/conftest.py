@@ -1,5 +1,7 @@
 """A salt-master and minions of it, on the loopback (pytest-salt-factories)."""
 
+import contextlib
+import functools
 import json
 import os
 from pathlib import Path
@@ -8,9 +10,10 @@ import pytest
 import salt.config
 import salt.utils.network
 import yaml
+from pytestshellutils.utils.processes import ProcessResult
 from saltfactories.manager import FactoriesManager
 
-from tests.support import ROOT, TIMEOUT_S, master_settings
+from tests.support import ROOT, TIMEOUT_S, forked_cli, master_settings
 
 MINION = "controller-1"
 ENVIRONMENT = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPATH": str(ROOT / "tests/support/salt_startup")}
@@ -26,7 +29,8 @@ INTERFACE, ADDRESS = next(
 class Salted:
     """A master, its minion, and what an operator does with them."""
 
-    def __init__(self, master, directory):
+    def __init__(self, parent, master, directory):
+        self._parent = parent
         self.directory, self.pki = directory, directory / "pki"
         self.identity = master_settings.write(Path(master.config_dir))
         self._salt, self._run = master.salt_cli(timeout=TIMEOUT_S), master.salt_run_cli(timeout=TIMEOUT_S)
@@ -51,17 +55,17 @@ class Salted:
 
     def orchestrate(self, sls, *args):
         """Run an orchestration on the master; return its states, {ID: state}, and its exit status."""
-        done = self._run.run("state.orchestrate", sls, *args)
+        done = self.run("state.orchestrate", sls, *args)
         found = done.data if isinstance(done.data, dict) else json.loads(done.stdout[done.stdout.index("{") :])
         (answer,) = found["data"].values()
         return self._states(answer), done.returncode
 
     def run(self, *words):
         """Run a runner as an operator does; return exit status and output."""
-        return self._run.run(*words)
+        return self._execute(self._run, *words)
 
     def call(self, *words, minion=MINION):
-        return self._salt.run(*words, minion_tgt=minion).data
+        return self._execute(self._salt, *words, minion_tgt=minion).data
 
     def records(self, name="records"):
         """Return the records in a directory, oldest first."""
@@ -72,6 +76,13 @@ class Salted:
         """Return the functions of the formula that the minion has."""
         return self.call("sys.list_functions", "k8s_config")
 
+    def _execute(self, cli, *words, **options):
+        """Do what ``cli.run`` does, in a forked process."""
+        command = cli.cmdline(*words, **options)
+        done = self._parent.run(*command[1:])  # the first word is Python
+        stdout, stderr, data = cli.process_output(done.stdout, done.stderr, cmdline=command)
+        return ProcessResult(returncode=done.returncode, stdout=stdout, stderr=stderr, data=data, cmdline=command)
+
     @staticmethod
     def _states(answer):
         assert isinstance(answer, dict), answer
@@ -81,7 +92,8 @@ class Salted:
 
 @pytest.fixture(scope="session")
 def new_salted():
-    return Salted
+    with contextlib.closing(forked_cli.Parent({**os.environ, **ENVIRONMENT}, TIMEOUT_S)) as parent:
+        yield functools.partial(Salted, parent)
 
 
 @pytest.fixture(scope="module", autouse=True)
