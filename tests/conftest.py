@@ -8,8 +8,10 @@ is replaced with ``Minion.fake`` or monkeypatch, so these tests prove nothing ab
 
 import copy
 import functools
+import gc
 import http.server
 import importlib
+import logging
 import os
 import pkgutil
 import shutil
@@ -26,6 +28,7 @@ import pytest
 import salt._logging
 import salt.config
 import salt.state
+import salt.utils.entrypoints
 import yaml
 
 import k8s_core
@@ -45,6 +48,7 @@ from k8s_core.system import files as system_files
 from k8s_core.system import synced
 from tests.support.authority import Authority
 from tests.support.minion import Minion, end_core_fakes
+from tests.support.simulated import simulated_keys
 from tests.support.steps import Steps
 
 pytest.register_assert_rewrite("tests.support.nodes")  # so that a failed assertion there shows its values
@@ -105,6 +109,10 @@ def pytest_sessionstart(session):
         raise pytest.UsageError(error)
 
 
+def pytest_collection_finish():
+    gc.freeze()  # or each full collection would go through all modules and tests
+
+
 @functools.cache
 def fresh_path(config):
     directory = tempfile.mkdtemp(prefix="kc-path-")
@@ -143,6 +151,21 @@ def _no_flushes():
     """No test here cuts the power, and each flush of this process would wait for the disk."""
     with mock.patch("os.fsync", lambda handle: None), mock.patch.object(system_files, "flush", lambda paths: None):
         yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _read_once():
+    """Salt reads the metadata of all installed packages twice a second, and most tests have the same keys."""
+    entry_points = functools.cache(salt.utils.entrypoints.iter_entry_points)
+    with mock.patch.object(salt.utils.entrypoints, "iter_entry_points", entry_points), simulated_keys.cached():
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _log_level(request):
+    """Record Salt's debug messages only for tests that read the log. They can take longer than what they describe."""
+    logging.root.setLevel(logging.NOTSET if "caplog" in request.fixturenames else logging.INFO)
+    logging.getLogger(k8s_core.__name__).setLevel(logging.NOTSET if "caplog" in request.fixturenames else logging.DEBUG)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -1,4 +1,4 @@
-"""Lets a simulated master parse each key and certificate only once. A test has many runs, and each reads all of them again."""
+"""Lets the core parse each key and certificate only once. A test has many runs, and each reads all of them again."""
 
 import contextlib
 import functools
@@ -11,7 +11,7 @@ SIZE = 4096
 
 def _with_own_list(function):
     cached = functools.lru_cache(SIZE)(function)
-    return lambda text: list(cached(text))
+    return functools.wraps(function)(lambda text: list(cached(text)))
 
 
 # Only functions whose result depends on nothing but their arguments.
